@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use quorate_hosts::process::{cluster_dir::Folder, lock::Lock};
+use quorate_hosts::process::{cluster_dir::ClusterDir, lock::Lock};
 use quorate_plan::version::Minor;
 
 use crate::common::{
@@ -113,7 +113,7 @@ fn ctrl_c_stops_the_members_and_keeps_their_data() {
 
 /// The members hold the last copy of the data, so they keep running until another `up` uses the directory.
 fn a_deleted_directory_leaves_no_orphans(up: &mut Up) {
-    let next = Folder::new(up.dir().with_file_name("next"));
+    let next = ClusterDir::new(up.dir().with_file_name("next"));
     fs::create_dir(next.root()).unwrap();
     let _other = Lock::take(&next).unwrap();
     // A copy at the same path has older data, on which no member may be restarted.

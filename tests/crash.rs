@@ -15,7 +15,7 @@ use quorate_plan::{
 
 use crate::common::{
     etcd::{Binary, binary},
-    in_process::{Then, brisk, drive, folders, runtime, settled},
+    in_process::{AfterStep, brisk, drive, folders, runtime, settled},
     load::connect,
     up::Up,
 };
@@ -49,15 +49,15 @@ impl Scenario {
     }
 
     /// Records a successful step, and returns whether the operator crashes or continues.
-    fn then(&mut self, step: &Step, result: &Result<(), StepError>) -> Then {
+    fn then(&mut self, step: &Step, result: &Result<(), StepError>) -> AfterStep {
         // Failed steps are not counted, because their number depends on timing.
         if result.is_err() {
-            return Then::GoOn;
+            return AfterStep::Continue;
         }
         let phase = self.phases.last_mut().unwrap();
         phase.push(format!("{} {}", step.kind(), step.member()));
         let effect = phase.len();
-        if self.crashes_after(effect) { Then::Crash } else { Then::GoOn }
+        if self.crashes_after(effect) { AfterStep::Crash } else { AfterStep::Continue }
     }
 }
 
@@ -166,7 +166,7 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
     let mut up = Up::prepare(first, 3);
     up.others = vec![second.clone(), third.clone()];
     runtime().block_on(async {
-        let mut world = drive(&up, brisk(), PHASE_TIMEOUT, |_, _, _| Then::GoOn, settled(3)).await;
+        let mut world = drive(&up, brisk(), PHASE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         put_key(&world).await;
         for binary in [second, third, second] {
             let spec = format!("{{size: 3, version: {}, etcd: {{snapshotCount: 5000}}}}", binary.version);
@@ -209,7 +209,7 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
     write(PLAIN);
     let policy = || Policy { spread: Duration::from_secs(1), ..brisk() };
     runtime().block_on(async {
-        let mut world = drive(&up, policy(), PHASE_TIMEOUT, |_, _, _| Then::GoOn, settled(3)).await;
+        let mut world = drive(&up, policy(), PHASE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         put_key(&world).await;
         let (mut authorities, mut issuers) = (Vec::new(), Vec::new());
         for (tls, listen) in [(SECURED, Listen::Tls), (SECURED, Listen::Tls), (PLAIN, Listen::Plain)] {

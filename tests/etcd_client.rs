@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use crate::common::{
     HANG_TIMEOUT, MILLIS, SECONDS,
     etcd::{Cluster, Etcd, binary, http_status},
-    rows::Seen,
+    rows::RowCoverage,
 };
 
 #[test]
@@ -36,7 +36,7 @@ fn v3_7() {
 
 fn every_call_and_every_row(minor: Minor) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let mut seen = Seen::new(minor);
+    let mut seen = RowCoverage::new(minor);
     runtime.block_on(async {
         membership(&mut seen).await;
         outages(&mut seen).await;
@@ -64,7 +64,11 @@ async fn raw(etcd: &Etcd) -> Client {
 }
 
 /// Retries a call for up to `limit` while it fails with [`Class::RetryAfter`].
-async fn retry<T, F>(seen: &mut Seen, limit: Duration, mut call: impl FnMut() -> F) -> Result<T, Failure>
+async fn retry<T, F>(
+    seen: &mut RowCoverage,
+    limit: Duration,
+    mut call: impl FnMut() -> F,
+) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, Failure>>,
 {
@@ -82,7 +86,7 @@ where
 
 /// Asserts that the call failed with the given class, and returns the failure.
 #[track_caller]
-fn fails_as<T>(result: Result<T, Failure>, class: Class, seen: &mut Seen) -> Failure {
+fn fails_as<T>(result: Result<T, Failure>, class: Class, seen: &mut RowCoverage) -> Failure {
     let failure = result.err().expect("the call fails");
     assert_eq!(seen.note(&failure), class, "{failure}");
     failure
@@ -111,7 +115,7 @@ async fn leader(clients: &[MemberClient]) -> usize {
 
 // Scenarios.
 
-async fn membership(seen: &mut Seen) {
+async fn membership(seen: &mut RowCoverage) {
     let cluster = Cluster::start(&binary(seen.minor), 3, &[]);
     let clients: Vec<_> = cluster.members.iter().map(client).collect();
     let at = leader(&clients).await;
@@ -278,7 +282,7 @@ async fn put_until_failure(url: String) -> Vec<etcd_client::Error> {
     errors
 }
 
-async fn outages(seen: &mut Seen) {
+async fn outages(seen: &mut RowCoverage) {
     let mut cluster = Cluster::start(&binary(seen.minor), 3, &[]);
     let clients: Vec<_> = cluster.members.iter().map(client).collect();
     let at = leader(&clients).await;

@@ -16,7 +16,7 @@ use quorate_api::EtcdSpec;
 use quorate_member::{Addresses, CertificateFiles, Launch, judged_flags, render, unknown_flag};
 use quorate_plan::{
     Admission, ClusterState, EtcdOptions, EtcdVersion, MemberName, Peer, Sides,
-    options::{LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, Takes, refused_flag},
+    options::{AllowedValues, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, refused_flag},
     version::Minor,
 };
 use serde_json::Value;
@@ -37,7 +37,7 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
         heartbeat_interval: Some(100),
         election_timeout: Some(1_000),
         extra_args: extra.map(|(flag, value)| (flag.to_string(), value.to_string())).collect(),
-        ..every_option(End::Lowest)
+        ..every_option(Bound::Lowest)
     };
     let member = SingleMember::new(&etcd);
     let launch = Launch { log_file: Some(&log), ..member.launch(binary.version, &options, &data) };
@@ -75,23 +75,23 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
 
 /// One end of an option's range.
 #[derive(Clone, Copy)]
-enum End {
+enum Bound {
     Lowest,
     Highest,
 }
 
 /// Returns options in which every field is set to the given end of its range.
-fn every_option(end: End) -> EtcdOptions {
+fn every_option(end: Bound) -> EtcdOptions {
     let pick = |lowest: Value, highest: Value| match end {
-        End::Lowest => lowest,
-        End::Highest => highest,
+        Bound::Lowest => lowest,
+        Bound::Highest => highest,
     };
     let value = |takes| match takes {
-        Takes::Numbers(from, to, _) => pick(from.into(), to.into()),
-        Takes::Words(words) => pick(words[0].into(), words[words.len() - 1].into()),
-        Takes::Durations(from, to) => pick(from.into(), to.into()),
-        Takes::Text => "1h".into(),
-        Takes::Switch(absent) => absent.into(),
+        AllowedValues::Numbers(from, to, _) => pick(from.into(), to.into()),
+        AllowedValues::Words(words) => pick(words[0].into(), words[words.len() - 1].into()),
+        AllowedValues::Durations(from, to) => pick(from.into(), to.into()),
+        AllowedValues::Text => "1h".into(),
+        AllowedValues::Switch(absent) => absent.into(),
     };
     let spec: serde_json::Map<_, _> =
         OPTIONS.iter().map(|option| (option.field.to_owned(), value(option.takes))).collect();
@@ -101,7 +101,7 @@ fn every_option(end: End) -> EtcdOptions {
 /// etcd parses the flag of every option that its version supports, at both ends of the option's range.
 fn reads_every_option(minor: Minor) {
     let binary = binary(minor);
-    for end in [End::Lowest, End::Highest] {
+    for end in [Bound::Lowest, Bound::Highest] {
         let options = every_option(end);
         for option in OPTIONS {
             let Some(flag) = option.flag_of(minor) else { continue };

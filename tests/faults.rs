@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::common::{
     etcd::{binary, wait_until},
-    in_process::{Then, brisk, drive, engine, folders, runtime, settled},
+    in_process::{AfterStep, brisk, drive, engine, folders, runtime, settled},
     load::endpoints,
     up::Up,
 };
@@ -17,7 +17,7 @@ use crate::common::{
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
 async fn form(up: &Up) -> World {
-    drive(up, brisk(), CHANGE_TIMEOUT, |_, _, _| Then::GoOn, settled(3)).await
+    drive(up, brisk(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await
 }
 
 fn resize(up: &Up, size: u8) {
@@ -45,9 +45,9 @@ fn an_add_with_a_lost_response_is_not_repeated() {
             let lost = |_: &World, step: &Step, result: &Result<(), _>| match step {
                 Step::AddLearner { .. } if result.is_ok() => {
                     adds += 1;
-                    if adds == 1 { Then::Crash } else { Then::GoOn }
+                    if adds == 1 { AfterStep::Crash } else { AfterStep::Continue }
                 }
-                _ => Then::GoOn,
+                _ => AfterStep::Continue,
             };
             let world = drive(&up, brisk(), CHANGE_TIMEOUT, lost, settled(5)).await;
             assert_eq!(adds, 2, "{minor}: each new member is added exactly once");
@@ -64,7 +64,11 @@ fn adding_the_same_learner_twice_is_idempotent() {
         form(&up).await;
         resize(&up, 5);
         let stop = |_: &World, step: &Step, result: &Result<(), _>| {
-            if matches!(step, Step::AddLearner { .. }) && result.is_ok() { Then::Stop } else { Then::GoOn }
+            if matches!(step, Step::AddLearner { .. }) && result.is_ok() {
+                AfterStep::Stop
+            } else {
+                AfterStep::Continue
+            }
         };
         let world = drive(&up, brisk(), CHANGE_TIMEOUT, stop, |_, _| false).await;
         let place = world.incarnations.iter().find(|member| member.admission.is_none()).unwrap();
@@ -80,7 +84,7 @@ fn adding_the_same_learner_twice_is_idempotent() {
         let (world, _) = operator.observe().await.unwrap();
         let Membership::Known(list) = world.membership else { panic!("no member list") };
         assert_eq!(list.iter().filter(|member| member.learner).count(), 1);
-        drive(&up, brisk(), CHANGE_TIMEOUT, |_, _, _| Then::GoOn, settled(5)).await;
+        drive(&up, brisk(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(5)).await;
     });
 }
 
@@ -105,7 +109,7 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
         assert_eq!(failure.class, Class::Ambiguous, "{failure}");
         // After the killed members restart, the removal commits if the old leader is elected, and is dropped
         // if another member is. Either way the cluster recovers.
-        let world = drive(&up, brisk(), CHANGE_TIMEOUT, |_, _, _| Then::GoOn, settled(3)).await;
+        let world = drive(&up, brisk(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         let stayed = world.incarnations.iter().any(|member| member.name == gone.name);
         println!(
             "the removal {}",
@@ -134,7 +138,7 @@ fn a_learner_that_never_catches_up_is_replaced() {
                 Step::Remove { id, .. } if result.is_ok() => removed.push(*id),
                 _ => {}
             }
-            Then::GoOn
+            AfterStep::Continue
         };
         let world = drive(&up, policy, CHANGE_TIMEOUT, freeze, settled(5)).await;
         let frozen = frozen.unwrap();
@@ -160,9 +164,9 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
                 std::fs::remove_dir_all(up.member_dir(&name.0)).unwrap();
                 deleted = Some(name.clone());
                 // Recovery must not depend on the operator's in-memory state.
-                return Then::Crash;
+                return AfterStep::Crash;
             }
-            Then::GoOn
+            AfterStep::Continue
         };
         let world = drive(&up, brisk(), CHANGE_TIMEOUT, delete, settled(5)).await;
         let Membership::Known(list) = world.membership else { panic!("no member list") };
@@ -188,7 +192,7 @@ fn a_cluster_that_never_forms_starts_over_under_new_names() {
                 }
                 first.push(name.0.clone());
             }
-            Then::GoOn
+            AfterStep::Continue
         };
         let world = drive(&up, policy, CHANGE_TIMEOUT, freeze, settled(3)).await;
         assert_eq!(first.len(), 3);

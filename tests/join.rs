@@ -10,7 +10,7 @@ use crate::common::{
     SECONDS,
     etcd::{Cluster, Etcd, binary, wait_until},
     hosts::{assert_refused, succeeded},
-    in_process::{Then, brisk, drive, runtime},
+    in_process::{AfterStep, brisk, drive, runtime},
     load::{Load, connect, endpoints},
     old::{Etcdctl, Watcher, at, certificates, tls_flags},
     ports::free_port,
@@ -304,7 +304,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
         SECONDS(240),
         |world, step, result| {
             if result.is_err() {
-                return Then::GoOn;
+                return AfterStep::Continue;
             }
             retired.extend(matches!(step, Step::Retire { .. }).then(|| step.member().to_owned()));
             let new =
@@ -328,7 +328,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
             }
             let again = steps.last() == Some(&step.kind());
             steps.push(step.kind());
-            if again && *step == Step::ReleaseClaim { Then::GoOn } else { Then::Crash }
+            if again && *step == Step::ReleaseClaim { AfterStep::Continue } else { AfterStep::Crash }
         },
         |world, decision| (abandoned || *decision == Decision::Settled) && world.record.open_join().is_none(),
     ));

@@ -10,7 +10,7 @@ use quorate_plan::{Step, World, version::Minor};
 
 use crate::common::{
     etcd::binary,
-    in_process::{Then, brisk, drive, runtime, settled},
+    in_process::{AfterStep, brisk, drive, runtime, settled},
     load::{Load, connect_with, endpoints},
     old::{Etcdctl, Watcher},
     up::Up,
@@ -183,7 +183,7 @@ fn space_is_made_by_an_operator_that_ends_after_each_step() {
     let mut steps = BTreeSet::new();
     let crash = |_: &World, step: &Step, _: &Result<(), StepError>| {
         steps.insert(step.kind());
-        Then::Crash
+        AfterStep::Crash
     };
     runtime().block_on(drive(&up, brisk(), LIMIT, crash, settled(3)));
     assert!(steps.is_superset(&["Compact", "Defragment", "MoveLeader", "DisarmNospace"].into()), "{steps:?}");

@@ -19,7 +19,7 @@ mod schema;
 use std::{collections::BTreeSet, ops::Range};
 
 use cases::{Case, Verdict};
-use crd::Definition;
+use crd::Crd;
 use proptest::{prelude::*, sample::select};
 use quorate_api::{manifest, validate};
 use quorate_plan::options::REFUSED_FLAGS;
@@ -36,13 +36,13 @@ fn quorates_validation_gives_the_expected_verdicts() {
 
 #[test]
 fn the_crd_gives_the_expected_verdicts() {
-    let definition = Definition::new();
+    let definition = Crd::new();
     judge_all(|case| definition.verdict(case), |verdict| matches!(verdict, Verdict::Refused(_)));
 }
 
 #[test]
 fn every_crd_rule_rejects_some_case() {
-    let definition = Definition::new();
+    let definition = Crd::new();
     let heard: BTreeSet<String> = cases::all().iter().flat_map(|case| definition.verdict(case)).collect();
     let mut messages = BTreeSet::new();
     collect_messages(&definition.schema, &mut messages);
@@ -63,7 +63,7 @@ fn a_cluster_cannot_be_renamed() {
         "{}",
         problems[0]
     );
-    let definition = Definition::new();
+    let definition = Crd::new();
     let object = |name| yaml::from_str(&sample(name, "{size: 3}")).unwrap();
     let said = definition.judge(&object("two"), Some(&object("one")));
     assert!(said.iter().any(|message| message.contains("metadata.name cannot be changed")), "{said:?}");
@@ -79,7 +79,7 @@ fn a_volume_size_that_was_not_applied_can_be_reverted() {
         }]});
         object
     };
-    let definition = Definition::new();
+    let definition = Crd::new();
     let judge = |reason| definition.judge(&object("1Gi", reason), Some(&object("100Ti", reason)));
     assert!(judge("NotApplied").is_empty(), "{:?}", judge("NotApplied"));
     assert!(judge("Applied").concat().contains("a volume cannot shrink"));
@@ -131,7 +131,7 @@ proptest! {
 
     #[test]
     fn both_agree_on_random_changes(before in any_spec(), after in any_spec()) {
-        let definition = Definition::shared();
+        let definition = Crd::shared();
         for (old, new) in [(None, &before), (None, &after), (Some(&before), &after)] {
             let case = Case {
                 name: "demo".into(),
@@ -225,7 +225,7 @@ fn own_verdict(case: &Case) -> Errors {
     problems.iter().map(ToString::to_string).collect()
 }
 
-impl Definition {
+impl Crd {
     fn verdict(&self, case: &Case) -> Errors {
         let object =
             |spec: &str| yaml::from_str::<Value>(&case.manifest(spec)).map_err(|error| error.to_string());

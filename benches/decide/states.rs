@@ -4,10 +4,10 @@ use quorate_plan::{ClusterState, Incarnation, Membership, Process, Record, World
 
 use super::worlds::{admission, ago, cluster, learner, listed, member, none, place};
 
-type Make = fn(u64) -> World;
+type WorldBuilder = fn(u64) -> World;
 
 /// The name of each state, and a function that builds it for a desired cluster size.
-pub const ALL: [(&str, Make); 9] = [
+pub const ALL: [(&str, WorldBuilder); 9] = [
     ("no members", |size| none(size.cast_signed())),
     ("bootstrap, members created", |size| founding(size, place)),
     ("bootstrap, members starting", |size| founding(size, |serial| starting(serial, size))),

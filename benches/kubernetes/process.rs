@@ -19,7 +19,7 @@ pub fn restart() {
 
 /// The resource usage of an operator process.
 #[derive(Debug, Clone, Copy)]
-pub struct Used {
+pub struct ResourceUsage {
     /// The peak resident memory, in KiB.
     pub peak: u64,
     /// The CPU time since the process started, in hundredths of a second.
@@ -27,13 +27,13 @@ pub struct Used {
 }
 
 /// Returns the usage of the operator process with the most CPU time, which is the leading replica.
-pub fn used() -> Used {
+pub fn used() -> ResourceUsage {
     let processes = fs::read_dir("/proc").unwrap().filter_map(|entry| Some(entry.ok()?.path()));
     let all = processes.filter_map(|process| of(&process));
     all.max_by_key(|used| used.ticks).expect("no operator process is running on this machine")
 }
 
-fn of(process: &Path) -> Option<Used> {
+fn of(process: &Path) -> Option<ResourceUsage> {
     let command = fs::read(process.join("cmdline")).ok()?;
     if !command.starts_with(b"/quorate\0operator") {
         return None;
@@ -42,7 +42,7 @@ fn of(process: &Path) -> Option<Used> {
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     let stat = fs::read_to_string(process.join("stat")).ok()?;
     let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
-    Some(Used {
+    Some(ResourceUsage {
         peak: peak.trim().trim_end_matches(" kB").trim().parse().ok()?,
         ticks: fields[11].parse::<u64>().ok()? + fields[12].parse::<u64>().ok()?,
     })

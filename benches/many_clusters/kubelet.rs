@@ -18,7 +18,7 @@ use super::{
     NAMESPACE,
     pods::Pods,
     serve,
-    watches::{Seen, uid},
+    watches::{WatchEvent, uid},
 };
 
 /// The first two octets of the Pod addresses. All of 127.0.0.0/8 is local, and this range is unlikely to be
@@ -34,7 +34,7 @@ struct RunningPod {
 }
 
 /// Handles watch events until the channel is closed.
-pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<Seen>) {
+pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>) {
     let node: Node = serde_json::from_value(json!({ "metadata": { "name": NODE } })).unwrap();
     Api::all(client.clone()).create(&PostParams::default(), &node).await.unwrap();
     let simulated = Arc::new(Pods::default());
@@ -101,7 +101,7 @@ where
 }
 
 /// Returns a Pod's cluster name and the guard's assignment.
-fn assignment(seen: &Seen) -> (String, Assignment) {
+fn assignment(seen: &WatchEvent) -> (String, Assignment) {
     let environment = seen.field("/spec/containers/0/env").and_then(Value::as_array).into_iter().flatten();
     let told = environment.filter(|one| one["name"] == ASSIGNMENT).find_map(|one| one["value"].as_str());
     let assignment =

@@ -35,7 +35,7 @@ mod watches;
 
 use report::{Report, busy::busy};
 use rustix::process::{Resource, getrlimit, setrlimit};
-use server::Programs;
+use server::ServerBinaries;
 
 /// The namespace of all objects.
 const NAMESPACE: &str = "many";
@@ -50,7 +50,7 @@ fn main() {
     }
     let mut report = Report::open();
     report.paragraph("### Many clusters on Kubernetes");
-    let programs = match Programs::find() {
+    let programs = match ServerBinaries::find() {
         Ok(programs) => programs,
         Err(why) => return report.paragraph(&format!("not measured: {why}")),
     };

@@ -16,7 +16,7 @@ use super::{
     edits::Edits,
     kubelet,
     operator::{Operator, Reading},
-    server::{Programs, Server},
+    server::{Server, ServerBinaries},
     watches::Watches,
 };
 
@@ -49,7 +49,7 @@ pub struct Measured {
 }
 
 /// Runs all measurements with `count` clusters.
-pub async fn measure(programs: &Programs, count: usize) -> Measured {
+pub async fn measure(programs: &ServerBinaries, count: usize) -> Measured {
     let server = Server::start(programs).await;
     let client = server.client().await;
     prepare(&client).await;

@@ -21,12 +21,12 @@ const TOKEN: &str = "many-clusters";
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The paths of the etcd and kube-apiserver binaries.
-pub struct Programs {
+pub struct ServerBinaries {
     etcd: PathBuf,
     api_server: PathBuf,
 }
 
-impl Programs {
+impl ServerBinaries {
     /// Finds the binaries, or returns an error that names the missing one.
     pub fn find() -> Result<Self, String> {
         let cache = std::env::var_os("XDG_CACHE_HOME")
@@ -63,7 +63,7 @@ pub struct Server {
 
 impl Server {
     /// Starts etcd and the API server, and waits until they are ready.
-    pub async fn start(programs: &Programs) -> Self {
+    pub async fn start(programs: &ServerBinaries) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path();
         let [client, peer, port] = free_ports();

@@ -30,7 +30,7 @@ const EDIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A watch event.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct WatchEvent {
     /// Whether the object was deleted.
     pub gone: bool,
     /// When the event was received.
@@ -38,7 +38,7 @@ pub struct Seen {
     pub object: Arc<DynamicObject>,
 }
 
-impl Seen {
+impl WatchEvent {
     pub fn kind(&self) -> &str {
         self.object.types.as_ref().map_or("", |types| &types.kind)
     }
@@ -61,7 +61,7 @@ fn holds(object: &DynamicObject, condition: &str) -> bool {
 
 /// The watches, and the latest version of each object.
 pub struct Watches {
-    events: broadcast::Sender<Seen>,
+    events: broadcast::Sender<WatchEvent>,
     latest: Mutex<HashMap<(String, String), Arc<DynamicObject>>>,
 }
 
@@ -70,7 +70,7 @@ impl Watches {
     pub fn start(
         tasks: &mut JoinSet<()>,
         client: &Client,
-        kubelet: mpsc::UnboundedSender<Seen>,
+        kubelet: mpsc::UnboundedSender<WatchEvent>,
     ) -> Arc<Self> {
         let watches = Arc::new(Self { events: broadcast::channel(BACKLOG).0, latest: Mutex::default() });
         for kind in [
@@ -86,7 +86,7 @@ impl Watches {
         watches
     }
 
-    async fn follow(self: Arc<Self>, api: Api<DynamicObject>, kubelet: mpsc::UnboundedSender<Seen>) {
+    async fn follow(self: Arc<Self>, api: Api<DynamicObject>, kubelet: mpsc::UnboundedSender<WatchEvent>) {
         let mut events = watcher(api, watcher::Config::default()).default_backoff().boxed();
         loop {
             let (gone, object) = match events.try_next().await {
@@ -97,7 +97,7 @@ impl Watches {
                 Ok(Some(_)) | Err(_) => continue,
                 Ok(None) => return,
             };
-            let seen = Seen { gone, at: Instant::now(), object: Arc::new(object) };
+            let seen = WatchEvent { gone, at: Instant::now(), object: Arc::new(object) };
             let key = (seen.kind().to_owned(), seen.object.name_any());
             let mut latest = self.latest.lock().unwrap();
             match gone {
@@ -148,7 +148,7 @@ impl Watches {
     pub async fn after(
         &self,
         edit: impl Future<Output = kube::Result<()>>,
-        matches: impl Fn(&Seen) -> bool,
+        matches: impl Fn(&WatchEvent) -> bool,
     ) -> Option<Duration> {
         let mut events = self.events.subscribe();
         let began = Instant::now();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    measurements::Tally,
+    measurements::Measurements,
     report::{Report, ms, process::mib, s},
 };
 
@@ -11,8 +11,8 @@ use super::{
 #[derive(Default)]
 pub struct Budget {
     pub three_ready: Vec<Duration>,
-    pub baseline: Vec<Tally>,
-    pub planned: Vec<Tally>,
+    pub baseline: Vec<Measurements>,
+    pub planned: Vec<Measurements>,
     pub lost: usize,
     pub replaced: Vec<Duration>,
     pub idle_cpu: Vec<f64>,
@@ -41,11 +41,11 @@ impl Budget {
                 format!("{}; {within} of {} runs within the limit", s(*slowest), self.three_ready.len());
             row("three ready members", s(THREE_READY), measured, *slowest <= THREE_READY);
         }
-        if let Some(longest) = self.planned.iter().map(Tally::longest).max() {
-            let quiet = self.baseline.iter().map(Tally::longest).max().unwrap_or_default();
+        if let Some(longest) = self.planned.iter().map(Measurements::longest).max() {
+            let quiet = self.baseline.iter().map(Measurements::longest).max().unwrap_or_default();
             let measured = format!("{}; {} without any change", ms(longest), ms(quiet));
             row("gap in a planned change", ms(GAP), measured, longest <= GAP);
-            let sum = |of: fn(&Tally) -> usize| self.planned.iter().map(of).sum::<usize>();
+            let sum = |of: fn(&Measurements) -> usize| self.planned.iter().map(of).sum::<usize>();
             let (puts, first, failed) = (sum(|t| t.puts), sum(|t| t.first_failed), sum(|t| t.failed));
             // There are dozens of changes of a few seconds each. A client sees the total, so the target
             // applies to the total, and the worst change is shown for reference.

@@ -42,8 +42,8 @@ pub fn under_load(up: &Up, change: impl FnOnce(&Up)) -> Run {
 /// A table with a baseline row and a row for each kind of change.
 #[derive(Default)]
 pub struct Rows {
-    pub baseline: Tally,
-    pub changes: Vec<(String, Tally)>,
+    pub baseline: Measurements,
+    pub changes: Vec<(String, Measurements)>,
 }
 
 impl Rows {
@@ -59,7 +59,7 @@ impl Rows {
     pub fn add(&mut self, name: &str, run: Run) {
         eprintln!("{name}: {}", run.1);
         let at = self.changes.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
-            self.changes.push((name.to_owned(), Tally::default()));
+            self.changes.push((name.to_owned(), Measurements::default()));
             self.changes.len() - 1
         });
         self.changes[at].1.add(run);
@@ -74,7 +74,7 @@ impl Rows {
 
 /// All runs of one row.
 #[derive(Default)]
-pub struct Tally {
+pub struct Measurements {
     pub took: Vec<Duration>,
     pub gaps: Vec<Duration>,
     pub puts: usize,
@@ -110,7 +110,7 @@ impl Meter {
     }
 }
 
-impl Tally {
+impl Measurements {
     fn add(&mut self, (took, outcome, impact): Run) {
         self.took.push(took);
         self.impacts.push(impact);
@@ -148,7 +148,7 @@ impl Tally {
     }
 }
 
-/// The columns of [`Tally::row`], after the first.
+/// The columns of [`Measurements::row`], after the first.
 const HEAD: [&str; 9] = [
     "duration",
     "gap p50",

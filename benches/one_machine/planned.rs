@@ -13,7 +13,7 @@ use super::{
     common::{
         SECONDS,
         etcd::Binary,
-        in_process::{Then, brisk, drive, runtime, settled},
+        in_process::{AfterStep, brisk, drive, runtime, settled},
         leader::{lead_by_oldest, lead_by_youngest},
         load::Load,
         readiness::Watch,
@@ -131,7 +131,7 @@ fn renewal(binary: &Binary) -> Run {
     let up = Up::prepare(binary, 3);
     up.write_spec(&format!("{{size: 3, version: {}}}", binary.version));
     let policy = || Policy { leaf_life: LIFE, ..brisk() };
-    let go_on = |_: &_, _: &_, _: &_| Then::GoOn;
+    let go_on = |_: &_, _: &_, _: &_| AfterStep::Continue;
     let term = |world: &World| {
         let reports = world.incarnations.iter().filter_map(|one| one.report.as_ref());
         reports.map(|report| report.term).max().unwrap_or_default()

@@ -25,7 +25,7 @@ use report::{Report, ms, quantile, s};
 use stage::{
     engine::{Engine, Run, id_of},
     eventually,
-    process::Program,
+    process::RegistratorProcess,
     registry::{Registry, Watcher},
 };
 
@@ -35,7 +35,7 @@ const PREFIX: &str = "/registrator/";
 
 struct Bench {
     // Declared first, so that the process is dropped before the directory that holds its log.
-    program: Option<Program>,
+    program: Option<RegistratorProcess>,
     engine: Engine,
     registry: Registry,
     etcd: Cluster,
@@ -58,8 +58,13 @@ impl Bench {
         let uri =
             format!("etcd://{}/registrator", self.etcd.members[0].client_url.trim_start_matches("http://"));
         let began = Instant::now();
-        self.program =
-            Some(Program::start(program, self.etcd.folder.path(), &self.engine.host(), &[&uri], &[]));
+        self.program = Some(RegistratorProcess::start(
+            program,
+            self.etcd.folder.path(),
+            &self.engine.host(),
+            &[&uri],
+            &[],
+        ));
         let there = async || {
             let options = etcd_client::GetOptions::new().with_prefix().with_count_only();
             let found = self.registry.client.kv_client().get(PREFIX, Some(options)).await.unwrap();

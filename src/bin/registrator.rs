@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use quorate_registrator::{
-    cli::{self, Asked, Settings},
+    cli::{self, Invocation, Settings},
     run::run,
 };
 use quorate_telemetry::logs;
@@ -13,11 +13,11 @@ fn main() -> ExitCode {
     let arguments: Vec<String> =
         std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
     match cli::parse(&arguments, &|name| std::env::var(name).ok()) {
-        Ok(Asked::Version) => {
+        Ok(Invocation::Version) => {
             println!("quorate-registrator {}", env!("CARGO_PKG_VERSION"));
             ExitCode::SUCCESS
         }
-        Ok(Asked::Run(settings)) => start(*settings),
+        Ok(Invocation::Run(settings)) => start(*settings),
         Err(refusal) => {
             eprintln!("{}", refusal.message);
             ExitCode::from(refusal.code)
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
 }
 
 fn start(settings: Settings) -> ExitCode {
-    logs::init(settings.log_format, logs::Above::default());
+    logs::init(settings.log_format, logs::LogWriter::default());
     tracing::info!("Starting registrator {} ...", env!("CARGO_PKG_VERSION"));
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

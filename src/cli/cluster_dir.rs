@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use quorate_api::{API_VERSION, KIND, manifest::Manifest};
-use quorate_hosts::process::{cluster_dir::Folder, lock::Lock, manifest::follow, setup, state::RecordFile};
+use quorate_hosts::process::{
+    cluster_dir::ClusterDir, lock::Lock, manifest::follow, setup, state::RecordFile,
+};
 use quorate_util::files;
 use serde_json::json;
 
@@ -14,7 +16,7 @@ use super::{
 
 /// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec.
 pub(super) fn open(
-    folder: &Folder,
+    folder: &ClusterDir,
     (text, manifest): &(String, Manifest),
     file: Option<&Path>,
 ) -> Result<(Lock, RecordFile), CommandError> {
@@ -33,7 +35,7 @@ pub(super) fn open(
 /// Reads the manifest in `file`, or else the manifest in the cluster directory. If that one is unusable, a formed
 /// cluster gets its last accepted spec, so that a bad edit does not keep the members from starting after a reboot.
 pub(super) fn read_manifest(
-    folder: &Folder,
+    folder: &ClusterDir,
     file: Option<&Path>,
 ) -> Result<(String, Manifest), CommandError> {
     if let Some(file) = file {
@@ -55,13 +57,13 @@ pub(super) fn read_manifest(
 }
 
 /// Returns the cluster record if the directory holds a cluster that has formed.
-pub(super) fn formed_record(folder: &Folder) -> Option<RecordFile> {
+pub(super) fn formed_record(folder: &ClusterDir) -> Option<RecordFile> {
     let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
     record.filter(|record| record.record.cluster_id.is_some())
 }
 
 /// Reads the manifest in the cluster directory.
-pub(super) fn read_own_manifest(folder: &Folder) -> Result<(String, Manifest), CommandError> {
+pub(super) fn read_own_manifest(folder: &ClusterDir) -> Result<(String, Manifest), CommandError> {
     let inside = folder.manifest();
     if !inside.exists() {
         let path = inside.display();
@@ -74,7 +76,7 @@ pub(super) fn read_own_manifest(folder: &Folder) -> Result<(String, Manifest), C
 
 /// Checks that the manifest is a valid update of the last accepted spec, and copies it into the directory.
 fn accept(
-    folder: &Folder,
+    folder: &ClusterDir,
     record: RecordFile,
     text: &str,
     manifest: &Manifest,
@@ -106,7 +108,7 @@ fn accept(
 }
 
 /// Fails if a local mode directory holds no cluster.
-pub(super) fn existing(folder: &Folder) -> Result<&Folder, CommandError> {
+pub(super) fn existing(folder: &ClusterDir) -> Result<&ClusterDir, CommandError> {
     if folder.record().exists() { Ok(folder) } else { Err(CommandError::no_cluster(folder)) }
 }
 
@@ -120,7 +122,7 @@ mod tests {
     #[test]
     fn an_edit_during_startup_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::new(dir.path());
+        let folder = ClusterDir::new(dir.path());
         let text = |size| {
             format!(
                 "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: {size}}}\n"

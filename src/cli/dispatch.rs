@@ -5,7 +5,7 @@ mod backup;
 use std::{env::args_os, path::Path, process};
 
 use clap::CommandFactory;
-use quorate_hosts::{hosts::admin::Admin, process::cluster_dir::Folder};
+use quorate_hosts::{hosts::admin::Admin, process::cluster_dir::ClusterDir};
 use quorate_plan::{ClusterSize, MemberName, join::JoinRequest, status::ClusterStatus};
 use quorate_telemetry::logs::LogFormat;
 
@@ -26,7 +26,7 @@ use super::{
     keys::{self, KeyCommand, access::Direct},
     kubernetes::{self, KubernetesKeys, KubernetesRestorer},
     manifest, manual, operator, report, requests, scratch, status,
-    target::Place::{Hosts, Kubernetes, Local},
+    target::Location::{Hosts, Kubernetes, Local},
     up, version,
 };
 
@@ -174,7 +174,7 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
-    let folder = Folder::new(&args.dir.dir);
+    let folder = ClusterDir::new(&args.dir.dir);
     let wanted = match file {
         // A dry run checks the manifest itself, so no earlier spec stands in for it.
         None if args.dry_run => cluster_dir::read_own_manifest(&folder)?,
@@ -193,13 +193,13 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
         let admin = Admin::open(folder)?;
         return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
     }
-    let wanted = cluster_dir::read_manifest(&Folder::new(&dir.dir), args.file.as_deref())?;
+    let wanted = cluster_dir::read_manifest(&ClusterDir::new(&dir.dir), args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
     match matches!(dir.place(), Hosts(_)) || manifest::hosts(&wanted.0, file)?.is_some() {
         true => hosts::restore_new(dir, args, file, &wanted).await,
         false => {
             restore::run(
-                LocalRestorer::new(Folder::new(&dir.dir), wanted, args.file.as_deref(), &args.place),
+                LocalRestorer::new(ClusterDir::new(&dir.dir), wanted, args.file.as_deref(), &args.place),
                 args,
             )
             .await

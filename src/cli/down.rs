@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use quorate_hosts::process::{
     Members,
     binaries::Binaries,
-    cluster_dir::Folder,
+    cluster_dir::ClusterDir,
     lock::{Lock, LockError},
     requests, restore, setup,
 };
@@ -28,7 +28,7 @@ pub(super) const DURING_MIGRATION: &str = "a migration is in progress: these mem
                                            to remove them";
 
 pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandError> {
-    let folder = Folder::new(&dir.dir);
+    let folder = ClusterDir::new(&dir.dir);
     if !folder.record().exists() && !folder.members().exists() {
         return Err(CommandError::no_cluster(&folder));
     }
@@ -49,7 +49,7 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
     exit::print("stopped all members and kept their data; run `quorate up` to start them again\n")
 }
 
-async fn take_lock(folder: &Folder) -> Result<Lock, CommandError> {
+async fn take_lock(folder: &ClusterDir) -> Result<Lock, CommandError> {
     let take = async || match Lock::take(folder) {
         Err(LockError::Held { .. }) => {
             Ok(ControlFlow::Continue("`quorate up` has not exited; check its log".into()))

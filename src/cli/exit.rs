@@ -5,7 +5,7 @@ use std::{
     io::{self, Write},
 };
 
-use quorate_hosts::{hosts::HostsError, process::cluster_dir::Folder, restorer::RestorerError};
+use quorate_hosts::{hosts::HostsError, process::cluster_dir::ClusterDir, restorer::RestorerError};
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
 use quorate_plan::restore::Refusal;
@@ -79,7 +79,7 @@ impl CommandError {
         Self::new(ExitCode::Failed, message.to_string())
     }
 
-    pub(super) fn no_cluster(folder: &Folder) -> Self {
+    pub(super) fn no_cluster(folder: &ClusterDir) -> Self {
         let root = folder.root().display();
         let message = format!("no cluster found in {root}; specify the cluster directory with --dir");
         Self::new(ExitCode::NotFound, message)

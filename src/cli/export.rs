@@ -10,7 +10,7 @@ use quorate_hosts::{
         admin::Admin,
         host_dir::{AGENT, PROGRAMS},
     },
-    process::{cluster_dir::Folder, tls::read_authorities},
+    process::{cluster_dir::ClusterDir, tls::read_authorities},
 };
 use quorate_join::authority_files;
 use quorate_pki::{Authorities, Password};
@@ -120,7 +120,7 @@ impl Export {
 }
 
 /// Builds the export of a cluster in local mode.
-pub(super) async fn of_local(folder: &Folder) -> Result<Export, CommandError> {
+pub(super) async fn of_local(folder: &ClusterDir) -> Result<Export, CommandError> {
     let authorities = Sides {
         peer: read_authorities(folder, Side::Peer)?,
         client: read_authorities(folder, Side::Client)?,
@@ -136,14 +136,14 @@ pub(super) async fn of_hosts(admin: &Admin) -> Result<Export, CommandError> {
         .map(|host| (host.name.clone(), format!("ssh {}", quoted(host.ssh.clone().unwrap_or(host.host())))))
         .collect();
     let logs_in = replica.register.has_adopted_login() || replica.register.has_optional_client_certificates();
-    build(admin, &Folder::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts, logs_in).await
+    build(admin, &ClusterDir::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts, logs_in).await
 }
 
 /// Builds an export. `folder` holds the members' directories, and `hosts` has the SSH command for each host.
 /// `logs_in` tells whether an adoption has created the admin user.
 async fn build(
     cluster: &impl Direct,
-    folder: &Folder,
+    folder: &ClusterDir,
     authorities: Sides<Authorities>,
     hosts: BTreeMap<String, String>,
     logs_in: bool,

@@ -13,7 +13,7 @@ use quorate_member::{
         protocol::{ASSIGNMENT, Assignment, CERTIFICATES, GUARD_PORT, POD_FOLDER, VOLUME},
     },
 };
-use quorate_telemetry::logs::{self, Above, LogFormat};
+use quorate_telemetry::logs::{self, LogFormat, LogWriter};
 
 use super::{CommandError, exit::note};
 
@@ -88,7 +88,7 @@ impl RunArgs {
 
 /// Runs the guard and exits the process with the guard's exit code.
 pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandError> {
-    logs::init(format, Above::default());
+    logs::init(format, LogWriter::default());
     let code = guard::run(args.setup()).await?;
     // Exit immediately: a DNS lookup that hangs in the resolver must not delay the Pod's termination.
     std::process::exit(i32::from(code))

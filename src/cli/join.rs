@@ -1,7 +1,7 @@
 //! The inspection with which `quorate up` starts a migration.
 
 use quorate_api::manifest::Manifest;
-use quorate_hosts::process::{cluster_dir::Folder, tls::ensure_password};
+use quorate_hosts::process::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_join::{Access, Inspection, Joiner};
 
 use super::exit::CommandError;
@@ -9,7 +9,7 @@ use super::exit::CommandError;
 /// Inspects the source cluster that the manifest refers to. `local` sets [`Joiner::local`].
 pub(super) async fn inspect_source<'m>(
     manifest: &'m Manifest,
-    folder: &Folder,
+    folder: &ClusterDir,
     local: bool,
 ) -> Result<(Joiner<'m>, Inspection, Access), CommandError> {
     let spec = manifest.spec.join().cloned().unwrap_or_default();

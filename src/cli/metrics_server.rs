@@ -4,7 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use quorate_hosts::process::Failures;
 use quorate_plan::status::OptionalPart;
-use quorate_telemetry::http::{self, Program};
+use quorate_telemetry::http::{self, Monitored};
 use tokio::{net::TcpListener, time::sleep};
 use tracing::warn;
 
@@ -14,7 +14,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Serves `pages` whenever `bind` succeeds, and reports its error in `failures` otherwise.
 pub(super) async fn serve(
     bind: impl AsyncFn() -> Result<TcpListener, String>,
-    pages: impl Program + Clone,
+    pages: impl Monitored + Clone,
     failures: &Failures,
 ) -> Infallible {
     loop {

@@ -13,7 +13,7 @@ use quorate_kubernetes::{
 use quorate_telemetry::{
     health::{Health, Stage},
     http,
-    logs::{self, Above, LogFormat},
+    logs::{self, LogFormat, LogWriter},
     metrics::Metrics,
 };
 use quorate_util::shutdown::StopSignals;
@@ -71,7 +71,7 @@ fn count(text: &str) -> Result<usize, &'static str> {
 }
 
 pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), CommandError> {
-    logs::init(format, Above(None));
+    logs::init(format, LogWriter(None));
     let open_files = environment::raise_open_file_limit();
     let mut signals = StopSignals::listen()?;
     let metrics = Arc::new(Metrics::of_operator());

@@ -8,16 +8,16 @@ use super::{
     client::{Client, Receipt, Request, wait},
     exit::{self, CommandError},
     kubernetes::KubernetesClient,
-    target::Place,
+    target::Location,
 };
 
 impl Target {
     /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
     pub(super) async fn client(&self, name: Option<&str>) -> Result<Box<dyn Client>, CommandError> {
         Ok(match self.place() {
-            Place::Local(folder) => Box::new(folder),
-            Place::Hosts(folder) => Box::new(Admin::open(folder)?),
-            Place::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
+            Location::Local(folder) => Box::new(folder),
+            Location::Hosts(folder) => Box::new(Admin::open(folder)?),
+            Location::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
         })
     }
 }

@@ -6,15 +6,15 @@ use std::{
     path::Path,
 };
 
-use quorate_hosts::process::{restore::clear_abandoned, work_dir::Work};
+use quorate_hosts::process::{restore::clear_abandoned, work_dir::WorkDir};
 use uuid::Uuid;
 
-use super::{Target, exit::CommandError, target::Place};
+use super::{Target, exit::CommandError, target::Location};
 
 const PREFIX: &str = "quorate-";
 
 /// Creates a directory in `TMPDIR` that only its owner can read.
-pub(super) fn temporary() -> Result<Work, CommandError> {
+pub(super) fn temporary() -> Result<WorkDir, CommandError> {
     let dir = std::path::absolute(std::env::temp_dir())?.join(format!("{PREFIX}{}", Uuid::new_v4().simple()));
     DirBuilder::new().mode(0o700).create(&dir).map_err(|error| {
         CommandError::failed(format!(
@@ -22,19 +22,19 @@ pub(super) fn temporary() -> Result<Work, CommandError> {
             dir.display()
         ))
     })?;
-    Ok(Work::begin(dir)?)
+    Ok(WorkDir::begin(dir)?)
 }
 
 /// Deletes what this user's killed commands have left in `TMPDIR` and in the cluster directory.
 pub(super) fn clear(target: &Target) {
     let temporary = std::path::absolute(std::env::temp_dir()).and_then(fs::read_dir);
     for entry in temporary.into_iter().flatten().flatten().filter(|entry| is_used_temporary(&entry.path())) {
-        Work::clear_if_abandoned(entry.path());
+        WorkDir::clear_if_abandoned(entry.path());
     }
     match target.place() {
-        Place::Local(folder) => clear_abandoned(&folder),
-        Place::Hosts(folder) => Work::clear_if_abandoned(folder.scratch()),
-        Place::Kubernetes => {}
+        Location::Local(folder) => clear_abandoned(&folder),
+        Location::Hosts(folder) => WorkDir::clear_if_abandoned(folder.scratch()),
+        Location::Kubernetes => {}
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::stdout;
 
 use indicatif::HumanBytes;
-use quorate_hosts::process::{cluster_dir::Folder, lock::Lock};
+use quorate_hosts::process::{cluster_dir::ClusterDir, lock::Lock};
 use quorate_plan::{
     backups::Restorable,
     status::{ClusterStatus, Condition, ConditionType, MemberStatus, Reason, Role, SideStatus},
@@ -47,7 +47,7 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
 }
 
 /// Reads the status that `quorate up` last wrote.
-pub(super) fn read(folder: &Folder) -> Result<ClusterStatus, CommandError> {
+pub(super) fn read(folder: &ClusterDir) -> Result<ClusterStatus, CommandError> {
     let status = files::read_yaml(&folder.status())?;
     status.ok_or_else(|| {
         let root = folder.root().display();

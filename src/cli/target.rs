@@ -10,8 +10,8 @@ use clap::{
     parser::ValueSource,
 };
 use quorate_hosts::{
-    hosts::host_dir::{AGENT, HostFolder},
-    process::cluster_dir::Folder,
+    hosts::host_dir::{AGENT, HostDir},
+    process::cluster_dir::ClusterDir,
 };
 use quorate_kubernetes::admin::{Connection, Server};
 
@@ -46,9 +46,9 @@ pub struct Target {
 }
 
 /// Where a cluster is.
-pub(super) enum Place {
-    Local(Folder),
-    Hosts(HostFolder),
+pub(super) enum Location {
+    Local(ClusterDir),
+    Hosts(HostDir),
     Kubernetes,
 }
 
@@ -57,17 +57,17 @@ impl Dir {
     ///
     /// If the default directory does not exist, the agent's directory is tried, so that commands work on a
     /// host.
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> Location {
         let unnamed = self.dir == Path::new(DEFAULT_DIR) && !self.dir.is_dir();
-        HostFolder::at(if unnamed { Path::new(AGENT) } else { &self.dir })
-            .map_or_else(|| Place::Local(Folder::new(&self.dir)), Place::Hosts)
+        HostDir::at(if unnamed { Path::new(AGENT) } else { &self.dir })
+            .map_or_else(|| Location::Local(ClusterDir::new(&self.dir)), Location::Hosts)
     }
 }
 
 impl Target {
     /// Returns where the cluster is.
-    pub(super) fn place(&self) -> Place {
-        if self.on_kubernetes { Place::Kubernetes } else { self.dir.place() }
+    pub(super) fn place(&self) -> Location {
+        if self.on_kubernetes { Location::Kubernetes } else { self.dir.place() }
     }
 
     /// Returns a client for the API server that the flags select. Makes no API call.
@@ -243,7 +243,7 @@ mod tests {
             ("quorate scale 5", false),
             ("kubectl-quorate scale 5 --wait", true),
         ] {
-            assert_eq!(matches!(target(line).place(), Place::Kubernetes), kubernetes, "{line}");
+            assert_eq!(matches!(target(line).place(), Location::Kubernetes), kubernetes, "{line}");
         }
     }
 

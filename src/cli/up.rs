@@ -8,7 +8,7 @@ use quorate_hosts::{
     daemon::{self, Update},
     hosts::changes,
     process::{
-        ProcessPlatform, binaries::Binaries, cluster_dir::Folder, logins::Logins, manifest::follow,
+        ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, logins::Logins, manifest::follow,
         restore::clear_abandoned, setup, state::RecordFile,
     },
     restorer::local::Cluster,
@@ -17,7 +17,7 @@ use quorate_pki::Password;
 use quorate_plan::Record;
 use quorate_telemetry::{
     health::Health,
-    logs::{self, Above, LogFormat},
+    logs::{self, LogFormat, LogWriter},
     metrics::Metrics,
 };
 use quorate_util::{
@@ -46,7 +46,7 @@ pub(super) async fn run(
     wanted: (String, Manifest),
     format: LogFormat,
 ) -> Result<(), CommandError> {
-    let folder = Folder::new(&args.dir.dir);
+    let folder = ClusterDir::new(&args.dir.dir);
     // A mistake in an optional part keeps only a new cluster from starting. For any other, the status reports it.
     let is_new = formed_record(&folder).is_none();
     if is_new {
@@ -74,7 +74,7 @@ pub(super) async fn run(
     }
 
     let mut view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);
-    logs::init(format, Above(view.as_ref().map(LiveView::lines)));
+    logs::init(format, LogWriter(view.as_ref().map(LiveView::lines)));
     let mut show = move |update: Update<'_>| match (&mut view, update) {
         (Some(view), Update::Status(status)) => view.show(status),
         (Some(view), Update::Stopping) => view.in_progress("stopping the members".into()),
@@ -101,7 +101,7 @@ pub(super) async fn run(
 /// Prints what `quorate up` would change, without creating or locking the directory.
 pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<(), CommandError> {
     let logins = check_logins(manifest)?;
-    let ((text, wanted), folder) = (manifest, Folder::new(&args.dir.dir));
+    let ((text, wanted), folder) = (manifest, ClusterDir::new(&args.dir.dir));
     let file = args.file.clone().unwrap_or_else(|| folder.manifest());
     match files::read_yaml::<RecordFile>(&folder.record())? {
         Some(record) => {
@@ -124,7 +124,11 @@ fn check_logins((text, manifest): &(String, Manifest)) -> Result<Logins<Password
     Logins::of_manifest(text, &manifest.name).map_err(|why| CommandError::refused(&[why]))
 }
 
-async fn begin_join(args: &UpArgs, manifest: &Manifest, folder: &Folder) -> Result<RecordFile, CommandError> {
+async fn begin_join(
+    args: &UpArgs,
+    manifest: &Manifest,
+    folder: &ClusterDir,
+) -> Result<RecordFile, CommandError> {
     let (joiner, old, access) = inspect_source(manifest, folder, true).await?;
     let (binaries, version) = (Binaries::find(&args.etcd).await?, joiner.check(&old, &access)?.join.version);
     binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;

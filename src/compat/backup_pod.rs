@@ -5,7 +5,7 @@ use quorate_api::{BackupPolicy, EtcdBackup, EtcdMember};
 use quorate_backup::compat::lineage_in_message;
 use quorate_kubernetes::{
     error::RenderError,
-    render::{Surroundings, backup_pod_with_lineage},
+    render::{RenderContext, backup_pod_with_lineage},
 };
 use quorate_plan::status::{ClusterStatus, ConditionType};
 
@@ -19,7 +19,7 @@ pub fn backup_pod_with_status(
     status: Option<&ClusterStatus>,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let restored = status.and_then(|status| status.get(ConditionType::Restored));
     let lineage = restored.map(|restored| lineage_in_message(&restored.message)).unwrap_or_default();

@@ -11,7 +11,7 @@ use quorate_hosts::{
         admin::{self, Admin},
         backups,
     },
-    process::{backups::BackupsFile, cluster_dir::Folder, state::RecordFile},
+    process::{backups::BackupsFile, cluster_dir::ClusterDir, state::RecordFile},
 };
 use quorate_plan::{
     backups::StoreCheck,
@@ -80,7 +80,7 @@ macro_rules! implement_released {
         }
     )+};
 }
-implement_released!(Admin, Folder);
+implement_released!(Admin, ClusterDir);
 
 /// Implements the current traits with the released ones.
 struct Adapter<'a, T>(&'a T);

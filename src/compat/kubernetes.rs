@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_kubernetes::{
-    cache::cached::{ClaimView, MemberView, PodView},
+    cache::cached::{MemberView, PodView, PvcView},
     platform::incarnation as current,
 };
 use quorate_member::guard::protocol::GuardState;
@@ -17,7 +17,7 @@ use quorate_plan::{
 pub struct Facts<'a> {
     pub member: &'a MemberView,
     pub pod: Option<&'a PodView>,
-    pub claim: Option<&'a ClaimView>,
+    pub claim: Option<&'a PvcView>,
     pub guard: Option<&'a GuardState>,
     pub ahead: Option<SignedDuration>,
     pub seen: Option<Timestamp>,

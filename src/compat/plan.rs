@@ -5,7 +5,7 @@ use quorate_plan::{
     self as plan, Decision, EtcdOptions, MemberName, Ruling,
     auth::AuthChange,
     compat::{Incarnation, World},
-    divergence::Question,
+    divergence::Comparison,
     restore::{Losses, Next, Refusal},
     status::ClusterStatus,
 };
@@ -31,7 +31,7 @@ pub fn agreed(world: &World) -> Option<Timestamp> {
 }
 
 /// Returns the comparison of the voters' data that is due, if any.
-pub fn due(world: &World, now: Timestamp) -> Option<Question> {
+pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     plan::comparison::due(&world.into(), now)
 }
 

@@ -7,7 +7,7 @@ use quorate_hosts::process::ProcessPlatform;
 use quorate_kubernetes::platform::cluster::KubernetesPlatform;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, MemberName, Recipe, Side, Step, Transport, auth::AuthStore, compat::World,
+    Admission, ClusterId, MemberName, MemberTemplate, Side, Step, Transport, auth::AuthStore, compat::World,
     join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 
@@ -20,7 +20,7 @@ macro_rules! with_operations {
             /// Records the first start of members.
             record_starts(members: &[MemberName]) -> ();
             /// Persists `serial`, then allocates the resources of a new member.
-            reserve(name: &MemberName, serial: u64, recipe: &Recipe, admission: Option<&Admission>) -> ();
+            reserve(name: &MemberName, serial: u64, recipe: &MemberTemplate, admission: Option<&Admission>) -> ();
             /// Creates a member on a volume left by a former cluster with this name.
             adopt(name: &MemberName, alone: bool, transport: &Transport) -> ();
             /// Records the bootstrap settings with which a member joins the cluster.
@@ -30,7 +30,7 @@ macro_rules! with_operations {
             /// Stops a member's process and keeps its data.
             stop(name: &MemberName) -> ();
             /// Recreates a member from another member template and keeps its data.
-            recreate(name: &MemberName, recipe: &Recipe) -> ();
+            recreate(name: &MemberName, recipe: &MemberTemplate) -> ();
             /// Starts saving a snapshot from a member.
             snapshot(name: &MemberName, to: Minor) -> ();
             /// Creates a CA for the cluster.

@@ -5,9 +5,9 @@ pub use quorate_api::{
     BackupStore, Bootstrap, ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate,
     ClientTls, DEFAULT_MODE, DataRequest, EmptyDir, EtcdBackup, EtcdBackupSpec, EtcdBackupStatus,
     EtcdCluster, EtcdClusterSpec, EtcdMember, EtcdMemberSpec, EtcdMemberStatus, EtcdSpec, EtcdUser,
-    EtcdUserSpec, EtcdUserStatus, ExternalCertificates, IssuerRef, JoinSecret, JoinSpec, KIND, Kept,
-    MaintenanceSpec, PeerTls, Quantity, Services, Storage, Tls, UserPassword, UserSecret, is_client_url,
-    permissions,
+    EtcdUserSpec, EtcdUserStatus, ExternalCertificates, IssuerRef, JoinSecret, JoinSpec, KIND,
+    MaintenanceSpec, PeerTls, PinnedDefaults as Kept, Quantity, Services, Storage, Tls, UserPassword,
+    UserSecret, is_client_url, permissions,
 };
 
 /// The `EtcdCluster` resource.

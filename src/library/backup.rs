@@ -1,10 +1,10 @@
 //! Takes, verifies and restores backups, and records the change log for point-in-time recovery.
 
 pub use quorate_backup::{
-    Alone, BackupError, ClusterCredentials, Encoding, Fetched, FindError, Flusher, Identities, Job, KeyError,
-    OnProgress, Origin, Outcome, PastState, Programs, Protection, RestoreError, Restored, SalvageError,
-    Salvaged, Seed, SelectError, Source, SourceError, ToolError, check, check_interval, check_store,
-    inventory, progress_text, restore, salvage, source, supervise,
+    BackupError, ClusterCredentials, Encoding, EtcdBinaries as Programs, Fetched, FindError, Flusher,
+    Identities, Job, KeyError, OnProgress, Origin, Outcome, PastState, Protection, RestoreError, Restored,
+    SalvageError, Salvaged, Seed, SelectError, Source, SourceError, TemporaryEtcd as Alone, ToolError, check,
+    check_interval, check_store, inventory, progress_text, restore, salvage, source, supervise,
 };
 
 /// Checks stored backups and the change log again, by restoring them.
@@ -19,7 +19,10 @@ pub mod in_pod {
 
 /// The layout of a backup store, and the backup manifest.
 pub mod layout {
-    pub use quorate_backup::layout::{ChoiceError, FORMAT, HashKv, Manifest, Owner, Place, Until, choose};
+    pub use quorate_backup::layout::{
+        BackupLocation as Place, ChoiceError, FORMAT, HashKv, Manifest, Owner, RecoveryTarget as Until,
+        choose,
+    };
 }
 
 /// The change log, which allows a cluster to be restored to any revision between backups.
@@ -39,7 +42,7 @@ pub mod pod {
 
 /// The change log recorder: watches a member and continuously writes its changes to the backup store.
 pub mod record {
-    pub use quorate_backup::record::{RecordError, Recorder, Told};
+    pub use quorate_backup::record::{RecordError, Recorder, RecorderProgress as Told};
 }
 
 /// Decides when a scheduled backup is due, and parses retention periods.

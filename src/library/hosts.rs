@@ -1,6 +1,6 @@
 //! The platform for several Linux hosts.
 
-pub use quorate_hosts::hosts::{HostsError, Wish};
+pub use quorate_hosts::hosts::{ChangeRequest as Wish, HostsError};
 
 /// Direct access to a cluster in local mode or on hosts, for work that is the same on both, such as a backup.
 pub mod access {
@@ -15,7 +15,7 @@ pub mod admin {
 
 /// The host agent, `quorate host run`.
 pub mod agent {
-    pub use quorate_hosts::hosts::agent::{Agent, Beside};
+    pub use quorate_hosts::hosts::agent::{Agent, BackgroundTask as Beside};
 }
 
 /// Backups in local mode and on hosts, on request and as `spec.backup` defines them.
@@ -33,7 +33,7 @@ pub mod changes {
 
 /// The directory of an agent or an administrator.
 pub mod folder {
-    pub use quorate_hosts::hosts::host_dir::{AGENT, HostFolder, PROGRAMS};
+    pub use quorate_hosts::hosts::host_dir::{AGENT, HostDir as HostFolder, PROGRAMS};
 }
 
 /// Reads the end of a member's logs, in local mode and on hosts.
@@ -46,8 +46,10 @@ pub mod protocol {
     pub use quorate_hosts::hosts::protocol::{HostReport, MemberReport};
 }
 
-/// The cluster state (`Register`): everything that is recorded about a multi-host cluster, and the rules for
+/// The stored state: everything that is recorded about a multi-host cluster, and the rules for
 /// choosing between two copies.
 pub mod register {
-    pub use quorate_hosts::hosts::stored_state::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp};
+    pub use quorate_hosts::hosts::stored_state::{
+        AgentId, HostEntry, MemberEntry, Replica, Stamp, StoredState as Register,
+    };
 }

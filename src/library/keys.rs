@@ -9,7 +9,7 @@ pub mod compare {
 
 /// Decides what a partial restore does with each difference, and groups its writes into transactions.
 pub mod plan {
-    pub use quorate_keys::plan::{Action, NoRoom, RESERVED, Rules, Summary, batches};
+    pub use quorate_keys::plan::{Action, NoSpace as NoRoom, RESERVED, Rules, Summary, batches};
 }
 
 /// Turns keys and values into text that is safe to print.

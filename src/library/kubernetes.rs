@@ -8,7 +8,7 @@ pub mod api_server {
     /// The connection to the API server.
     pub mod client {
         pub use quorate_kubernetes::api_server::client::{
-            Call, ConnectError, Silent, client, config, connect,
+            Call, ConnectError, DeadlineExceeded as Silent, client, config, connect,
         };
     }
 
@@ -19,7 +19,9 @@ pub mod api_server {
 
     /// All writes to the API server, and the uncached reads that precede destructive writes.
     pub mod writes {
-        pub use quorate_kubernetes::api_server::writes::{ApiWriter, OfMember, Remembered};
+        pub use quorate_kubernetes::api_server::writes::{
+            ApiWriter, CachedKind as Remembered, MemberObject as OfMember,
+        };
     }
 }
 
@@ -35,8 +37,8 @@ pub mod cache {
     /// Views: the parts of watched objects that are cached.
     pub mod cached {
         pub use quorate_kubernetes::cache::cached::{
-            ClaimView, ClusterView, ContainerView, Ended, MemberEntry, MemberView, ObjectView, PodView,
-            Readiness,
+            ClusterView, ContainerView, MemberEntry, MemberView, ObjectView, PodView, PvcView as ClaimView,
+            Readiness, Termination as Ended,
         };
     }
 
@@ -64,7 +66,9 @@ pub mod certificates {
 /// A path of 38b947e. Use `kubernetes::api_server::client`.
 #[doc(hidden)]
 pub mod client {
-    pub use quorate_kubernetes::api_server::client::{Call, ConnectError, Silent, client, connect};
+    pub use quorate_kubernetes::api_server::client::{
+        Call, ConnectError, DeadlineExceeded as Silent, client, connect,
+    };
 }
 
 /// The cluster, member, backup and user controllers, and the work queue that wakes them.
@@ -126,13 +130,13 @@ pub mod events {
 
     /// Decides which Events a reconcile pass produces.
     pub mod draft {
-        pub use quorate_kubernetes::events::draft::{EventDraft, Kind, Told};
+        pub use quorate_kubernetes::events::draft::{EventDraft, Kind, Reported as Told};
     }
 
     /// A path of 38b947e. Use `kubernetes::events::draft`.
     #[doc(hidden)]
     pub mod news {
-        pub use quorate_kubernetes::events::draft::{EventDraft as News, Kind, Told};
+        pub use quorate_kubernetes::events::draft::{EventDraft as News, Kind, Reported as Told};
     }
 }
 
@@ -149,7 +153,7 @@ pub mod guards {
 #[doc(hidden)]
 pub mod hands {
     pub use quorate_kubernetes::{
-        api_server::writes::{ApiWriter as Hands, OfMember, Remembered},
+        api_server::writes::{ApiWriter as Hands, CachedKind as Remembered, MemberObject as OfMember},
         error::CallError,
         labels::MANAGER,
     };
@@ -175,13 +179,17 @@ pub mod labels {
 
 /// Leader election with a coordination.k8s.io/v1 Lease, using the timings of client-go.
 pub mod leader_election {
-    pub use quorate_kubernetes::leader_election::{DEADLINE, Elector, Lost, Record, TERM, Verdict, evaluate};
+    pub use quorate_kubernetes::leader_election::{
+        DEADLINE, Elector, LeadershipLost as Lost, Record, TERM, Verdict, evaluate,
+    };
 }
 
 /// A path of 38b947e. Use `kubernetes::leader_election`.
 #[doc(hidden)]
 pub mod lease {
-    pub use quorate_kubernetes::leader_election::{DEADLINE, Elector, Lost, Record, TERM, Verdict, evaluate};
+    pub use quorate_kubernetes::leader_election::{
+        DEADLINE, Elector, LeadershipLost as Lost, Record, TERM, Verdict, evaluate,
+    };
 }
 
 /// The Kubernetes implementation of the reconciler's `Platform`.
@@ -208,13 +216,14 @@ pub mod platform {
 pub mod render {
     pub use crate::compat::backup_pod::backup_pod_with_status;
     pub use quorate_kubernetes::render::{
-        Certificate, CertificateSpec, DEFAULT_MODE, Held, ImagePull, InPlaceFields, StoreTask, Surroundings,
-        assignment, authority_secret, backup_pod, budget, certificate_names, certificates, check,
-        check_service, claim, claim_metadata, claims_go_with, client_secret, client_service, client_urls,
-        data_request, differ_in_place, difference, fingerprint, first_data, ignored, ignored_of_service,
-        image, issued_sides, literal, login_secret, member_secret, member_spec, names_of_all, not_applied,
-        owners_to_wait, peer_domain, peer_service, pod, pod_fingerprint, program, recorder, scheduled_backup,
-        store_pod, succeeds, told_client_listen, transport_annotation, user_secret, warnings, without_user,
+        Certificate, CertificateSpec, DEFAULT_MODE, ImagePull, InPlaceFields, RenderContext as Surroundings,
+        SecretData as Held, StoreTask, assignment, authority_secret, backup_pod, budget, certificate_names,
+        certificates, check, check_service, claim, claim_metadata, claims_go_with, client_secret,
+        client_service, client_urls, data_request, differ_in_place, difference, fingerprint, first_data,
+        ignored, ignored_of_service, image, issued_sides, literal, login_secret, member_secret, member_spec,
+        names_of_all, not_applied, owners_to_wait, peer_domain, peer_service, pod, pod_fingerprint, program,
+        recorder, scheduled_backup, store_pod, succeeds, told_client_listen, transport_annotation,
+        user_secret, warnings, without_user,
     };
 }
 
@@ -247,7 +256,8 @@ pub mod upkeep {
 #[doc(hidden)]
 pub mod views {
     pub use quorate_kubernetes::cache::cached::{
-        ClaimView, ClusterView, ContainerView, Ended, MemberEntry, MemberView, ObjectView, PodView, Readiness,
+        ClusterView, ContainerView, MemberEntry, MemberView, ObjectView, PodView, PvcView as ClaimView,
+        Readiness, Termination as Ended,
     };
 }
 

@@ -1,8 +1,8 @@
 //! One etcd member: its command-line flags, its local snapshots, and the `guard` that supervises it in a Pod.
 
 pub use quorate_member::{
-    Addresses, CertificateFiles, Closing, Launch, Snapshots, Word, data_present, has_log, is_unheard,
-    judged_flags, render, unfit, unknown_flag,
+    Addresses, CertificateFiles, Closing, EtcdReadiness as Word, Launch, Snapshots, data_present, has_log,
+    is_unheard, judged_flags, render, unfit, unknown_flag,
 };
 
 /// The guard, which supervises etcd in a member's Pod.

@@ -5,16 +5,16 @@ pub use crate::compat::plan::{apply_rules, auth_changes, decide};
 pub use quorate_plan::compat::{Desired, Incarnation, Successor, World};
 pub use quorate_plan::{
     Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Data, Decision,
-    Draining, EtcdOptions, EtcdVersion, Listed, MemberId, MemberName, Membership, MissingRole, OPERATOR,
-    OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence, Process, RULES, Recipe,
-    Record, Report, Rule, Ruling, Scheme, Side, Sides, Silence, SizeError, Snapshot, SnapshotState, Step,
-    Transport, elapsed, joining, quorum,
+    Draining, EtcdOptions, EtcdVersion, Listed, MemberId, MemberName, MemberTemplate as Recipe, Membership,
+    MissingRole, OPERATOR, OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence,
+    ProbeError as Silence, Process, RULES, Record, Report, Rule, Ruling, Scheme, Side, Sides, SizeError,
+    Snapshot, SnapshotState, Step, Transport, elapsed, joining, quorum,
 };
 
 /// etcd users and roles: their current state, their desired state, and the changes between the two.
 pub mod auth {
     pub use quorate_plan::auth::{
-        ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, ROOT, UserState, Users,
+        ADMIN, AccessLevel as May, AuthChange, AuthStore, CLIENT, OWN, Permission, ROOT, UserState, Users,
     };
 }
 
@@ -26,8 +26,8 @@ pub mod backups {
 /// The observed state of certificates and CAs, their expiry, and when a certificate must be reissued.
 pub mod certificates {
     pub use quorate_plan::certificates::{
-        Authority, BACKDATED, Certificates, Kept, Leaf, LeafFacts, Source, WantedLeaf, awaited, leaf_due,
-        made, renewal,
+        Authority, BACKDATED, Certificates, DesiredLeaf as WantedLeaf, Leaf, LeafFacts, Source,
+        StoredCertificate as Kept, awaited, leaf_due, made, renewal,
     };
 }
 
@@ -43,7 +43,9 @@ pub mod defragmentation {
 
 /// Detects data divergence by comparing the HashKV results of all voters at the same revision.
 pub mod divergence {
-    pub use quorate_plan::divergence::{Divergence, Hash, Outcome, Question, compare, describe};
+    pub use quorate_plan::divergence::{
+        Comparison as Question, Divergence, Hash, Outcome, compare, describe,
+    };
 }
 
 /// Finds evidence about a member's data in the last lines of its log.
@@ -74,9 +76,10 @@ pub mod maintenance {
 pub mod options {
     pub use crate::compat::plan::difference;
     pub use quorate_plan::options::{
-        DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, ELECTION_TIMEOUT_LIMIT, EtcdOption,
-        EtcdOptions, FEATURE_GATES, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, REFUSED_FLAGS,
-        Refused, Takes, Value, refused_flag, refused_value, refused_variable, typed_features, typed_flags,
+        AllowedValues as Takes, DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, ELECTION_TIMEOUT_LIMIT,
+        EtcdOption, EtcdOptions, FEATURE_GATES, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS,
+        REFUSED_FLAGS, Refused, Value, refused_flag, refused_value, refused_variable, typed_features,
+        typed_flags,
     };
 
     /// Deserializes scalars as strictly as the Kubernetes API server does: a quoted number is a string, and

@@ -25,7 +25,7 @@ pub mod files {
 
 /// The layout of a local cluster's directory, which holds all of the cluster's state.
 pub mod folder {
-    pub use quorate_hosts::process::cluster_dir::{Folder, MemberFolder};
+    pub use quorate_hosts::process::cluster_dir::{ClusterDir as Folder, MemberDir as MemberFolder};
 }
 
 /// The lock that allows only one `up` or agent per directory.
@@ -73,5 +73,5 @@ pub mod tls {
 
 /// A locked directory for work that takes effect only when it is complete.
 pub mod work {
-    pub use quorate_hosts::process::work_dir::Work;
+    pub use quorate_hosts::process::work_dir::WorkDir as Work;
 }

@@ -2,11 +2,13 @@
 
 /// Turns the command line and the environment into `Settings`.
 pub mod cli {
-    pub use quorate_registrator::cli::{Access, Asked, DockerAccess, Refusal, Settings, parse};
+    pub use quorate_registrator::cli::{Access, DockerAccess, Invocation as Asked, Refusal, Settings, parse};
 
     /// Parses flags like Go's `flag` package, so that existing gliderlabs/registrator command lines work.
     pub mod flags {
-        pub use quorate_registrator::cli::flags::{Flag, FlagError, Given, Kind, describe, parse};
+        pub use quorate_registrator::cli::flags::{
+            Flag, FlagError, Kind, ParsedArgs as Given, describe, parse,
+        };
     }
 
     /// Parses the registry URI, `etcd://[user:password@]host:port[,host:port…]/prefix`.
@@ -25,23 +27,23 @@ pub mod container {
 /// Computes the transactions that bring etcd to the desired state.
 pub mod diff {
     pub use quorate_registrator::diff::{
-        Difference, Entries, MOST_OPERATIONS, Mirror, OnConflict, Operation, Owner, Seen, Wanted, applied,
-        difference, holds,
+        DesiredKey as Wanted, Difference, Entries, MOST_OPERATIONS, Mirror, ObservedKey as Seen, OnConflict,
+        Operation, Owner, applied, difference, holds,
     };
 }
 
 /// The client of the container engine: Docker, or Podman through its Docker-compatible API.
 pub mod docker {
-    pub use quorate_registrator::docker::{Engine, EngineError, Events, Heard, Listed};
+    pub use quorate_registrator::docker::{ContainerEvent as Heard, Engine, EngineError, Events, Listed};
 }
 
 /// Writes this host's keys to etcd, all attached to one lease.
 pub mod etcd {
-    pub use quorate_registrator::etcd::{Kind, Trouble};
+    pub use quorate_registrator::etcd::{CallError as Trouble, Kind};
 
     /// Keeps etcd in sync with the latest desired keys, writing only the differences.
     pub mod writer {
-        pub use quorate_registrator::etcd::writer::{Wishes, Writer};
+        pub use quorate_registrator::etcd::writer::{DesiredKeysReceiver as Wishes, Writer};
     }
 }
 
@@ -57,7 +59,9 @@ pub mod ignored {
 
 /// Tracks the host's containers and derives the desired keys from them.
 pub mod known {
-    pub use quorate_registrator::tracked_containers::{Frame, Known, News, Wish};
+    pub use quorate_registrator::tracked_containers::{
+        ContainerUpdate as News, DesiredKeys as Wish, Frame, TrackedContainers as Known,
+    };
 }
 
 /// Converts services into the keys and values that consumers read from etcd.
@@ -97,5 +101,5 @@ pub mod tags {
 
 /// The templates of `-tags`: a subset of Go's `text/template`, with the functions of gliderlabs/registrator.
 pub mod template {
-    pub use quorate_registrator::template::{Answers, Template, TemplateError};
+    pub use quorate_registrator::template::{HttpResponses as Answers, Template, TemplateError};
 }

@@ -4,7 +4,7 @@ pub use quorate_telemetry::Register;
 
 /// Suppresses repeated log lines for a recurring error.
 pub mod complaint {
-    pub use quorate_telemetry::last_error::Complaint;
+    pub use quorate_telemetry::last_error::LastError as Complaint;
 }
 
 /// The liveness and readiness of the operator or `quorate up`, as reported by `/healthz` and `/readyz`.
@@ -14,12 +14,12 @@ pub mod health {
 
 /// The HTTP server for `/metrics`, `/healthz` and `/readyz`.
 pub mod http {
-    pub use quorate_telemetry::http::{Program, everywhere, serve};
+    pub use quorate_telemetry::http::{Monitored as Program, everywhere, serve};
 }
 
 /// Logging to stderr, as text or JSON.
 pub mod logs {
-    pub use quorate_telemetry::logs::{Above, Line, LogFormat, init};
+    pub use quorate_telemetry::logs::{Line, LogFormat, LogWriter as Above, init};
 }
 
 /// The Prometheus metrics of the reconciler.

@@ -6,7 +6,7 @@
 
 use std::{fs, os::unix::process::ExitStatusExt, path::Path, process::Command};
 
-use quorate_backup::layout::Place;
+use quorate_backup::layout::BackupLocation;
 use quorate_plan::version::Minor;
 use quorate_util::files;
 
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Starts a cluster, writes some keys and takes a backup.
-fn backed_up(store: &Path) -> (Up, Place) {
+fn backed_up(store: &Path) -> (Up, BackupLocation) {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     ask(&up, fill);
@@ -51,7 +51,8 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
         let names = files::names(first.life().as_ref()).unwrap().into_iter();
         names.filter(|name| name.starts_with("20")).collect::<Vec<_>>()
     };
-    let newest = || Place::of_folder(&format!("{}/{}", first.life(), folders().pop().unwrap())).unwrap();
+    let newest =
+        || BackupLocation::of_folder(&format!("{}/{}", first.life(), folders().pop().unwrap())).unwrap();
 
     let old = aged(&first, 1);
     kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));

@@ -4,10 +4,10 @@ use std::{fs, path::Path, sync::Mutex, thread};
 
 use etcd_client::Client;
 use quorate_backup::{
-    Job, Programs,
+    EtcdBinaries, Job,
     layout::Owner,
     log::Segment,
-    record::{Recorder, Told},
+    record::{Recorder, RecorderProgress},
     store::Store,
 };
 use quorate_etcd::{Call, Change, Endpoint, MemberClient, http::Http};
@@ -34,7 +34,7 @@ fn store(folder: &Path) -> Store {
     Store::open(folder.join("store").to_str().unwrap(), &[]).unwrap()
 }
 
-fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<Programs>) -> Job<'j> {
+fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<EtcdBinaries>) -> Job<'j> {
     Job { store, owner: Owner::named("demo"), programs, scratch, keep: None }
 }
 
@@ -42,7 +42,7 @@ fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<Programs>) -> J
 fn a_backup_waits_for_a_frozen_member() {
     let folder = tempfile::tempdir().unwrap();
     let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
-    let job = job(&store, folder.path(), Some(Programs::beside(&binary(Minor::V3_6).path).unwrap()));
+    let job = job(&store, folder.path(), Some(EtcdBinaries::beside(&binary(Minor::V3_6).path).unwrap()));
     etcd.freeze();
     let outcome = thread::scope(|scope| {
         scope.spawn(|| {
@@ -70,7 +70,7 @@ fn a_change_read_by_a_delayed_recorder_is_marked_as_late() {
             thread::sleep(SECONDS(3));
             revision
         });
-        if told == Told::Recorded(revision) {
+        if told == RecorderProgress::Recorded(revision) {
             recorded.notify_one();
         }
     };

@@ -7,8 +7,8 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_backup::{Identities, Origin, PastState, Programs, Source, layout::Until};
-use quorate_hosts::process::{cluster_dir::Folder, tls::ensure_password};
+use quorate_backup::{EtcdBinaries, Identities, Origin, PastState, Source, layout::RecoveryTarget};
+use quorate_hosts::process::{cluster_dir::ClusterDir, tls::ensure_password};
 use quorate_plan::version::Minor;
 use serde_json::Value;
 
@@ -258,7 +258,7 @@ fn total_loss(minor: Minor) {
     );
     fs::create_dir(&store).unwrap();
     up.write_spec(&spec);
-    let password = ensure_password(&Folder::new(up.dir())).unwrap();
+    let password = ensure_password(&ClusterDir::new(up.dir())).unwrap();
     up.run();
     up.wait_ready(3);
     wait_for(&up, "AuthReady", "True", &[]);
@@ -280,7 +280,7 @@ fn total_loss(minor: Minor) {
         client.get("key", None).await.unwrap().kvs()[0].value().to_vec()
     });
     assert_eq!(value, b"last", "with the certificate and the CA of the lost cluster");
-    assert_eq!(ensure_password(&Folder::new(new.dir())).unwrap(), password);
+    assert_eq!(ensure_password(&ClusterDir::new(new.dir())).unwrap(), password);
     says(&new.log(), &["taken from the backup: peer CA, client CA, admin password"]);
     let state = ["record.yaml", "status.yaml"].map(|name| fs::read_to_string(new.dir().join(name)).unwrap());
     assert!(!(state.concat() + &new.log()).contains(&key.private()));
@@ -298,7 +298,7 @@ fn total_loss(minor: Minor) {
     assert_eq!(serde_json::from_str::<Value>(&list).unwrap()["items"], Value::from(secrets));
 
     runtime().block_on(async {
-        let at = Some(Until::Revision(revision));
+        let at = Some(RecoveryTarget::Revision(revision));
         let source = Source { own: "demo".into(), url: url.into(), cluster: None, at, seen: None };
         let selection =
             quorate_backup::timeline::Selection { timeline: timeline.parse().ok(), ..Default::default() };
@@ -309,7 +309,7 @@ fn total_loss(minor: Minor) {
             None,
             "a copy must not trust the same certificates"
         );
-        let programs = Programs::beside(&up.binary.path).unwrap();
+        let programs = EtcdBinaries::beside(&up.binary.path).unwrap();
         let past = PastState::open(&origin, &programs, dir.path(), &|_, _, _| {}).await.unwrap();
         assert_eq!(past.revision(), revision);
         assert_eq!(past.client().current_hash_kv().await.unwrap().0, revision, "only root may ask for this");

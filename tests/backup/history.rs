@@ -9,11 +9,11 @@ use std::{
 use etcd_client::{Client, GetOptions};
 use jiff::Timestamp;
 use quorate_backup::{
-    OnProgress, Origin, Programs, RestoreError, Restored, Seed, Source,
-    layout::{Owner, Place, Until},
+    EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, Source,
+    layout::{BackupLocation, Owner, RecoveryTarget},
     log::{Lease, Revision, Segment, SegmentName},
 };
-use quorate_etcd::{Change, Endpoint, MemberClient, http::Http, snapshot::Sum};
+use quorate_etcd::{Change, Endpoint, MemberClient, http::Http, snapshot::Checksum};
 use quorate_plan::{MemberName, version::Minor};
 use serde_json::json;
 use tempfile::TempDir;
@@ -42,7 +42,7 @@ pub fn client(etcd: &Etcd) -> MemberClient {
 pub struct History {
     pub dir: TempDir,
     pub minor: Minor,
-    pub place: Place,
+    pub place: BackupLocation,
     pub revision: i64,
     pub keys: Keys,
 }
@@ -60,8 +60,12 @@ impl History {
             report().is_ok_and(|report| report.storage.is_some() || minor == Minor::V3_5)
         });
         let (cluster_id, time) = (report().unwrap().cluster_id, "2026-01-01T00:00:00Z".parse().unwrap());
-        let place =
-            Place::new(dir.path().join("store").to_str().unwrap(), Owner::named("demo"), cluster_id, time);
+        let place = BackupLocation::new(
+            dir.path().join("store").to_str().unwrap(),
+            Owner::named("demo"),
+            cluster_id,
+            time,
+        );
         let mut history = Self { dir, minor, place, revision: 1, keys: Keys::new() };
         history.apply(&changes);
         runtime.block_on(async {
@@ -71,7 +75,7 @@ impl History {
             assert_eq!(member.replay(2, changes).await.unwrap(), 2);
             member.save_snapshot(&history.snapshot()).await.unwrap();
         });
-        let (bytes, mut sum) = (fs::read(history.snapshot()).unwrap(), Sum::default());
+        let (bytes, mut sum) = (fs::read(history.snapshot()).unwrap(), Checksum::default());
         sum.add(&bytes);
         let manifest = json!({
             "format": 1, "time": time, "sha256": sum.of_all(), "size": bytes.len(), "revision": 2,
@@ -147,9 +151,10 @@ pub fn restore(
     member: &Etcd,
     on_progress: OnProgress<'_>,
 ) -> Result<Restored, RestoreError> {
-    let (url, at) = (from.display().to_string(), at.map(Until::Revision));
+    let (url, at) = (from.display().to_string(), at.map(RecoveryTarget::Revision));
     let source = Source { own: "_/demo".into(), url, cluster: None, at, seen: None };
-    let (programs, name) = (Programs::beside(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
+    let (programs, name) =
+        (EtcdBinaries::beside(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
     let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.folder };
     runtime().block_on(async {
         Origin::find(&source, &[]).await?.restore(&programs, &seed, None, on_progress).await

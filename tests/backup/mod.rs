@@ -26,7 +26,7 @@ use std::{fs, path::Path};
 use etcd_client::{
     AlarmAction, AlarmType, Client, CompactionOptions, DeleteOptions, LeaseGrantOptions, PutOptions,
 };
-use quorate_backup::layout::{Manifest, Place};
+use quorate_backup::layout::{BackupLocation, Manifest};
 use quorate_plan::version::Minor;
 
 use crate::{
@@ -77,12 +77,12 @@ fn restored(up: &Up, from: &str, at: &str) -> (Vec<keys::Key>, String) {
 }
 
 /// Returns the backup manifests under a directory with their locations, oldest first.
-fn manifests(store: &Path) -> Vec<(Place, Manifest)> {
+fn manifests(store: &Path) -> Vec<(BackupLocation, Manifest)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path()) {
         if entry.is_dir() {
             found.extend(manifests(&entry));
-        } else if let Some(place) = Place::of(entry.to_str().unwrap()) {
+        } else if let Some(place) = BackupLocation::of(entry.to_str().unwrap()) {
             found.push((place, serde_json::from_slice(&fs::read(&entry).unwrap()).unwrap()));
         }
     }

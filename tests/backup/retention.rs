@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use quorate_backup::{layout::Place, log::SegmentName};
+use quorate_backup::{layout::BackupLocation, log::SegmentName};
 use quorate_plan::version::Minor;
 
 use super::{manifests, put};
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Copies a backup to a directory and returns the path of the copied snapshot.
-fn copy(place: &Place, to: &str) -> String {
+fn copy(place: &BackupLocation, to: &str) -> String {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(&place.folder).unwrap().map(|file| file.unwrap()) {
         fs::copy(file.path(), Path::new(to).join(file.file_name())).unwrap();
@@ -21,10 +21,10 @@ fn copy(place: &Place, to: &str) -> String {
 }
 
 /// Creates a copy of a backup that is dated to the given day of January 2020.
-pub fn aged(place: &Place, day: u8) -> Place {
+pub fn aged(place: &BackupLocation, day: u8) -> BackupLocation {
     let folder = format!("{}/2020-01-{day:02}T00-00-00.000Z", place.life());
     copy(place, &folder);
-    Place::of_folder(&folder).unwrap()
+    BackupLocation::of_folder(&folder).unwrap()
 }
 
 #[test]

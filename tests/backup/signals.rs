@@ -23,12 +23,12 @@ const RESTORE: &[&str] = &["restore", "--yes"];
 const RESTORE_PREFIX: &[&str] = &["restore", "--prefix", "/app/", "--at", "latest", "--yes"];
 
 /// A cluster with a backup, and an etcd that keeps each command waiting.
-struct Stage {
+struct Fixture {
     up: Up,
     dir: TempDir,
 }
 
-impl Stage {
+impl Fixture {
     fn new() -> Self {
         let (mut up, dir) = (Up::prepare(&binary(Minor::V3_6), 3), tempfile::tempdir().unwrap());
         let store = dir.path().join("store");
@@ -56,7 +56,7 @@ impl Stage {
 
     /// Returns the scratch directories that exist.
     fn scratch(&self) -> Vec<PathBuf> {
-        let own = quorate_hosts::process::cluster_dir::Folder::new(self.up.dir());
+        let own = quorate_hosts::process::cluster_dir::ClusterDir::new(self.up.dir());
         let temporary = files::names(&self.tmp()).unwrap().into_iter().map(|name| self.tmp().join(name));
         temporary.chain([own.verifying(), own.restoring()]).filter(|dir| dir.exists()).collect()
     }
@@ -107,7 +107,7 @@ fn end((mut child, etcd): (Child, i32), signal: Signal) -> Option<i32> {
 
 #[test]
 fn no_signal_leaves_data_behind() {
-    let stage = Stage::new();
+    let stage = Fixture::new();
     for (arguments, signal) in [
         (VERIFY, Signal::HUP),
         (VERIFY, Signal::QUIT),

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use quorate_backup::{Job, Programs, layout::Owner, store::Store};
+use quorate_backup::{EtcdBinaries, Job, layout::Owner, store::Store};
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 
@@ -27,7 +27,7 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
     let (url, old) = (path.to_str().unwrap(), aged(&good, 1));
 
     // This etcdutl ignores the requested snapshot and restores the other cluster's data.
-    let mut programs = Programs::beside(&up.binary.path).unwrap();
+    let mut programs = EtcdBinaries::beside(&up.binary.path).unwrap();
     let script = format!(
         "#!/bin/sh\nshift 3\nexec {:?} snapshot restore {:?} \"$@\"\n",
         programs.etcdutl,

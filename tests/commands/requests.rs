@@ -1,6 +1,6 @@
 //! Requests that the reconciler would not act on.
 
-use quorate_hosts::process::cluster_dir::Folder;
+use quorate_hosts::process::cluster_dir::ClusterDir;
 use quorate_plan::version::Minor;
 
 use super::{ends, says};
@@ -10,7 +10,7 @@ use crate::common::{HANG_TIMEOUT, etcd::binary, up::Up};
 fn only_a_rotation_that_will_happen_is_reported() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    let request = Folder::new(up.dir()).rotation_request();
+    let request = ClusterDir::new(up.dir()).rotation_request();
     let rotate = |up: &Up| up.command(&["rotate-certificates"]);
     says(&ends(&rotate(&up), 3), &["peer TLS is disabled", "set spec.tls.client.mode to Managed"]);
 

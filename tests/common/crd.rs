@@ -7,14 +7,14 @@ use serde_json::Value;
 use super::schema;
 
 /// The CRD with its rules compiled.
-pub struct Definition {
+pub struct Crd {
     /// The OpenAPI schema.
     pub schema: Value,
     rules: CompiledSchema,
     validator: Validator,
 }
 
-impl Definition {
+impl Crd {
     /// Generates the CRD from the API types.
     pub fn new() -> Self {
         let definition = crds::definition().unwrap();
@@ -26,7 +26,7 @@ impl Definition {
     /// Returns a cached instance, because generating the schema takes longer than applying it.
     pub fn shared() -> &'static Self {
         thread_local! {
-            static SHARED: &'static Definition = Box::leak(Box::new(Definition::new()));
+            static SHARED: &'static Crd = Box::leak(Box::new(Crd::new()));
         }
         SHARED.with(|shared| *shared)
     }

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_hosts::hosts::{admin::Admin, host_dir::HostFolder};
+use quorate_hosts::hosts::{admin::Admin, host_dir::HostDir};
 use quorate_plan::{
     status::{ClusterStatus, MemberStatus},
     version::Minor,
@@ -428,7 +428,7 @@ async fn follow(dir: &Path, shown: &Mutex<Option<(usize, ClusterStatus)>>, stop:
     let mut admin = None;
     while !stop.load(Ordering::Relaxed) {
         // Do not recreate an admin directory that was deleted.
-        admin = HostFolder::at(dir).and_then(|folder| admin.or_else(|| Admin::open(folder).ok()));
+        admin = HostDir::at(dir).and_then(|folder| admin.or_else(|| Admin::open(folder).ok()));
         let engine = match &admin {
             Some(admin) => admin.survey().await.ok().and_then(|survey| survey.engine.ok()),
             None => None,

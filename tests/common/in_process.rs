@@ -11,7 +11,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_engine::{Engine, StepError};
-use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::Folder, setup};
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, setup};
 use quorate_plan as plan;
 use quorate_plan::{Decision, Policy, Step, World};
 use quorate_telemetry::metrics::Metrics;
@@ -26,7 +26,7 @@ pub fn brisk() -> Policy {
 
 /// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
 pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
-    let folder = Folder::new(up.dir());
+    let folder = ClusterDir::new(up.dir());
     let text = std::fs::read_to_string(folder.manifest()).unwrap();
     setup::prepare(&folder, &manifest::read(&text).unwrap()).unwrap();
     let platform = ProcessPlatform::new(folder, etcd_binaries(up).await, up.port).with_policy(policy);
@@ -47,8 +47,8 @@ async fn etcd_binaries(up: &Up) -> Binaries {
 }
 
 /// What [`drive`] does after it has executed a step and before anything records the result.
-pub enum Then {
-    GoOn,
+pub enum AfterStep {
+    Continue,
     /// Simulates a crash and starts a new reconciler.
     Crash,
     /// Returns from the loop.
@@ -60,7 +60,7 @@ pub async fn drive(
     up: &Up,
     policy: Policy,
     limit: Duration,
-    mut then: impl FnMut(&World, &Step, &Result<(), StepError>) -> Then,
+    mut then: impl FnMut(&World, &Step, &Result<(), StepError>) -> AfterStep,
     mut done: impl FnMut(&World, &Decision) -> bool,
 ) -> World {
     let deadline = Instant::now() + limit;
@@ -80,12 +80,12 @@ pub async fn drive(
                 pause = error.pause();
             }
             match then(&world, step, &result) {
-                Then::GoOn => {}
-                Then::Crash => {
+                AfterStep::Continue => {}
+                AfterStep::Crash => {
                     operator = engine(up, policy).await;
                     break;
                 }
-                Then::Stop => return world,
+                AfterStep::Stop => return world,
             }
             if result.is_err() {
                 break;

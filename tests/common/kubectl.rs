@@ -8,7 +8,7 @@ use std::{
 };
 
 /// The result of a command.
-pub struct Said {
+pub struct CommandOutput {
     /// Whether the command succeeded.
     pub ok: bool,
     /// Standard output.
@@ -36,7 +36,7 @@ impl Namespace {
     }
 
     /// Runs kubectl in the namespace.
-    pub fn run(&self, args: &[&str], input: &str) -> Said {
+    pub fn run(&self, args: &[&str], input: &str) -> CommandOutput {
         let mut child = Command::new(&self.program)
             .args(["--namespace", &self.name])
             .args(args)
@@ -48,7 +48,7 @@ impl Namespace {
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Said { ok: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
+        CommandOutput { ok: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
     }
 
     /// Runs kubectl, asserts that it succeeds, and returns its stdout.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_etcd::{
-    Answer, Call, Class, Failure,
-    class::{Row, Scope, Sign, TABLE},
+    Call, Class, Failure, RawError,
+    class::{ErrorPattern, Row, Scope, TABLE},
 };
 use quorate_plan::version::Minor;
 
@@ -12,12 +12,12 @@ use quorate_plan::version::Minor;
 const FOREIGN: &str = "foreign";
 
 /// The rows that were produced, each with the first error that matched.
-pub struct Seen {
+pub struct RowCoverage {
     pub minor: Minor,
     rows: BTreeMap<usize, String>,
 }
 
-impl Seen {
+impl RowCoverage {
     pub fn new(minor: Minor) -> Self {
         Self { minor, rows: BTreeMap::new() }
     }
@@ -25,8 +25,8 @@ impl Seen {
     /// Records a failed call and returns its class.
     pub fn note(&mut self, failure: &Failure) -> Class {
         let fits = |row: &Row| match row.sign {
-            Sign::Says(text) => failure.code.is_some() && failure.message == text,
-            Sign::Begins(text) => failure.code.is_some() && failure.message.starts_with(text),
+            ErrorPattern::Says(text) => failure.code.is_some() && failure.message == text,
+            ErrorPattern::Begins(text) => failure.code.is_some() && failure.message.starts_with(text),
             _ => true,
         };
         let row = TABLE.iter().position(|row| {
@@ -49,7 +49,7 @@ impl Seen {
             // This is a transport error, not a response from etcd.
             return Class::Ambiguous;
         }
-        let answer = Answer::Said { code: status.code(), message: status.message() };
+        let answer = RawError::Said { code: status.code(), message: status.message() };
         self.note(&Failure::new(call, FOREIGN, answer, String::new()))
     }
 
@@ -73,25 +73,31 @@ impl Seen {
 fn reason_not_produced(row: &Row, minor: Minor) -> Option<&'static str> {
     let read = row.scope == Scope::Reads;
     match row.sign {
-        Sign::Codes(_) | Sign::Otherwise => Some("fallback for messages that no known version returns"),
-        Sign::Nonsense => Some("needs another server on the port; covered by the tests without etcd"),
-        Sign::Says(text) if text.ends_with("has been compacted") => {
+        ErrorPattern::Codes(_) | ErrorPattern::Otherwise => {
+            Some("fallback for messages that no known version returns")
+        }
+        ErrorPattern::Nonsense => Some("needs another server on the port; covered by the tests without etcd"),
+        ErrorPattern::Says(text) if text.ends_with("has been compacted") => {
             Some("etcd returns the hash of the compaction instead")
         }
-        Sign::Says("too many requests") => Some("needs 5,000 requests in flight"),
-        Sign::Says("server stopped") => {
+        ErrorPattern::Says("too many requests") => Some("needs 5,000 requests in flight"),
+        ErrorPattern::Says("server stopped") => {
             Some("needs a call in flight while the member stops, on a connection that outlives the member")
         }
-        Sign::Says("leader changed") if !read => Some("returned only for linearizable reads"),
-        Sign::Says("leader changed") => Some("needs a read in flight during an election"),
-        Sign::Says("raft: stopped") if read => Some("needs a raft read in flight while the member stops"),
-        Sign::Says("raft: stopped") => Some("needs a put in flight while the member is removed"),
-        Sign::Says("raft proposal dropped") if read => {
+        ErrorPattern::Says("leader changed") if !read => Some("returned only for linearizable reads"),
+        ErrorPattern::Says("leader changed") => Some("needs a read in flight during an election"),
+        ErrorPattern::Says("raft: stopped") if read => {
+            Some("needs a raft read in flight while the member stops")
+        }
+        ErrorPattern::Says("raft: stopped") => Some("needs a put in flight while the member is removed"),
+        ErrorPattern::Says("raft proposal dropped") if read => {
             Some("alarm reads usually complete after the leadership transfer")
         }
-        Sign::Says("no leader") if read => Some("returned only for a promotion"),
-        Sign::Says("no inflight downgrade job") if minor != Minor::V3_5 => Some("returned only by 3.5"),
-        Sign::Says("cluster has a downgrade job in progress") if minor == Minor::V3_5 => {
+        ErrorPattern::Says("no leader") if read => Some("returned only for a promotion"),
+        ErrorPattern::Says("no inflight downgrade job") if minor != Minor::V3_5 => {
+            Some("returned only by 3.5")
+        }
+        ErrorPattern::Says("cluster has a downgrade job in progress") if minor == Minor::V3_5 => {
             Some("Quorate supports no older version to downgrade to")
         }
         _ => None,

@@ -8,14 +8,14 @@ use quorate_util::yaml;
 use serde_json::Value;
 
 use crate::{
-    common::{crd::Definition, pages::ROOT},
+    common::{crd::Crd, pages::ROOT},
     docs::convention::all_pages,
 };
 
 /// Returns the errors that the CRD and Quorate's own validation report for an EtcdCluster manifest.
 fn errors(text: &str) -> Vec<String> {
     let object: Value = yaml::from_str(text).unwrap();
-    let mut found = Definition::shared().judge(&object, None);
+    let mut found = Crd::shared().judge(&object, None);
     match manifest::read(text) {
         Ok(read) => {
             let problems = validate::check(&read.name, &read.spec).err().unwrap_or_default();

@@ -16,7 +16,7 @@ const TLS: i32 = 2384;
 
 /// The direction of a TLS migration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum To {
+pub enum Direction {
     Tls,
     PlainText,
 }
@@ -38,14 +38,14 @@ pub fn fetch(namespace: &TestNamespace, folder: &Path) {
 
 /// Starts a write load through the client Service, which switches to the target port as soon as it appears.
 /// The clients read their certificates from `folder`, and use plain text until the certificates are there.
-pub fn load(namespace: &TestNamespace, rate: u32, to: To, folder: &TempDir) -> Load {
+pub fn load(namespace: &TestNamespace, rate: u32, to: Direction, folder: &TempDir) -> Load {
     let path = folder.path().to_owned();
     let authorities = path.join("ca.crt");
     let endpoints = namespace.endpoints_by("demo", move |slice| {
         let plain = port(slice, "client") == Some(PLAIN);
         let tls = port(slice, "client-tls") == Some(TLS) && authorities.exists();
         let (scheme, port) = match to {
-            To::Tls if tls => ("https", TLS),
+            Direction::Tls if tls => ("https", TLS),
             _ if plain => ("http", PLAIN),
             _ => ("https", TLS),
         };

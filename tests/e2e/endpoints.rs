@@ -18,10 +18,10 @@ use crate::{
 };
 
 #[derive(Debug, Default)]
-struct Seen {
+struct EndpointHistory {
     /// The URLs of the ready endpoints, by EndpointSlice.
     now: BTreeMap<String, BTreeSet<String>>,
-    /// The minimum number of ready endpoints since the last call of `Served::fewest`.
+    /// The minimum number of ready endpoints since the last call of `EndpointWatch::fewest`.
     fewest: Option<usize>,
     /// How many times an endpoint became ready.
     met: usize,
@@ -30,19 +30,19 @@ struct Seen {
     wrong: Vec<String>,
 }
 
-impl Seen {
+impl EndpointHistory {
     fn urls(&self) -> BTreeSet<String> {
         self.now.values().flatten().cloned().collect()
     }
 }
 
 /// A watch on the client Service. It runs until the process exits.
-pub struct Served(Arc<Mutex<Seen>>);
+pub struct EndpointWatch(Arc<Mutex<EndpointHistory>>);
 
-impl Served {
+impl EndpointWatch {
     /// Starts watching the client Service of the plain-text cluster `demo`, which need not exist yet.
     pub fn watch(namespace: &TestNamespace) -> Self {
-        let seen: Arc<Mutex<Seen>> = Arc::default();
+        let seen: Arc<Mutex<EndpointHistory>> = Arc::default();
         let (shared, namespace) = (Arc::clone(&seen), namespace.kubectl.name().to_owned());
         std::thread::spawn(move || runtime().block_on(follow(&namespace, &shared)));
         Self(seen)
@@ -59,7 +59,7 @@ impl Served {
     /// member during its check. The Service lags slightly behind the cluster's status.
     pub fn wait_for(&self, addresses: usize) {
         let start = std::time::Instant::now();
-        let settled = |seen: &Seen| seen.urls().len() == addresses && !seen.checking;
+        let settled = |seen: &EndpointHistory| seen.urls().len() == addresses && !seen.checking;
         while !settled(&self.0.lock().unwrap()) {
             assert!(start.elapsed() < crate::common::HANG_TIMEOUT, "{:#?}", self.0.lock().unwrap());
             std::thread::sleep(Duration::from_millis(50));
@@ -76,7 +76,7 @@ impl Served {
     }
 }
 
-async fn follow(namespace: &str, seen: &Mutex<Seen>) {
+async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
     let client = Client::try_default().await.expect("KUBECONFIG selects a cluster");
     let clusters: Api<EtcdCluster> = Api::namespaced(client.clone(), namespace);
     let config = watcher::Config::default().labels("kubernetes.io/service-name=demo");

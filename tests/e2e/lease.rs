@@ -17,7 +17,7 @@ use kube::{
 use quorate_kubernetes::{
     api_server::client,
     events::{self, EventDraft, Kind},
-    leader_election::{Elector, Lost},
+    leader_election::{Elector, LeadershipLost},
 };
 use quorate_telemetry::metrics::Metrics;
 use serde_json::json;
@@ -69,7 +69,7 @@ async fn hand_over(namespace: &str) {
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
     let lost = timeout(HANG_TIMEOUT, second.hold()).await.unwrap();
-    assert!(matches!(&lost, Lost::Taken { by, .. } if by == "somebody"), "{lost}");
+    assert!(matches!(&lost, LeadershipLost::Taken { by, .. } if by == "somebody"), "{lost}");
 
     let text = metrics.render().unwrap();
     for part in [r#"verb="patch",kind="leases",code="200""#, r#"verb="patch",kind="leases",code="409""#] {

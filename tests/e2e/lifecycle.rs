@@ -7,7 +7,7 @@ use crate::{
         SECONDS,
         load::{RATE, connect},
     },
-    endpoints::Served,
+    endpoints::EndpointWatch,
     load_report::{planned, unplanned},
     namespace::TestNamespace,
 };
@@ -15,7 +15,7 @@ use crate::{
 #[test]
 fn a_cluster_is_made_scaled_and_deleted() {
     let namespace = TestNamespace::new("quorate-life");
-    let served = Served::watch(&namespace);
+    let served = EndpointWatch::watch(&namespace);
     let start = Instant::now();
     namespace.apply("demo", "size: 3");
     namespace.wait_ready("demo", 3);

@@ -17,7 +17,7 @@ use quorate_plan::status::ClusterStatus;
 
 use crate::common::{
     HANG_TIMEOUT,
-    kubectl::{Namespace, Said},
+    kubectl::{CommandOutput, Namespace},
     load::{Endpoints, Load},
 };
 
@@ -252,7 +252,7 @@ impl TestNamespace {
     }
 
     /// Requests the eviction of a Pod, without retrying.
-    pub fn evict(&self, name: &str) -> Said {
+    pub fn evict(&self, name: &str) -> CommandOutput {
         let namespace = self.kubectl.name();
         let body = format!(
             r#"{{"apiVersion":"policy/v1","kind":"Eviction","metadata":{{"name":"{name}","namespace":"{namespace}"}}}}"#

@@ -10,7 +10,7 @@ use crate::{
         SECONDS,
         load::{RATE, connect},
     },
-    endpoints::Served,
+    endpoints::EndpointWatch,
     load_report::planned,
     namespace::TestNamespace,
 };
@@ -33,7 +33,7 @@ fn term(namespace: &TestNamespace) -> u64 {
 /// Runs rolling updates on a cluster while watching the endpoints of its client Service.
 struct Rolled<'a> {
     namespace: &'a TestNamespace,
-    served: Served,
+    served: EndpointWatch,
 }
 
 impl Rolled<'_> {
@@ -111,7 +111,7 @@ fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
 #[test]
 fn flags_and_versions_roll_under_load() {
     let namespace = TestNamespace::new("quorate-roll");
-    let served = Served::watch(&namespace);
+    let served = EndpointWatch::watch(&namespace);
     namespace.apply("demo", "size: 3\nversion: 3.5.35");
     namespace.wait_ready("demo", 3);
     let (names, rolled) = (namespace.names(), Rolled { namespace: &namespace, served });

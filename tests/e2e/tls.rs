@@ -20,7 +20,7 @@ use rustls::{
 };
 
 use crate::{
-    clients::{self, To},
+    clients::{self, Direction},
     common::keys::assert_told_nowhere,
     load_report::planned,
     namespace::TestNamespace,
@@ -290,13 +290,13 @@ fn a_cluster_moves_to_tls_and_back_under_load() {
     assert!(namespace.status("demo").members.iter().all(|one| one.client_url.starts_with("http://")));
     let folder = tempfile::tempdir().unwrap();
     for (what, to, spec, scheme, ports) in [
-        ("to TLS", To::Tls, MANAGED, "https://", "client:2379:client-tls client-tls:2384:client-tls "),
-        ("to plain text", To::PlainText, DISABLED, "http://", "client:2379:client "),
+        ("to TLS", Direction::Tls, MANAGED, "https://", "client:2379:client-tls client-tls:2384:client-tls "),
+        ("to plain text", Direction::PlainText, DISABLED, "http://", "client:2379:client "),
     ] {
         // The clients must switch ports, because no port is open on all members for the whole migration.
         let load = clients::load(&namespace, 50, to, &folder);
         namespace.apply("demo", spec);
-        if to == To::Tls {
+        if to == Direction::Tls {
             clients::fetch(&namespace, folder.path());
         }
         let took = namespace.wait("demo", what, TLS_MIGRATION_TIMEOUT, |status| {

@@ -17,7 +17,7 @@ use crate::{
     watches,
 };
 
-pub type Answer = kube::Result<Response<kube::client::Body>>;
+pub type UpstreamResponse = kube::Result<Response<kube::client::Body>>;
 
 /// The mutable state that concurrent calls share.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ pub struct Connection(Mutex<State>);
 enum Action {
     Pass,
     Recorded(Vec<u8>),
-    Meet(Fault),
+    Inject(Fault),
     Expired,
     Never,
     /// Kill the operator, after forwarding the call if the flag is set.
@@ -117,18 +117,22 @@ impl Connection {
                 _ => {}
             }
             if state.script.lost == Some(state.writes) {
-                return Action::Meet(Fault::Cut(true));
+                return Action::Inject(Fault::Cut(true));
             }
         }
         if state.rng.below(100) < state.script.faults {
             state.faults += 1;
-            return Action::Meet(Fault::any(&mut state.rng, call.writes()));
+            return Action::Inject(Fault::any(&mut state.rng, call.writes()));
         }
         Action::Pass
     }
 
     /// Forwards a call or injects a fault, according to the script.
-    pub async fn carry(self: Arc<Self>, call: Call, answer: impl Future<Output = Answer> + Send) -> Response {
+    pub async fn carry(
+        self: Arc<Self>,
+        call: Call,
+        answer: impl Future<Output = UpstreamResponse> + Send,
+    ) -> Response {
         match self.action(&call) {
             Action::Pass => self.pass(&call, answer).await,
             Action::Recorded(old) => json(200, old),
@@ -147,13 +151,13 @@ impl Connection {
                 let _ = kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), Signal::KILL);
                 std::future::pending().await
             }
-            Action::Meet(fault) => {
-                let (Fault::Answer(_, first) | Fault::Cut(first) | Fault::Silence(first)) = fault;
+            Action::Inject(fault) => {
+                let (Fault::Respond(_, first) | Fault::Cut(first) | Fault::Silence(first)) = fault;
                 if first {
                     self.pass(&call, answer).await;
                 }
                 match fault {
-                    Fault::Answer(code, _) => status(code),
+                    Fault::Respond(code, _) => status(code),
                     Fault::Cut(_) => cut(),
                     Fault::Silence(_) => std::future::pending().await,
                 }
@@ -161,7 +165,7 @@ impl Connection {
         }
     }
 
-    async fn pass(&self, call: &Call, answer: impl Future<Output = Answer>) -> Response {
+    async fn pass(&self, call: &Call, answer: impl Future<Output = UpstreamResponse>) -> Response {
         self.0.lock().unwrap().underway += usize::from(call.writes());
         let answer = answer.await;
         self.0.lock().unwrap().underway -= usize::from(call.writes());

@@ -24,7 +24,7 @@ pub const TLS: &str = "size: 3\ntls: {peer: {mode: Managed}, client: {mode: Mana
 
 /// The history against which the invariants are checked.
 #[derive(Debug, Default)]
-struct Seen {
+struct History {
     cluster_id: Option<u64>,
     /// The cluster ID from before a restore or recovery.
     former: Option<u64>,
@@ -35,7 +35,7 @@ struct Seen {
 pub struct Scenario {
     pub namespace: TestNamespace,
     pub proxy: Proxy,
-    seen: Mutex<Seen>,
+    seen: Mutex<History>,
     began: Instant,
 }
 

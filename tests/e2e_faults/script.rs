@@ -71,7 +71,7 @@ impl Script {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The proxy responds with this status code.
-    Answer(u16, bool),
+    Respond(u16, bool),
     /// The proxy closes the connection.
     Cut(bool),
     /// The proxy never responds.
@@ -82,11 +82,11 @@ impl Fault {
     /// Picks a random server or network fault.
     pub fn any(rng: &mut Rng, writes: bool) -> Self {
         match rng.below(40) {
-            0..8 if writes => Self::Answer(409, false),
-            0..12 => Self::Answer(429, false),
-            12..17 => Self::Answer(500, false),
-            17..21 => Self::Answer(500, true),
-            21..27 => Self::Answer(503, false),
+            0..8 if writes => Self::Respond(409, false),
+            0..12 => Self::Respond(429, false),
+            12..17 => Self::Respond(500, false),
+            17..21 => Self::Respond(500, true),
+            21..27 => Self::Respond(503, false),
             27..33 => Self::Cut(false),
             33..39 => Self::Cut(true),
             _ => Self::Silence(rng.below(2) == 0),

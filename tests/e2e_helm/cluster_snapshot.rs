@@ -51,7 +51,7 @@ spec:
 
 /// A snapshot of the clusters in a namespace.
 #[derive(Debug, PartialEq)]
-pub struct Kept {
+pub struct ClusterSnapshot {
     /// The kind, name and UID of each object, and the container restart counts of each Pod.
     objects: Vec<String>,
     /// Name and ID of each member.
@@ -60,7 +60,7 @@ pub struct Kept {
     keys: Vec<Value>,
 }
 
-impl Kept {
+impl ClusterSnapshot {
     /// Takes a snapshot. `pods` names one Pod of each cluster, through which the keys are read.
     pub fn see(namespace: &Namespace, pods: &[&str]) -> Self {
         let found = objects(namespace);

@@ -21,9 +21,9 @@ mod volumes;
 
 use std::time::{Duration, Instant};
 
-use cluster_snapshot::Kept;
+use cluster_snapshot::ClusterSnapshot;
 use kubectl::Namespace;
-use release::{Older, Release, RemovedOperator};
+use release::{OlderChart, Release, RemovedOperator};
 
 /// Generous, so that a slow machine does not fail the test.
 const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -67,7 +67,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     clusters.must(&["get", CRD], "");
     let release = Release::new(helm);
 
-    let older = Older::find();
+    let older = OlderChart::find();
     // The older build lacks these CRDs, so the upgrade must install them.
     clusters.must(&["delete", BACKUP_CRD, USER_CRD], "");
     // The other CRDs already exist and are owned by the manifest.
@@ -93,7 +93,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let tuned = clusters.must(&["get", "etcd/tuned", "--output=jsonpath={.status.members[0].name}"], "");
     let readable = [name(&before[0]), &tuned];
     readable.iter().for_each(|pod| cluster_snapshot::fill(&clusters, pod));
-    let stored = Kept::see(&clusters, &readable);
+    let stored = ClusterSnapshot::see(&clusters, &readable);
     done("both clusters are serving, and the trace log contains no private key");
 
     release.run(&["upgrade", "quorate", "charts/quorate", "--set=replicas=2,log.format=json"]);
@@ -106,13 +106,13 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     done("upgraded, with two replicas and the newer CRD");
     release.run(&["test", "quorate"]);
     done("helm test");
-    stored.assert_same(&Kept::see(&clusters, &readable), "the upgrade");
+    stored.assert_same(&ClusterSnapshot::see(&clusters, &readable), "the upgrade");
     let operator = ["deployment/quorate", "--namespace", release.namespace()];
     clusters.must(&[&["rollout", "restart"], &operator[..]].concat(), "");
     clusters.must(&[&["rollout", "status", "--timeout=120s"], &operator[..]].concat(), "");
     clusters.must(&["wait", "etcd", "--all", "--for=condition=Ready", "--timeout=60s"], "");
     cluster_snapshot::assert_settled(&clusters);
-    stored.assert_same(&Kept::see(&clusters, &readable), "the operator restart");
+    stored.assert_same(&ClusterSnapshot::see(&clusters, &readable), "the operator restart");
     clusters.must(&["delete", "etcd/tuned", "--wait=false"], "");
     done("objects, members and keys are unchanged after the upgrade and an operator restart");
 

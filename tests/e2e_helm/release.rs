@@ -18,13 +18,13 @@ pub fn helm() -> PathBuf {
 }
 
 /// The chart of the earlier build from which the test upgrades.
-pub struct Older {
+pub struct OlderChart {
     chart: tempfile::TempDir,
     /// The `--set` flag that selects the earlier build's image.
     pub values: String,
 }
 
-impl Older {
+impl OlderChart {
     /// Copies the chart of the build in `QUORATE_RELEASED` and marks its EtcdCluster CRD as outdated. The
     /// nodes need that build's image, `quorate:BUILD`.
     pub fn find() -> Self {

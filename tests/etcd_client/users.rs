@@ -10,10 +10,10 @@ use super::{client, endpoint, fails_as, raw};
 use crate::common::{
     MILLIS, SECONDS,
     etcd::{Cluster, binary},
-    rows::Seen,
+    rows::RowCoverage,
 };
 
-pub async fn alarms_and_users(seen: &mut Seen) {
+pub async fn alarms_and_users(seen: &mut RowCoverage) {
     let flags = ["--quota-backend-bytes=2097152", "--auth-token-ttl=2"];
     let cluster = Cluster::start(&binary(seen.minor), 1, &flags);
     let member = client(&cluster.members[0]);

@@ -42,10 +42,10 @@ pub fn written(file: &Path) -> Vec<Key> {
 /// Parses the output of `etcdctl get`.
 pub fn parse(output: &str) -> Vec<Key> {
     #[derive(Deserialize)]
-    struct Answer {
+    struct GetResponse {
         kvs: Vec<Key>,
     }
-    let answer: Answer = serde_json::from_str(output).unwrap();
+    let answer: GetResponse = serde_json::from_str(output).unwrap();
     answer.kvs
 }
 

@@ -54,7 +54,7 @@ fn turn(lock: u16) -> TcpListener {
 /// Reads the saved output of `etcdctl member list`, and returns names and IDs in the format of the status.
 fn members(file: PathBuf) -> BTreeMap<String, Option<String>> {
     #[derive(Deserialize)]
-    struct Answer {
+    struct MemberListResponse {
         members: Vec<Member>,
     }
     #[derive(Deserialize)]
@@ -63,6 +63,6 @@ fn members(file: PathBuf) -> BTreeMap<String, Option<String>> {
         #[serde(rename = "ID")]
         id: u64,
     }
-    let answer: Answer = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
+    let answer: MemberListResponse = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     answer.members.into_iter().map(|one| (one.name, Some(format!("{:x}", one.id)))).collect()
 }

@@ -14,7 +14,7 @@ use crate::{
     registrator::stage::{
         engine::{Engine, Run, id_of},
         eventually,
-        process::Program,
+        process::RegistratorProcess,
         registry::Registry,
     },
 };
@@ -46,13 +46,13 @@ impl Host {
     }
 
     /// Starts a registrator that writes keys of every format.
-    fn run(&self, program: &str) -> Program {
+    fn run(&self, program: &str) -> RegistratorProcess {
         let uri = self.etcd.members[0].client_url.replace("http://", "etcd://") + "/registrator";
         let ttl = format!("-ttl={TTL}");
         let outputs =
             ["-output=json=all", "-output=skydns=skydns", "-output=grpc=grpc", "-output=traefik=traefik"];
         let arguments = [&[&*ttl, "-ttl-refresh=1"], &outputs[..], &[&*uri]].concat();
-        Program::start(program, self.etcd.folder.path(), &self.engine.host(), &arguments, &[])
+        RegistratorProcess::start(program, self.etcd.folder.path(), &self.engine.host(), &arguments, &[])
     }
 
     /// Returns all keys and values, without the random suffix of the signature.

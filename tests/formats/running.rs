@@ -13,9 +13,9 @@ use super::released;
 use crate::common::{SECONDS, etcd::binary, load::Load, up::Up};
 
 /// `quorate up` of an earlier build. It is killed on drop, and its members keep running.
-struct Earlier(Child);
+struct EarlierBuild(Child);
 
-impl Drop for Earlier {
+impl Drop for EarlierBuild {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -44,7 +44,7 @@ pub fn assert_members_keep_running(old: &Path) {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let earlier = Earlier(earlier);
+    let earlier = EarlierBuild(earlier);
     up.wait_ready(3);
     let (before, stored) = (processes(&up), stored(&up));
     let load = Load::start(&up.dir(), 50);

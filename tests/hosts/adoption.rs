@@ -13,7 +13,7 @@ use crate::common::{
 const ADOPT: &str = "size: 3, bootstrap: {adopt: true}";
 
 /// A cluster with TLS and authentication on three hosts that also have a second address.
-struct Old {
+struct SourceCluster {
     hosts: Hosts,
     certificates: TempDir,
     /// The CA and the password, without a client certificate.
@@ -21,7 +21,7 @@ struct Old {
     port: u16,
 }
 
-impl Old {
+impl SourceCluster {
     fn start(port: u16, keep_flag: impl Fn(&str) -> bool) -> Self {
         Self::with_loopback("https", port, keep_flag)
     }
@@ -89,7 +89,7 @@ impl Old {
 
 #[test]
 fn old_client_certificates_keep_working_and_no_address_is_opened() {
-    let old = Old::start(2379, |_| true);
+    let old = SourceCluster::start(2379, |_| true);
     let hosts = &old.hosts;
     assert_refused(&hosts.apply(&old.manifest(&[], ""), &[]), 3, "set tls.folder");
     assert_refused(&hosts.apply(&old.manifest(&["tls"], ""), &[]), 3, "provide the password");
@@ -111,7 +111,8 @@ fn old_client_certificates_keep_working_and_no_address_is_opened() {
 
 #[test]
 fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
-    let old = Old::start(4001, |flag| flag != "--client-cert-auth" && !flag.starts_with("--trusted-ca"));
+    let old =
+        SourceCluster::start(4001, |flag| flag != "--client-cert-auth" && !flag.starts_with("--trusted-ca"));
     let (hosts, by_password) = (&old.hosts, old.etcdctl("--user=root:secret"));
     let with_user = old.manifest(&["tls", "login"], &users::many(1));
     assert_refused(&hosts.apply(&with_user, &[]), 3, "requireClientCertificates: true");
@@ -127,7 +128,7 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
 
 #[test]
 fn a_client_url_that_new_members_cannot_serve_is_refused_until_it_is_given_up() {
-    let old = Old::with_loopback("http", 2379, |_| true);
+    let old = SourceCluster::with_loopback("http", 2379, |_| true);
     let (hosts, manifest) = (&old.hosts, old.manifest(&["tls", "login"], ""));
     for flags in [&["--dry-run"][..], &[]] {
         assert_refused(&hosts.apply(&manifest, flags), 3, "serves clients at http://127.0.0.1:2379");

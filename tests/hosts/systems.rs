@@ -4,7 +4,7 @@ use std::{cell::RefCell, fs};
 
 use quorate_hosts::hosts::{
     admin::{Admin, Installation},
-    host_dir::HostFolder,
+    host_dir::HostDir,
 };
 
 use crate::common::{
@@ -16,7 +16,7 @@ const PROGRAM: &str = "/usr/local/bin/quorate";
 
 /// Uninstalls all hosts, and returns the reported messages.
 fn uninstall(hosts: &Hosts) -> String {
-    let (folder, reported) = (HostFolder::at(&hosts.dir()).unwrap(), RefCell::new(String::new()));
+    let (folder, reported) = (HostDir::at(&hosts.dir()).unwrap(), RefCell::new(String::new()));
     runtime().block_on(async {
         let named = Admin::open(folder.clone()).unwrap().hosts().await;
         let installation = Installation::inspect(folder, &named).await.unwrap();

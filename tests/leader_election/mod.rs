@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_kubernetes::leader_election::{DEADLINE, Elector, Lost, TERM};
+use quorate_kubernetes::leader_election::{DEADLINE, Elector, LeadershipLost, TERM};
 use quorate_telemetry::metrics::Metrics;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -179,7 +179,10 @@ async fn a_leader_that_cannot_renew_stops_before_another_starts() {
     let reign = leaders.enter();
     let lost = first.hold().await;
     drop(reign);
-    assert!(matches!(&lost, Lost::NotRenewed { why, .. } if why.contains("did not respond")), "{lost}");
+    assert!(
+        matches!(&lost, LeadershipLost::NotRenewed { why, .. } if why.contains("did not respond")),
+        "{lost}"
+    );
     assert!(!leads(&metrics));
     let stopped = Instant::now();
     assert!(stopped - cut <= DEADLINE, "{:?}", stopped - cut);
@@ -199,7 +202,7 @@ async fn a_leader_steps_down_when_another_replica_holds_the_lease() {
     second.acquire().await;
     let start = Instant::now();
     let lost = first.hold().await;
-    assert_eq!(lost, Lost::Taken { lease: "default/quorate".into(), by: "b".into() });
+    assert_eq!(lost, LeadershipLost::Taken { lease: "default/quorate".into(), by: "b".into() });
     assert!(start.elapsed() < Duration::from_secs(3));
     // A replica does not release a Lease that another replica holds.
     first.release().await;

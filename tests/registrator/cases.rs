@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_registrator::{
-    cli::{self, Asked, Settings},
+    cli::{self, Invocation, Settings},
     container::{Binding, Container, Network, Owner, Port, State},
     rules::Host,
     service::{Service, services},
     tags,
-    template::Answers,
+    template::HttpResponses,
 };
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ fn texts(value: &Value) -> Vec<String> {
 pub fn settings<T: ToString>(arguments: &[T]) -> Settings {
     let arguments: Vec<String> = arguments.iter().map(T::to_string).collect();
     match cli::parse(&arguments, &|_| None) {
-        Ok(Asked::Run(settings)) => *settings,
+        Ok(Invocation::Run(settings)) => *settings,
         other => panic!("{arguments:?}: {other:?}"),
     }
 }
@@ -66,7 +66,7 @@ fn run(case: &Value, arguments: &[String]) -> Vec<(Service, String, String)> {
     let address = host["resolves_to"].as_str().filter(|ip| !ip.starts_with("127."));
     let host = Host { name: text(&host["hostname"]), ip4: address.map(str::to_owned), ip6: None };
     let rendered = case["force_tags_rendered"].as_str();
-    let given = settings.tags.render(&Value::Null, &Answers::new()).unwrap_or_default();
+    let given = settings.tags.render(&Value::Null, &HttpResponses::new()).unwrap_or_default();
     let main = container(&case["container"], &text(&case["container"]["id"]), rendered.unwrap_or(&given));
     let others: BTreeMap<String, Container> = case["other_containers"]
         .as_object()

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use quorate_registrator::{
-    cli::{self, Asked, Refusal, Settings},
+    cli::{self, Invocation, Refusal, Settings},
     layout::Format,
 };
 
 use crate::registrator::cases;
 
-fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Asked, Refusal> {
+fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, Refusal> {
     let arguments: Vec<String> = arguments.iter().map(|&one| one.to_owned()).collect();
     let find =
         |name: &str| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
@@ -18,7 +18,7 @@ fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Asked, Refu
 
 fn settings(arguments: &[&str], environment: &[(&str, &str)]) -> Settings {
     match parse(arguments, environment) {
-        Ok(Asked::Run(settings)) => *settings,
+        Ok(Invocation::Run(settings)) => *settings,
         other => panic!("{arguments:?}: {other:?}"),
     }
 }
@@ -35,13 +35,13 @@ fn exit_codes_and_errors_match_the_original() {
         if let [only] = arguments.as_slice()
             && *only == "--version"
         {
-            assert!(matches!(parsed, Ok(Asked::Version)), "{case}");
+            assert!(matches!(parsed, Ok(Invocation::Version)), "{case}");
             continue;
         }
         // Quorate accepts both deviations: a list of endpoints, and credentials in the URI.
         let exit = case["exit"].as_u64().filter(|_| case["deviation"].is_null());
         match (exit, parsed) {
-            (None, Ok(Asked::Run(_))) => {}
+            (None, Ok(Invocation::Run(_))) => {}
             (Some(code), Err(refusal)) => {
                 assert_eq!(u64::from(refusal.code), code, "{case}");
                 let message = case["err"].as_str().unwrap().replace("\\n", "\n");

@@ -22,11 +22,11 @@ use crate::{
         up::Up,
     },
     registrator::{
-        lifecycle::{PREFIX, Stage},
+        lifecycle::{Fixture, PREFIX},
         stage::{
             engine::{Engine, Run, id_of},
             eventually,
-            process::Program,
+            process::RegistratorProcess,
         },
     },
 };
@@ -79,7 +79,7 @@ fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn coredns_answers_with_addresses_and_ports() {
     let coredns = find("coredns").expect("this test needs coredns");
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("web2", 8081).env("SERVICE_NAME=Team/Shop_Front"));
     // The plain keys are written too, and must stay outside the prefix that CoreDNS reads.
@@ -149,7 +149,7 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     let variables: Vec<_> = variables.filter_map(|word| word.split_once('=')).collect();
     let arguments: Vec<_> = arguments.split_whitespace().filter(|word| *word != "\\").collect();
     let program = env!("CARGO_BIN_EXE_quorate-registrator");
-    let _registrator = Program::start(program, dir, &engine.host(), &arguments, &variables);
+    let _registrator = RegistratorProcess::start(program, dir, &engine.host(), &arguments, &variables);
 
     let corefile = guide.settings("path /skydns", &up, "coredns");
     fs::write(
@@ -212,7 +212,7 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     let go = find("go").expect("this test needs go");
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("a", 8080));
     stage.engine.put(&Run::new("b", 8081).env("SERVICE_REGION=eu"));
     stage.start(&["-output", "grpc=grpc"]).await;

@@ -18,9 +18,9 @@ use crate::{
         ports::free_port,
     },
     registrator::{
-        lifecycle::{PREFIX, Stage, key},
+        lifecycle::{Fixture, PREFIX, key},
         stage::{
-            engine::{Broken, Run, id_of},
+            engine::{InspectFailure, Run, id_of},
             eventually,
             registry::Registry,
         },
@@ -29,7 +29,7 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     for number in 0..300 {
         stage.engine.put(&Run::new(&format!("old{number}"), 8000));
     }
@@ -72,7 +72,7 @@ async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_synced_after_an_etcd_outage() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     for number in 0..10 {
         stage.engine.put(&Run::new(&format!("old{number}"), 8000));
     }
@@ -100,7 +100,7 @@ async fn keys_are_synced_after_an_etcd_outage() {
 async fn registration_continues_after_an_etcd_member_is_killed() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 3, &[]);
     let urls: Vec<String> = etcd.members.iter().map(|one| one.client_url.clone()).collect();
-    let mut stage = Stage::with(etcd).await;
+    let mut stage = Fixture::with(etcd).await;
     stage.engine.put(&Run::new("web", 8080));
     let endpoints = urls.join(",");
     let program = stage.spawn(&["-ttl=10", "-ttl-refresh=1"], &[("ETCD_ENDPOINTS", &endpoints)]);
@@ -128,7 +128,7 @@ async fn registration_continues_after_an_etcd_member_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_lease_is_recreated() {
-    let mut stage = Stage::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
+    let mut stage = Fixture::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
     let lease = stage.registry.lease_of(&key("web")).await;
     stage.registry.client.lease_client().revoke(lease).await.unwrap();
     stage.expect(&["web"]).await;
@@ -142,7 +142,7 @@ async fn a_revoked_lease_is_recreated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     for number in 0..50 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
@@ -171,7 +171,7 @@ async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_registrator_writes_nothing() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     for number in 0..100 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
@@ -188,7 +188,7 @@ async fn an_idle_registrator_writes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_registrators_are_reported_and_the_first_to_exit_leaves_the_keys() {
-    let stage = Stage::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
+    let stage = Fixture::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
     let twin = stage.spawn(&["-ttl=6", "-ttl-refresh=1"], &[]);
     let message = "another registrator is running for this host";
     let reported = async || stage.program.as_ref().unwrap().log().contains(message);
@@ -207,7 +207,7 @@ async fn duplicate_registrators_are_reported_and_the_first_to_exit_leaves_the_ke
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_etcd_delays_new_keys_but_not_removals() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &["--quota-backend-bytes=200000"]);
-    let stage = Stage::with(etcd).await.serving(&["web"], &[]).await;
+    let stage = Fixture::with(etcd).await.serving(&["web"], &[]).await;
     let filler = "x".repeat(20_000);
     let full = async || stage.registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
     eventually("etcd is full", full).await;
@@ -241,7 +241,7 @@ async fn a_full_etcd_delays_new_keys_but_not_removals() {
 async fn an_expired_token_is_renewed_and_prefix_permissions_are_enough() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &["--auth-token-ttl=1"]);
     let url = etcd.members[0].client_url.clone();
-    let mut stage = Stage::with(etcd).await;
+    let mut stage = Fixture::with(etcd).await;
     let mut auth = stage.registry.client.auth_client();
     auth.role_add("root").await.unwrap();
     auth.role_add("registrator").await.unwrap();
@@ -256,7 +256,7 @@ async fn an_expired_token_is_renewed_and_prefix_permissions_are_enough() {
     stage.engine.put(&Run::new("web", 8080));
     let account = [("ETCD_USERNAME", "me"), ("ETCD_PASSWORD", "se:cret")];
     stage.program = Some(stage.spawn(&["-ttl=30", "-ttl-refresh=10"], &account));
-    let there = async |stage: &Stage, name: &str| {
+    let there = async |stage: &Fixture, name: &str| {
         let registry = Registry::login(&url, "root", "se:cret").await;
         registry.value(&key(name)).await.is_some() && stage.program.is_some()
     };
@@ -272,7 +272,7 @@ async fn an_expired_token_is_renewed_and_prefix_permissions_are_enough() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hung_etcd_blocks_neither_later_syncs_nor_shutdown() {
-    let mut stage = Stage::new().await.serving(&["web"], &[]).await;
+    let mut stage = Fixture::new().await.serving(&["web"], &[]).await;
     stage.etcd.members[0].freeze();
     stage.engine.run(&Run::new("late", 8081));
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -288,7 +288,7 @@ async fn a_hung_etcd_blocks_neither_later_syncs_nor_shutdown() {
 async fn probes_metrics_and_json_logs_report_the_state() {
     let address = format!("127.0.0.1:{}", free_port());
     let arguments = ["-listen", &address, "-log-format=json"];
-    let mut stage = Stage::new().await.serving(&["web"], &arguments).await;
+    let mut stage = Fixture::new().await.serving(&["web"], &arguments).await;
     let status = async |path: &str| {
         let url = format!("http://{address}/{path}");
         tokio::task::spawn_blocking(move || crate::common::etcd::http_status(&url)).await.unwrap()
@@ -314,11 +314,11 @@ async fn probes_metrics_and_json_logs_report_the_state() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_prints_the_keys_and_writes_nothing() {
-    let stage = Stage::new().await;
+    let stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     // As in a normal run, a container that cannot be inspected does not affect the other containers' keys.
     stage.engine.put(&Run::new("db", 8081));
-    stage.engine.fail_inspect(&id_of("db"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     let mut program = stage.spawn(&["-dry-run", "-output", "skydns=/skydns/local/cluster"], &[]);
     assert!(program.wait().success(), "{}", program.log());
     let log = program.log();
@@ -359,7 +359,7 @@ async fn tls_to_etcd_requires_trusted_certificates() {
     member.start("new", &peers, &flags.each_ref().map(String::as_str));
     member.wait_ready();
     let (ca, cert, key) = (at("ca.crt"), at("client.crt"), at("client.key"));
-    let mut stage = Stage::with(Cluster { members: vec![member], binary, folder }).await;
+    let mut stage = Fixture::with(Cluster { members: vec![member], binary, folder }).await;
     stage.engine.put(&Run::new("web", 8080));
     let endpoints = ("ETCD_ENDPOINTS", secure.as_str());
     let known = [endpoints, ("ETCD_CA_CERT_FILE", &ca), ("ETCD_CERT_FILE", &cert), ("ETCD_KEY_FILE", &key)];
@@ -375,14 +375,14 @@ async fn tls_to_etcd_requires_trusted_certificates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn container_environment_is_not_logged_at_any_level() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080).env("SERVICE_TOKEN=hidden-word"));
     let filter = ("RUST_LOG", "trace,bollard=trace");
     stage.program = Some(stage.spawn(&[], &[filter]));
     stage.expect(&["web"]).await;
     // A response that cannot be parsed is not quoted either.
     stage.engine.put(&Run::new("odd", 8081));
-    stage.engine.fail_inspect(&id_of("odd"), Some(Broken::Truncated));
+    stage.engine.fail_inspect(&id_of("odd"), Some(InspectFailure::Truncated));
     stage.engine.emit("start", &id_of("odd"), &[]);
     let logged = async || stage.program.as_ref().unwrap().log().contains("cannot parse the response");
     eventually("the parse error is logged", logged).await;

@@ -5,7 +5,7 @@ use quorate_registrator::{
     container::Container,
     layout::{BadKey, Format, Output, Prefix, key::digest},
     rules::{Host, Rules},
-    tracked_containers::{Frame, Known},
+    tracked_containers::{Frame, TrackedContainers},
 };
 
 use crate::registrator::address;
@@ -30,7 +30,7 @@ fn container(id: &str, labels: &[(&str, &str)]) -> Container {
 }
 
 fn keys(labels: &[(&str, &str)]) -> Result<Vec<String>, Vec<String>> {
-    let mut known = Known::new(frame(vec![output(Format::Plain, "registrator")]));
+    let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
     let news = known.put(container("e20f9c1a7656", labels), 0);
     match news.refused.is_empty() {
         true => Ok(known.wish().entries.keys().map(|key| key.to_string()).collect()),
@@ -74,7 +74,7 @@ fn names_and_ids_are_normalized_like_in_the_v2_api_and_never_leave_the_prefix() 
 
 #[test]
 fn a_duplicate_key_is_reported_and_the_oldest_container_keeps_it() {
-    let mut known = Known::new(frame(vec![output(Format::Plain, "registrator")]));
+    let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
     for (id, began) in [("bbbbbbbbbbbb", "2026-01-01"), ("aaaaaaaaaaaa", "2026-01-02")] {
         let mut one = container(id, &[("SERVICE_ID", "same")]);
         one.state.started_at = began.into();
@@ -140,7 +140,7 @@ proptest! {
         name in hostile_text(),
         image in hostile_text(),
     ) {
-        let mut known = Known::new(frame(all_outputs()));
+        let mut known = TrackedContainers::new(frame(all_outputs()));
         let mut one = container("e20f9c1a7656", &[]);
         one.labels = labels;
         one.env = env.iter().map(|(key, value)| format!("{key}={value}")).collect();

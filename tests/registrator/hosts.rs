@@ -6,7 +6,7 @@ use std::{net::UdpSocket, os::fd::AsRawFd};
 use etcd_client::LeaseGrantOptions;
 use quorate_registrator::{
     rules::Host,
-    tracked_containers::{Frame, Known},
+    tracked_containers::{Frame, TrackedContainers},
 };
 use rustix::fs::{Mode, OFlags};
 use serde_json::json;
@@ -14,18 +14,18 @@ use serde_json::json;
 use crate::registrator::{
     address::container,
     cases::settings,
-    lifecycle::{PREFIX, Stage, key},
+    lifecycle::{Fixture, PREFIX, key},
     stage::{
-        engine::{Broken, Engine, Run, id_of},
+        engine::{Engine, InspectFailure, Run, id_of},
         eventually,
-        process::Program,
+        process::RegistratorProcess,
     },
 };
 
 const QUICK: [&str; 2] = ["-ttl=6", "-ttl-refresh=1"];
 
 /// Starts a second engine, and a registrator for that engine with the first registrator's host name.
-fn second(stage: &Stage, kind: &str, address: &str) -> (Engine, Program) {
+fn second(stage: &Fixture, kind: &str, address: &str) -> (Engine, RegistratorProcess) {
     let folder = tempfile::tempdir_in(stage.etcd.folder.path()).unwrap().keep();
     let engine = Engine::start(&folder);
     engine.set_kind(kind);
@@ -37,7 +37,7 @@ fn second(stage: &Stage, kind: &str, address: &str) -> (Engine, Program) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_name_is_exclusive_while_its_registrator_runs() {
-    let mut stage = Stage::new().await.serving(&["web"], &QUICK).await;
+    let mut stage = Fixture::new().await.serving(&["web"], &QUICK).await;
     let watcher = stage.registry.watch(PREFIX).await;
     for (kind, address) in [("", "-ip=10.9.17.202"), ("Podman Engine", "-ip=10.9.17.201")] {
         let (_engine, mut program) = second(&stage, kind, address);
@@ -55,7 +55,7 @@ async fn a_host_name_is_exclusive_while_its_registrator_runs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_docker_socket_makes_the_registrator_exit() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     // Simulate a bind mount, which keeps referring to the old socket after the path is recreated.
     let path = stage.engine.host().replace("unix://", "");
@@ -79,7 +79,7 @@ async fn the_address_of_a_container_is_not_taken_for_the_hosts() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     // Connecting a UDP socket selects a route and sends nothing.
     socket.connect("192.0.2.1:9").expect("this test needs a default route");
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     // The registrator's own container, without --net=host.
     let mut own = Run::new("registrator", 8080);
     own.network.1 = socket.local_addr().unwrap().ip().to_string();
@@ -101,7 +101,7 @@ async fn the_address_of_a_container_is_not_taken_for_the_hosts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let leases = stage.registry.client.lease_client();
     let [own_id, old_port, theirs] =
         ["own-id", "old-port", "theirs"].map(|id| format!("/registrator/web/{id}"));
@@ -143,7 +143,7 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn podman_states_and_lists_do_not_remove_keys() {
-    let stage = Stage::new().await.serving(&["odd", "paused"], &["-resync=1"]).await;
+    let stage = Fixture::new().await.serving(&["odd", "paused"], &["-resync=1"]).await;
     stage.engine.change(&id_of("odd"), |one| {
         one["State"]["Status"] = json!("reset");
         one["HostConfig"]["RestartPolicy"] = json!({"Name": "sometimes", "MaximumRetryCount": "many"});
@@ -156,7 +156,7 @@ async fn podman_states_and_lists_do_not_remove_keys() {
     stage.engine.run(&Run::new("web", 8083));
     stage.expect(&["odd", "paused", "web"]).await;
     assert_eq!(watcher.deleted(), Vec::<String>::new());
-    stage.engine.fail_inspect(&id_of("odd"), Some(Broken::Removing));
+    stage.engine.fail_inspect(&id_of("odd"), Some(InspectFailure::Removing));
     stage.engine.emit("remove", &id_of("odd"), &[]);
     stage.expect(&["paused", "web"]).await;
     let log = stage.program.as_ref().unwrap().log();
@@ -165,7 +165,7 @@ async fn podman_states_and_lists_do_not_remove_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tags_can_use_fields_that_only_older_engines_send() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     // Docker 29 removed this field, and so did bollard's model.
     stage.engine.change(&id_of("web"), |one| one["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));
@@ -179,10 +179,11 @@ async fn tags_can_use_fields_that_only_older_engines_send() {
 fn keys_follow_the_address_of_the_host() {
     let at = |ip: &str| Host { name: "host1".into(), ip4: Some(ip.into()), ip6: None };
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
-    let mut known = Known::new(Frame { host: at("10.9.17.201"), outputs, ..Frame::default() });
+    let mut known = TrackedContainers::new(Frame { host: at("10.9.17.201"), outputs, ..Frame::default() });
     known.put(container(&[("0.0.0.0", "8080")]), 0);
-    let values =
-        |known: &Known| known.wish().entries.values().map(|one| one.value.to_string()).collect::<Vec<_>>();
+    let values = |known: &TrackedContainers| {
+        known.wish().entries.values().map(|one| one.value.to_string()).collect::<Vec<_>>()
+    };
     assert_eq!(values(&known), ["10.9.17.201:8080"]);
     known.move_to(at("10.9.17.77"));
     assert_eq!(values(&known), ["10.9.17.77:8080"]);

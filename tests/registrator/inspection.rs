@@ -3,19 +3,19 @@
 use std::sync::atomic::Ordering;
 
 use crate::registrator::{
-    lifecycle::{PREFIX, Stage, key},
+    lifecycle::{Fixture, PREFIX, key},
     stage::{
-        engine::{Broken, Run, id_of},
+        engine::{InspectFailure, Run, id_of},
         eventually,
     },
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {
-    let mut stage = Stage::new().await.serving(&["db", "web"], &[]).await;
+    let mut stage = Fixture::new().await.serving(&["db", "web"], &[]).await;
     let watcher = stage.registry.watch(PREFIX).await;
     stage.program().kill();
-    stage.engine.fail_inspect(&id_of("db"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     stage.engine.put(&Run::new("new", 8082));
     stage.start(&[]).await;
     let logged = async || stage.program.as_ref().unwrap().log().contains("cannot inspect the container");
@@ -25,7 +25,7 @@ async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {
     assert_eq!(watcher.deleted(), Vec::<String>::new());
     // A container that keeps failing delays the other containers for only a few retries.
     stage.program().kill();
-    stage.engine.fail_inspect(&id_of("db"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     stage.engine.put(&Run::new("newer", 8083));
     stage.start(&[]).await;
     stage.expect(&["new", "newer", "web"]).await;
@@ -33,12 +33,12 @@ async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_is_removed_if_all_inspections_fail_at_startup() {
-    let mut stage = Stage::new().await.serving(&["db", "web"], &[]).await;
+    let mut stage = Fixture::new().await.serving(&["db", "web"], &[]).await;
     let watcher = stage.registry.watch(PREFIX).await;
     stage.program().kill();
     let inspected = stage.engine.requests()["inspect"];
     let fail_inspect = |broken| ["db", "web"].map(|name| stage.engine.fail_inspect(&id_of(name), broken));
-    fail_inspect(Some(Broken::Fails));
+    fail_inspect(Some(InspectFailure::Fails));
     stage.program = Some(stage.spawn(&[], &[]));
     let tried = async || stage.engine.requests()["inspect"] >= inspected + 2 * 3;
     eventually("both containers are inspected three times", tried).await;
@@ -51,9 +51,9 @@ async fn no_key_is_removed_if_all_inspections_fail_at_startup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_inspection_error_is_logged_once() {
-    let stage = Stage::new().await.serving(&["web"], &["-resync=1"]).await;
+    let stage = Fixture::new().await.serving(&["web"], &["-resync=1"]).await;
     let inspected = stage.engine.requests()["inspect"];
-    stage.engine.fail_inspect(&id_of("db"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     stage.engine.run(&Run::new("db", 8081));
     let tried = async || stage.engine.requests()["inspect"] >= inspected + 4;
     eventually("the inspection is retried", tried).await;
@@ -65,11 +65,11 @@ async fn a_repeated_inspection_error_is_logged_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn on_success_inspects_a_container_that_a_list_reports_gone_before_its_event() {
     let arguments = ["-deregister=on-success", "-lease-ttl=3600", "-resync=1"];
-    let stage = Stage::new().await.serving(&["bad", "good", "unknown"], &arguments).await;
+    let stage = Fixture::new().await.serving(&["bad", "good", "unknown"], &arguments).await;
     stage.engine.silent.store(true, Ordering::Relaxed);
     stage.engine.die(&id_of("bad"), 1);
     stage.engine.die(&id_of("good"), 0);
-    stage.engine.fail_inspect(&id_of("unknown"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("unknown"), Some(InspectFailure::Fails));
     stage.engine.die(&id_of("unknown"), 1);
     stage.expect(&["bad"]).await;
 }
@@ -83,7 +83,7 @@ fn guest(name: &str, owner: &str) -> Run {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shared_network_is_resolved_through_its_owner_at_startup() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     // The owner is inspected last.
     let owner = Run { id: "f".repeat(64), ..Run::new("owner", 8080) };
     stage.engine.put(&Run { id: "0".repeat(64), ..guest("guest", &owner.id) });
@@ -100,9 +100,9 @@ async fn a_shared_network_is_resolved_through_its_owner_at_startup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_that_cannot_be_inspected_is_not_retried_on_every_event() {
-    let stage = Stage::new().await.serving(&["web"], &[]).await;
+    let stage = Fixture::new().await.serving(&["web"], &[]).await;
     stage.engine.put(&Run::new("owner", 8080));
-    stage.engine.fail_inspect(&id_of("owner"), Some(Broken::Fails));
+    stage.engine.fail_inspect(&id_of("owner"), Some(InspectFailure::Fails));
     stage.engine.run(&guest("guest", &id_of("owner")));
     // The warning about the guest starts with the same words as the Docker error.
     let error = format!("cannot inspect the container {} (Docker at", &id_of("owner")[..12]);
@@ -121,8 +121,8 @@ async fn an_owner_that_cannot_be_inspected_is_not_retried_on_every_event() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hung_inspection_delays_other_containers_only_until_it_times_out() {
-    let stage = Stage::new().await.serving(&["stuck"], &[]).await;
-    stage.engine.fail_inspect(&id_of("stuck"), Some(Broken::Hangs));
+    let stage = Fixture::new().await.serving(&["stuck"], &[]).await;
+    stage.engine.fail_inspect(&id_of("stuck"), Some(InspectFailure::Hangs));
     let inspected = stage.engine.requests()["inspect"];
     stage.engine.emit("update", &id_of("stuck"), &[]);
     eventually("the inspection starts", async || stage.engine.requests()["inspect"] > inspected).await;

@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use quorate_plan::version::Minor;
 use quorate_registrator::{
     rules::Host,
-    tracked_containers::{Frame, Known},
+    tracked_containers::{Frame, TrackedContainers},
 };
 use serde_json::json;
 
@@ -17,16 +17,16 @@ use crate::{
         stage::{
             engine::{Engine, Run, id_of},
             eventually,
-            process::Program,
+            process::RegistratorProcess,
             registry::Registry,
         },
     },
 };
 
 /// A test host with a fake engine, a real etcd and a registrator.
-pub struct Stage {
+pub struct Fixture {
     // Declared first, so that the process is dropped before the directory that holds its log.
-    pub program: Option<Program>,
+    pub program: Option<RegistratorProcess>,
     pub engine: Engine,
     pub etcd: Cluster,
     pub registry: Registry,
@@ -35,7 +35,7 @@ pub struct Stage {
 
 pub const PREFIX: &str = "/registrator/";
 
-impl Stage {
+impl Fixture {
     /// Starts an engine and etcd, but no registrator.
     pub async fn new() -> Self {
         Self::with(Cluster::start(&binary(Minor::V3_6), 1, &[])).await
@@ -49,11 +49,11 @@ impl Stage {
         Self { engine, etcd, registry, program: None, uri }
     }
 
-    pub fn spawn(&self, arguments: &[&str], environment: &[(&str, &str)]) -> Program {
+    pub fn spawn(&self, arguments: &[&str], environment: &[(&str, &str)]) -> RegistratorProcess {
         let mut all = arguments.to_vec();
         all.push(&self.uri);
         let binary = env!("CARGO_BIN_EXE_quorate-registrator");
-        Program::start(binary, self.etcd.folder.path(), &self.engine.host(), &all, environment)
+        RegistratorProcess::start(binary, self.etcd.folder.path(), &self.engine.host(), &all, environment)
     }
 
     /// Starts a registrator and waits until it has listed the containers.
@@ -85,7 +85,7 @@ impl Stage {
         eventually(&what, async || self.keys().await == expected).await
     }
 
-    pub fn program(&mut self) -> &mut Program {
+    pub fn program(&mut self) -> &mut RegistratorProcess {
         self.program.as_mut().unwrap()
     }
 }
@@ -96,7 +96,7 @@ pub fn key(name: &str) -> String {
 }
 
 /// Starts and stops a marker container, to make sure that all earlier events have been processed.
-async fn flush_events(stage: &Stage, name: &str) {
+async fn flush_events(stage: &Fixture, name: &str) {
     stage.engine.run(&Run::new(name, 9_999));
     eventually("the marker is registered", async || stage.keys().await.contains(&key(name))).await;
     stage.engine.die(&id_of(name), 0);
@@ -123,7 +123,7 @@ fn every_lifecycle_scenario_has_a_test() {
 async fn running_containers_are_registered_at_startup_with_every_etcd_version() {
     for minor in [Minor::V3_5, Minor::V3_6, Minor::V3_7] {
         let etcd = Cluster::start(&binary(minor), 1, &[]);
-        let mut stage = Stage::with(etcd).await;
+        let mut stage = Fixture::with(etcd).await;
         stage.engine.put(&Run::new("a", 8081));
         stage.engine.put(&Run::new("b", 8082));
         stage.start(&[]).await;
@@ -140,7 +140,7 @@ async fn running_containers_are_registered_at_startup_with_every_etcd_version() 
 // life cycle: events-during-first-sync
 #[tokio::test(flavor = "multi_thread")]
 async fn events_during_the_initial_sync_are_not_lost() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     for number in 0..300 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
@@ -160,7 +160,7 @@ async fn events_during_the_initial_sync_are_not_lost() {
 // life cycle: docker-restart
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_container_is_registered_again() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let all: Vec<Run> = (0..40).map(|number| Run::new(&format!("c{number}"), 8000)).collect();
     all.iter().for_each(|run| stage.engine.put(run));
     stage.start(&[]).await;
@@ -186,7 +186,7 @@ async fn a_restarted_container_is_registered_again() {
 // life cycle: on-success-still-running
 #[tokio::test(flavor = "multi_thread")]
 async fn on_success_keeps_the_key_of_a_failed_container_for_the_ttl() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     for name in ["good", "bad", "killed", "moves", "gone", "stays"] {
         stage.engine.put(&Run::new(name, 8080));
     }
@@ -223,7 +223,7 @@ async fn on_success_keeps_the_key_of_a_failed_container_for_the_ttl() {
 fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
-    let mut known = Known::new(Frame { host, outputs, corpses: Some(5_000), ..Frame::default() });
+    let mut known = TrackedContainers::new(Frame { host, outputs, corpses: Some(5_000), ..Frame::default() });
     let mut web = container(&[("0.0.0.0", "8080")]);
     known.put(web.clone(), 0);
     (web.state.running, web.state.exit_code) = (false, 1);
@@ -241,7 +241,7 @@ fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
 // life cycle: health-unhealthy
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_follow_pause_health_name_and_network_changes() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let mut checked = Run::new("checked", 8081);
     checked.health = Some("starting".into());
     let mut internal = Run::new("wired", 8082);
@@ -287,7 +287,7 @@ async fn keys_follow_pause_health_name_and_network_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_and_health_are_ignored_by_default() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let mut checked = Run::new("checked", 8081);
     checked.health = Some("unhealthy".into());
     stage.engine.put(&checked);
@@ -306,7 +306,7 @@ async fn pause_and_health_are_ignored_by_default() {
 // life cycle: docker-stop-grace
 #[tokio::test(flavor = "multi_thread")]
 async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("other", 8081));
     stage.engine.change(&id_of("other"), |one| one["Config"]["StopTimeout"] = json!(1));
@@ -329,7 +329,7 @@ async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
 // life cycle: registrator-crash-container-gone
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_keys_are_restored_and_stale_keys_are_removed() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     // Keys without a lease: migrated from the original's v2 store, or written by Quorate with -ttl 0.
     stage.registry.put("/registrator/old/host1:gone:80", "10.9.17.201:1", 0).await;
     stage.registry.put("/registrator/old/host2:there:80", "10.9.17.202:1", 0).await;
@@ -357,7 +357,7 @@ async fn deleted_keys_are_restored_and_stale_keys_are_removed() {
 // life cycle: dockerd-restart
 #[tokio::test(flavor = "multi_thread")]
 async fn the_registrator_reconnects_after_an_engine_restart() {
-    let mut stage = Stage::new().await.serving(&["web", "gone"], &[]).await;
+    let mut stage = Fixture::new().await.serving(&["web", "gone"], &[]).await;
     stage.engine.stop();
     stage.engine.remove_silently(&id_of("gone"));
     stage.engine.put(&Run::new("new", 8082));
@@ -374,7 +374,7 @@ async fn the_registrator_reconnects_after_an_engine_restart() {
 // life cycle: sigterm
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_removes_the_keys_unless_deregister_on_exit_is_false() {
-    let mut stage = Stage::new().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
+    let mut stage = Fixture::new().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
     let status = stage.program().terminate();
     assert!(status.success());
     stage.expect(&["web"]).await;
@@ -395,7 +395,7 @@ async fn sigterm_removes_the_keys_unless_deregister_on_exit_is_false() {
 // life cycle: etcd-down-at-boot
 #[tokio::test(flavor = "multi_thread")]
 async fn startup_retries_etcd_as_configured() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.etcd.members[0].kill();
     let mut impatient = stage.spawn(&["-retry-attempts=1", "-retry-interval=10"], &[]);
@@ -412,7 +412,7 @@ async fn startup_retries_etcd_as_configured() {
 // life cycle: same-id-two-hosts
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hosts_never_touch_each_others_keys() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let other = Engine::start(&{
         let folder = stage.etcd.folder.path().join("other");
         std::fs::create_dir_all(&folder).unwrap();
@@ -427,7 +427,7 @@ async fn two_hosts_never_touch_each_others_keys() {
     let shared = "/registrator/web/web-1";
     eventually("the first host has the key", async || stage.registry.value(shared).await.is_some()).await;
     let uri = stage.uri.clone();
-    let second = Program::start(
+    let second = RegistratorProcess::start(
         env!("CARGO_BIN_EXE_quorate-registrator"),
         stage.etcd.folder.path(),
         &other.host(),
@@ -451,7 +451,7 @@ async fn two_hosts_never_touch_each_others_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn on_conflict_take_overwrites_a_foreign_key() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let shared = "/registrator/web/web-1";
     stage.registry.put(shared, "somebody:1", 0).await;
     stage.engine.put(&Run::new("web", 8080).label("SERVICE_ID", "web-1"));
@@ -462,7 +462,7 @@ async fn on_conflict_take_overwrites_a_foreign_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hostile_labels_affect_only_their_own_service() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let names =
         ["../x", "../../x", "..", "a//b", "a/../b", "a\u{0}b", "a\nb", "{{ . }}", &"n".repeat(10_000)];
     for (number, name) in names.iter().enumerate() {

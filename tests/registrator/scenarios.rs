@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::registrator::{
-    lifecycle::{Stage, key},
+    lifecycle::{Fixture, key},
     stage::{
         engine::{Engine, Run, id_of},
         eventually,
@@ -150,9 +150,9 @@ async fn a_routed_port_is_registered_at_the_containers_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_routed_key_follows_the_containers_networks() {
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let id = id_of("web");
-    let attach = |stage: &Stage, network: &str, ip6: &str| {
+    let attach = |stage: &Fixture, network: &str, ip6: &str| {
         stage.engine.put_network(network, routed("ipv6"));
         let networks = json!({network: endpoint(network, "172.18.0.2", ip6)});
         let settings = json!({"Ports": {"80/tcp": bindings("8080", "")}, "Networks": networks});

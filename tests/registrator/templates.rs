@@ -1,11 +1,11 @@
 //! `-tags` templates, which must behave like Go's `text/template` with gliderlabs/registrator's functions.
 
-use quorate_registrator::template::{Answers, Template, TemplateError};
+use quorate_registrator::template::{HttpResponses, Template, TemplateError};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::registrator::{
-    lifecycle::{Stage, key},
+    lifecycle::{Fixture, key},
     stage::engine::Run,
 };
 
@@ -25,7 +25,7 @@ fn container() -> Value {
 
 fn rendered(template: &str) -> Result<String, String> {
     Template::parse(template, false)
-        .and_then(|one| one.render(&container(), &Answers::new()))
+        .and_then(|one| one.render(&container(), &HttpResponses::new()))
         .map_err(|error| error.to_string())
 }
 
@@ -131,7 +131,7 @@ fn http_get_reports_the_urls_it_needs_and_uses_the_responses() {
     let refused = Template::parse(text, false).unwrap_err().to_string();
     assert!(refused.contains("-allow-http-get"), "{refused}");
     let template = Template::parse(text, true).unwrap();
-    let mut answers = Answers::new();
+    let mut answers = HttpResponses::new();
     for (url, answer) in [("http://x/e20f9c1a7656", "zone-a"), ("http://y", "b")] {
         assert_eq!(template.render(&container(), &answers), Err(TemplateError::Needs(url.into())));
         answers.insert(url.into(), answer.into());
@@ -151,7 +151,7 @@ async fn http_get_fetches_tags_only_if_allowed() {
             let _ = stream.write_all(response).await;
         }
     });
-    let mut stage = Stage::new().await;
+    let mut stage = Fixture::new().await;
     let template = format!("{{{{ httpGet {url:?} }}}}");
     let mut refused = stage.spawn(&["-tags", &template], &[]);
     assert_eq!(refused.wait().code(), Some(1));

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_plan::version::Minor;
 use quorate_registrator::{
-    diff::{Entries, Wanted},
+    diff::{DesiredKey, Entries},
     etcd::writer::Writer,
     metrics::Metrics,
 };
@@ -49,7 +49,7 @@ impl Running {
 
     /// Sets the desired keys and values.
     fn set_desired(&self, all: &[(&str, &str)]) {
-        let wanted = |value: &str| Wanted { value: value.into(), service: "web".into() };
+        let wanted = |value: &str| DesiredKey { value: value.into(), service: "web".into() };
         self.desired.send_replace(Some(Arc::new(
             all.iter().map(|&(key, value)| (key.into(), wanted(value))).collect(),
         )));

@@ -9,7 +9,7 @@ mod transport;
 
 use k8s_openapi::api::core::v1::Pod;
 use quorate_api::{EtcdCluster, EtcdMember, manifest, validate};
-use quorate_kubernetes::render::{self, Surroundings};
+use quorate_kubernetes::render::{self, RenderContext};
 use quorate_member::guard::protocol::Assignment;
 use quorate_plan::{MemberName, PeerDomain, Scheme, Transport};
 use quorate_util::yaml;
@@ -38,8 +38,8 @@ fn member(spec: &str) -> EtcdMember {
     member
 }
 
-fn surroundings() -> Surroundings {
-    Surroundings {
+fn surroundings() -> RenderContext {
+    RenderContext {
         namespace: "tests".into(),
         cluster_domain: "cluster.local".into(),
         member_image: "quorate:dev".into(),

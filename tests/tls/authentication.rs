@@ -13,10 +13,10 @@ use jiff::Timestamp;
 use quorate_engine::{Clients, look};
 use quorate_etcd::{
     Credentials,
-    http::{Fault, Http},
+    http::{Http, HttpError},
     tls_config,
 };
-use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::Folder};
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir};
 use quorate_pki::{Authority, Issued, Request, SecretKey};
 use quorate_plan as plan;
 use quorate_plan::{Membership, Policy, version::Minor};
@@ -98,7 +98,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
     let request = Request { common_name: "demo".into(), names: vec!["10.0.0.1".into()] };
     let own = authority.issue(&request, Timestamp::now(), DAY).unwrap();
     let own = tls_config(authority.certificate(), Some((&own.certificate, &own.key))).unwrap();
-    let platform = ProcessPlatform::new(Folder::new(up.dir()), Binaries::default(), 0);
+    let platform = ProcessPlatform::new(ClusterDir::new(up.dir()), Binaries::default(), 0);
     runtime().block_on(async {
         let mut root = connect(&up.status().members[0].client_url).await.unwrap();
         root.user_add("root", "", Some(etcd_client::UserAddOptions::new().with_no_pwd())).await.unwrap();
@@ -109,7 +109,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
         observed.credentials.peer = Some(own.into());
         let members = format!("{}/members", up.status().members[0].peer_url);
         let told = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;
-        assert!(matches!(told, Err(Fault::NotSent(_) | Fault::Lost(_))), "{told:?}");
+        assert!(matches!(told, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{told:?}");
         let mut clients = Clients::new(Metrics::default().into());
         let world = look(observed, &mut clients, Policy::default(), None).await;
         let Membership::Known(list) = &world.membership else { panic!("{:?}", world.membership) };
@@ -137,7 +137,7 @@ fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&
         for (what, own) in others {
             let answer = answer(*own).await;
             // A timeout would prove nothing. The server must reject the connection.
-            assert!(matches!(answer, Err(Fault::NotSent(_) | Fault::Lost(_))), "{what}: {answer:?}");
+            assert!(matches!(answer, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{what}: {answer:?}");
         }
     });
     assert_ne!(http_status(&members.replace("https", "http")), Some(200), "plain text");

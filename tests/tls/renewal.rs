@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use quorate_hosts::process::{cluster_dir::Folder, requests};
+use quorate_hosts::process::{cluster_dir::ClusterDir, requests};
 use quorate_pki::Certificate;
 use quorate_plan::{Decision, MemberName, Policy, World, version::Minor};
 
@@ -12,7 +12,7 @@ use super::{
     under_load,
 };
 use crate::common::{
-    in_process::{Then, brisk, drive},
+    in_process::{AfterStep, brisk, drive},
     load::{Load, RATE, connect_with},
     up::Up,
 };
@@ -23,7 +23,7 @@ fn short_lived() -> Policy {
 }
 
 async fn reconcile_until(up: &Up, done: impl FnMut(&World, &Decision) -> bool) -> World {
-    drive(up, short_lived(), SECONDS(120), |_, _, _| Then::GoOn, done).await
+    drive(up, short_lived(), SECONDS(120), |_, _, _| AfterStep::Continue, done).await
 }
 
 fn settled(_: &World, decision: &Decision) -> bool {
@@ -59,7 +59,7 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
 
     // Peer connections outlive their certificates. A restart forces new handshakes in both directions.
     let restarted = &names[0];
-    requests::ask(&Folder::new(up.dir()).member(restarted).restart_request(), Timestamp::now()).unwrap();
+    requests::ask(&ClusterDir::new(up.dir()).member(restarted).restart_request(), Timestamp::now()).unwrap();
     let old = up.member_pid(&restarted.0);
     let world = runtime.block_on(reconcile_until(&up, |world, decision| {
         settled(world, decision)

@@ -44,7 +44,7 @@ pub use join::{JoinSecret, JoinSpec, is_client_url};
 pub use maintenance::MaintenanceSpec;
 pub use member::{EtcdMember, EtcdMemberSpec, EtcdMemberStatus};
 pub use options::EtcdSpec;
-pub use pinned_defaults::Kept;
+pub use pinned_defaults::PinnedDefaults;
 pub use quantity::{Amount, Quantity};
 pub use storage::{
     ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage,

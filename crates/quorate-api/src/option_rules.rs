@@ -3,8 +3,8 @@
 use kube::core::Rule;
 use quorate_plan::{
     options::{
-        DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, EtcdOption, FEATURE_GATES, OPTIONS, Refused,
-        Takes, typed_features, typed_flags,
+        AllowedValues, DEFAULT_ELECTION, DEFAULT_HEARTBEAT, DURATION_DIGITS, EtcdOption, FEATURE_GATES,
+        OPTIONS, Refused, typed_features, typed_flags,
     },
     version::Minor,
 };
@@ -14,17 +14,17 @@ use super::rules::{list, rule};
 /// Returns the rule for the value of one option, or `None` if the option's type is the only constraint.
 pub(super) fn of_option(option: &EtcdOption) -> Option<Rule> {
     let expression = match option.takes {
-        Takes::Numbers(from, to, others) => {
+        AllowedValues::Numbers(from, to, others) => {
             let most = if to == i64::MAX { String::new() } else { format!(" && self <= {to}") };
             let others = if others.is_empty() { String::new() } else { format!("self in {others:?} || ") };
             format!("{others}self >= {from}{most}")
         }
-        Takes::Words(words) => format!("self in {}", list(words)),
-        Takes::Durations(from, to) => format!(
+        AllowedValues::Words(words) => format!("self in {}", list(words)),
+        AllowedValues::Durations(from, to) => format!(
             "self.matches('^[0-9]{{1,{DURATION_DIGITS}}}(ms|s|m|h)$') && duration(self) >= duration('{from}') && \
              duration(self) <= duration('{to}')"
         ),
-        Takes::Text | Takes::Switch(_) => return None,
+        AllowedValues::Text | AllowedValues::Switch(_) => return None,
     };
     Some(rule(expression, format!("use {}", option.hint)))
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_plan::{
     EtcdOptions,
-    options::{OPTIONS, REFUSED_FLAGS, Takes},
+    options::{AllowedValues, OPTIONS, REFUSED_FLAGS},
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,10 @@ impl JsonSchema for EtcdSpec {
         };
         for option in OPTIONS {
             let pointer = format!("/properties/{}", option.field);
-            if matches!(option.takes, Takes::Words(_) | Takes::Durations(..) | Takes::Text) {
+            if matches!(
+                option.takes,
+                AllowedValues::Words(_) | AllowedValues::Durations(..) | AllowedValues::Text
+            ) {
                 add(&pointer, "maxLength", json!(rules::WORD_LENGTH));
             }
             if let Some(rule) = option_rules::of_option(option) {

@@ -14,14 +14,14 @@ const COMPACTION: (&str, &str) = ("periodic", "1h");
 
 /// The values to use for the version and the auto-compaction fields when the spec leaves them unset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct PinnedDefaults {
     /// The etcd version.
     pub version: String,
     /// `autoCompactionMode` and `autoCompactionRetention`, or `None` if auto-compaction is not configured.
     pub compaction: Option<(String, String)>,
 }
 
-impl Kept {
+impl PinnedDefaults {
     /// Returns the defaults for a new cluster.
     pub fn of_new_cluster() -> Self {
         let (mode, retention) = COMPACTION;
@@ -53,7 +53,7 @@ impl Kept {
 
 impl EtcdClusterSpec {
     /// Returns a copy of the spec with the unset version and auto-compaction fields filled in from `kept`.
-    pub fn completed(&self, kept: Kept) -> Self {
+    pub fn completed(&self, kept: PinnedDefaults) -> Self {
         let mut spec = self.clone();
         spec.version.get_or_insert(kept.version);
         if let Some((mode, retention)) = kept.compaction {
@@ -88,8 +88,8 @@ mod tests {
             (spec.version.unwrap(), spec.etcd.map(|EtcdSpec(etcd)| etcd))
         };
         let new = (DEFAULT_VERSION.to_owned(), Some(compacting("periodic", "1h")));
-        assert_eq!(completed(Kept::of_new_cluster()), new);
-        let plain = Kept::of_members("3.5.35", &EtcdOptions::default());
+        assert_eq!(completed(PinnedDefaults::of_new_cluster()), new);
+        let plain = PinnedDefaults::of_members("3.5.35", &EtcdOptions::default());
         assert_eq!(
             completed(plain),
             ("3.5.35".to_owned(), None),
@@ -97,7 +97,7 @@ mod tests {
         );
         let by_revision = compacting("revision", "1000");
         assert_eq!(
-            completed(Kept::of_members("3.7.3", &by_revision)),
+            completed(PinnedDefaults::of_members("3.7.3", &by_revision)),
             ("3.7.3".to_owned(), Some(by_revision))
         );
     }
@@ -111,7 +111,7 @@ mod tests {
             EtcdOptions { auto_compaction_mode: Some("periodic".into()), ..EtcdOptions::default() },
         ] {
             spec.etcd = Some(EtcdSpec(etcd));
-            assert_eq!(spec.completed(Kept::of_new_cluster()), spec);
+            assert_eq!(spec.completed(PinnedDefaults::of_new_cluster()), spec);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kube::{CustomResource, KubeSchema};
 use quorate_plan::{
-    auth::{May, Permission},
+    auth::{AccessLevel, Permission},
     status::Condition,
 };
 use serde::{Deserialize, Serialize};
@@ -139,7 +139,7 @@ pub struct Access {
     #[schemars(length(max = user_rules::KEY_LENGTH))]
     pub to: Option<String>,
     /// Type of access: Read, Write or ReadWrite.
-    pub may: May,
+    pub may: AccessLevel,
 }
 
 /// The observed state of the user.
@@ -199,7 +199,7 @@ pub fn permissions(access: &[Access]) -> Vec<Permission> {
     let mut all = Vec::<Permission>::with_capacity(access.len());
     for new in access.iter().map(Access::permission) {
         match all.iter_mut().find(|existing| existing.has_range_of(&new)) {
-            Some(existing) if existing.may != new.may => existing.may = May::ReadWrite,
+            Some(existing) if existing.may != new.may => existing.may = AccessLevel::ReadWrite,
             Some(_) => {}
             None => all.push(new),
         }

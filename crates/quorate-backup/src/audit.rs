@@ -7,12 +7,12 @@ use quorate_util::files;
 
 use crate::{
     OnProgress,
-    layout::{Manifest, Place},
+    layout::{BackupLocation, Manifest},
     log::{Digests, Gap, SegmentName, chain},
     replay::{ReplayError, replay},
     restore::check_version,
     store::{Store, StoreError},
-    temporary_etcd::Programs,
+    temporary_etcd::EtcdBinaries,
     timeline::{Backup, Timeline},
     verify::{VerifyError, compare},
 };
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The backup, or `None` for the change log.
-    pub backup: Option<Place>,
+    pub backup: Option<BackupLocation>,
     /// The first and the last revision, if they are known.
     pub revisions: Option<(i64, i64)>,
     /// Whether a restore would succeed.
@@ -66,7 +66,7 @@ pub struct Audit<'a> {
     /// The store, with the owner's private keys.
     pub store: &'a Store,
     /// The binaries of an etcd that is at least as new as the backups.
-    pub programs: &'a Programs,
+    pub programs: &'a EtcdBinaries,
     /// A directory that is emptied before each restore.
     pub scratch: &'a Path,
     /// Whether to check only what a restore of the latest data needs.
@@ -79,7 +79,7 @@ impl Audit<'_> {
     pub async fn timeline(
         &self,
         timeline: &Timeline,
-        on_backup: &dyn Fn(&Place),
+        on_backup: &dyn Fn(&BackupLocation),
         on_progress: OnProgress<'_>,
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
@@ -131,7 +131,7 @@ impl Audit<'_> {
     /// Restores a backup, and leaves its snapshot in the scratch directory. Also returns its digests.
     async fn backup(
         &self,
-        place: &Place,
+        place: &BackupLocation,
         manifest: &Manifest,
         on_progress: OnProgress<'_>,
     ) -> Result<(Verdict, Digests), VerifyError> {

@@ -9,7 +9,7 @@ use quorate_plan::{
 };
 
 use crate::{
-    layout::{Owner, Place, owner_directory},
+    layout::{BackupLocation, Owner, owner_directory},
     store::{Store, StoreError},
     timeline::{Range, Timeline, TimelineId, unrelated},
 };
@@ -40,8 +40,11 @@ pub async fn check_store(
     let location = store.named(&owner_directory(store.prefix(), owner));
     let lost =
         expected.as_deref().filter(|place| place.starts_with(&format!("{location}/"))).filter(|place| {
-            let is_newer = |place: Place| verified.is_none_or(|(backup, _)| backup.place.time < place.time);
-            Place::of_folder(place).filter(|place| place.cluster_id == cluster_id).is_some_and(is_newer)
+            let is_newer =
+                |place: BackupLocation| verified.is_none_or(|(backup, _)| backup.place.time < place.time);
+            BackupLocation::of_folder(place)
+                .filter(|place| place.cluster_id == cluster_id)
+                .is_some_and(is_newer)
         });
     let lost = lost.map(|place| {
         format!("backup {place} is missing from the backup store or is damaged; run `quorate backup` to take a new one")

@@ -1,6 +1,6 @@
 //! Reads what releases up to 08effe3 stored only as text, and keeps their method signatures.
 
-use crate::{OnProgress, Origin, Programs, RestoreError, Restored, Seed, timeline::Lineage};
+use crate::{EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, timeline::Lineage};
 
 /// Returns the lineage of a restore that has none stored as data, from the message of the `Restored` condition.
 ///
@@ -37,7 +37,7 @@ impl Origin {
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
     pub async fn restore(
         &self,
-        programs: &Programs,
+        programs: &EtcdBinaries,
         seed: &Seed<'_>,
         seen: Option<i64>,
         on_progress: OnProgress<'_>,

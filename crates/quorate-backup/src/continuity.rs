@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_etcd::{Failure, HistoryError, MemberClient, News};
+use quorate_etcd::{Failure, HistoryError, MemberClient, WatchEvent};
 use quorate_plan::ClusterId;
 use tokio::time::interval;
 
@@ -176,7 +176,7 @@ async fn read(member: &MemberClient, first: i64, last: i64) -> Result<Digests, H
             news = history.next() => news?,
         };
         match news {
-            News::Changes(changes) => {
+            WatchEvent::Changes(changes) => {
                 for (revision, change) in changes {
                     if revision > last {
                         return Ok(found);
@@ -186,8 +186,8 @@ async fn read(member: &MemberClient, first: i64, last: i64) -> Result<Digests, H
                 }
             }
             // Behind a Service, the watch may have reached a member that lags.
-            News::UpToDate if history.revision() < last => {}
-            News::UpToDate => return Ok(found),
+            WatchEvent::UpToDate if history.revision() < last => {}
+            WatchEvent::UpToDate => return Ok(found),
         }
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    layout::{ChoiceError, Manifest, Owner, Place, Until, choose},
+    layout::{BackupLocation, ChoiceError, Manifest, Owner, RecoveryTarget, choose},
     log::Chain,
     store::{Store, StoreError},
     timeline::{Branch, Refusal, Selection, Timeline, TimelineId, candidates, route, select},
@@ -22,7 +22,7 @@ pub struct Source {
     pub cluster: Option<String>,
     /// The recovery target. If absent, everything that was recorded is restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub at: Option<Until>,
+    pub at: Option<RecoveryTarget>,
     /// The highest known revision of the data that the restore replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<i64>,
@@ -41,9 +41,9 @@ pub enum FindError {
 
 /// A backup that can be restored.
 #[derive(Debug, Clone)]
-pub struct Found {
+pub struct FoundBackup {
     /// The location of the backup.
-    pub place: Place,
+    pub place: BackupLocation,
     /// The backup's manifest.
     pub manifest: Manifest,
     /// The highest revision that the store has of the cluster, which clients may have seen.
@@ -55,12 +55,12 @@ pub struct Found {
     /// The timeline and the revision that the restore reproduces.
     pub branch: Branch,
     /// The places of the backups that were found to be damaged while they were fetched.
-    damaged: Vec<Place>,
+    damaged: Vec<BackupLocation>,
     /// The request, for choosing again.
     request: (Source, Selection),
 }
 
-impl Found {
+impl FoundBackup {
     /// Chooses again, without this backup. The request is judged as before, so an older backup is accepted only if
     /// the change log makes up the difference, or the request permits the nearest point.
     pub(crate) async fn without_backup(&self, store: &Store) -> Result<Result<Self, Refusal>, StoreError> {
@@ -78,13 +78,13 @@ pub async fn find(
     store: &Store,
     source: &Source,
     selection: &Selection,
-) -> Result<Result<Found, Refusal>, StoreError> {
+) -> Result<Result<FoundBackup, Refusal>, StoreError> {
     find_except(store, source, selection, Vec::new()).await
 }
 
 /// A failure that is either the store's or a refusal, so that `?` applies to both.
 #[derive(Debug, thiserror::Error)]
-enum Stopped {
+enum LookupError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -95,12 +95,12 @@ async fn find_except(
     store: &Store,
     source: &Source,
     selection: &Selection,
-    damaged: Vec<Place>,
-) -> Result<Result<Found, Refusal>, StoreError> {
+    damaged: Vec<BackupLocation>,
+) -> Result<Result<FoundBackup, Refusal>, StoreError> {
     match load_and_select(store, source, selection, damaged).await {
         Ok(found) => Ok(Ok(found)),
-        Err(Stopped::Refused(refusal)) => Ok(Err(refusal)),
-        Err(Stopped::Store(error)) => Err(error),
+        Err(LookupError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(LookupError::Store(error)) => Err(error),
     }
 }
 
@@ -108,11 +108,11 @@ async fn load_and_select(
     store: &Store,
     source: &Source,
     selection: &Selection,
-    damaged: Vec<Place>,
-) -> Result<Found, Stopped> {
+    damaged: Vec<BackupLocation>,
+) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
-    let named = Place::of_folder(store.prefix());
-    let at = source.at.or(named.as_ref().map(|place| Until::Time(place.time)));
+    let named = BackupLocation::of_folder(store.prefix());
+    let at = source.at.or(named.as_ref().map(|place| RecoveryTarget::Time(place.time)));
     let mut timelines = Vec::new();
     for directory in directories(store, source, selection).await? {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
@@ -148,7 +148,7 @@ async fn load_and_select(
         missing.push(format!("the cluster had reached revision {seen}, which is not in the store"));
     }
     choice.segments.retain(|name| name.first <= revision && revision > choice.manifest.revision);
-    Ok(Found {
+    Ok(FoundBackup {
         place: choice.backup.place.clone(),
         manifest: choice.manifest.clone(),
         newest: timelines.iter().filter_map(Timeline::highest_revision).max(),
@@ -165,7 +165,7 @@ async fn directories(
     store: &Store,
     source: &Source,
     selection: &Selection,
-) -> Result<Vec<(TimelineId, String)>, Stopped> {
+) -> Result<Vec<(TimelineId, String)>, LookupError> {
     let own = Owner::named(&source.own);
     let named = source.cluster.as_deref().map(Owner::named);
     let direct = store.timelines_of(named.as_ref().unwrap_or(&own)).await?;

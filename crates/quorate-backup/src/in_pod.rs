@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::{
-    BackupError, ClusterCredentials, Flusher, Job, OnProgress, Outcome, Programs, Protection, ToolError,
+    BackupError, ClusterCredentials, EtcdBinaries, Flusher, Job, OnProgress, Outcome, Protection, ToolError,
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
@@ -98,7 +98,7 @@ impl PodWork {
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
-        let programs = verify.then(|| Programs::beside(&self.etcd)).transpose()?;
+        let programs = verify.then(|| EtcdBinaries::beside(&self.etcd)).transpose()?;
         let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
         let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);

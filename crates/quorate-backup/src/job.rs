@@ -12,7 +12,7 @@ use super::{
     retention, schedule,
     store::Store,
     take::{BackupError, take},
-    temporary_etcd::Programs,
+    temporary_etcd::EtcdBinaries,
     timeline::Lineage,
     verify::verify,
 };
@@ -25,7 +25,7 @@ pub struct Job<'j> {
     /// The cluster that is backed up.
     pub owner: Owner,
     /// The binaries for verification. If `None`, the backup is not verified and no backups are deleted.
-    pub programs: Option<Programs>,
+    pub programs: Option<EtcdBinaries>,
     /// The scratch directory for verification.
     pub scratch: &'j Path,
     /// The retention period, such as `14d`. If `None`, backups are kept forever.

@@ -64,7 +64,7 @@ impl fmt::Display for Owner {
 
 /// The location of one backup in a backup store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct BackupLocation {
     /// The backup's directory, as a key in the store.
     pub folder: String,
     /// The cluster that the backup belongs to.
@@ -75,7 +75,7 @@ pub struct Place {
     pub time: Timestamp,
 }
 
-impl Place {
+impl BackupLocation {
     /// Returns the location of a backup under `prefix`, in the first timeline of a cluster ID.
     pub fn new(prefix: &str, owner: Owner, cluster_id: ClusterId, time: Timestamp) -> Self {
         Self::on_timeline(prefix, owner, cluster_id.into(), time)
@@ -172,14 +172,14 @@ pub(super) fn parse_time(text: &str) -> Option<Timestamp> {
 /// The target of a point-in-time recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub enum Until {
+pub enum RecoveryTarget {
     /// Restore up to and including this time.
     Time(Timestamp),
     /// Restore up to and including this revision.
     Revision(i64),
 }
 
-impl Until {
+impl RecoveryTarget {
     /// Returns whether the target is earlier than a change with this revision and recording time.
     pub fn is_before(self, revision: i64, time: Timestamp) -> bool {
         match self {
@@ -189,7 +189,7 @@ impl Until {
     }
 }
 
-impl FromStr for Until {
+impl FromStr for RecoveryTarget {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -200,7 +200,7 @@ impl FromStr for Until {
     }
 }
 
-impl TryFrom<String> for Until {
+impl TryFrom<String> for RecoveryTarget {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -208,13 +208,13 @@ impl TryFrom<String> for Until {
     }
 }
 
-impl From<Until> for String {
-    fn from(until: Until) -> Self {
+impl From<RecoveryTarget> for String {
+    fn from(until: RecoveryTarget) -> Self {
         until.to_string()
     }
 }
 
-impl fmt::Display for Until {
+impl fmt::Display for RecoveryTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Time(time) => time.fmt(f),
@@ -286,7 +286,7 @@ pub enum ChoiceError {
     #[error(
         "no usable backup found at or before {0}; run `quorate backup list` to see the available backups"
     )]
-    Later(Until),
+    Later(RecoveryTarget),
     /// Every backup failed verification.
     #[error("all backups of the cluster failed verification")]
     Bad,
@@ -300,7 +300,7 @@ pub enum ChoiceError {
 ///
 /// # Errors
 /// Returns an error if there is no matching backup, or the choice is ambiguous.
-pub fn choose(places: &[Place], named: Option<Owner>, own: Owner) -> Result<Owner, ChoiceError> {
+pub fn choose(places: &[BackupLocation], named: Option<Owner>, own: Owner) -> Result<Owner, ChoiceError> {
     let owners: BTreeSet<_> = places.iter().map(|place| &place.owner).collect();
     let names = || owners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     match (owners.first(), named) {
@@ -317,9 +317,9 @@ pub fn choose(places: &[Place], named: Option<Owner>, own: Owner) -> Result<Owne
 mod tests {
     use super::*;
 
-    fn place(namespace: &str, name: &str, time: &str) -> Place {
+    fn place(namespace: &str, name: &str, time: &str) -> BackupLocation {
         let owner = Owner { namespace: namespace.into(), name: name.into() };
-        Place::new("a/b", owner, ClusterId(0xcdf8), time.parse().unwrap())
+        BackupLocation::new("a/b", owner, ClusterId(0xcdf8), time.parse().unwrap())
     }
 
     #[test]
@@ -344,7 +344,7 @@ mod tests {
                 one.folder
             );
             assert!(!one.folder.contains(".."), "{}", one.folder);
-            assert_eq!(Place::of(&one.manifest()).as_ref(), Some(&one));
+            assert_eq!(BackupLocation::of(&one.manifest()).as_ref(), Some(&one));
         }
         for other in [
             "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/snapshot.db",
@@ -352,17 +352,17 @@ mod tests {
             "prod/demo/cdf8/yesterday/manifest.json",
             "manifest.json",
         ] {
-            assert_eq!(Place::of(other), None, "{other}");
+            assert_eq!(BackupLocation::of(other), None, "{other}");
         }
     }
 
     #[test]
     fn a_recovery_target_is_a_time_or_a_revision() {
         for text in ["2026-12-20T06:18:18.5Z", "4711"] {
-            assert_eq!(text.parse::<Until>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<RecoveryTarget>().unwrap().to_string(), text);
         }
         for wrong in ["", "yesterday", "2026-12-20", "-7", "99999999999999999999"] {
-            assert!(wrong.parse::<Until>().is_err(), "{wrong}");
+            assert!(wrong.parse::<RecoveryTarget>().is_err(), "{wrong}");
         }
     }
 

@@ -61,7 +61,7 @@ pub use self::{
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,
     take::{BackupError, source},
-    temporary_etcd::{Alone, Programs, ToolError},
+    temporary_etcd::{EtcdBinaries, TemporaryEtcd, ToolError},
 };
 
 /// A progress callback. It receives the current activity, the amount done and the total. Both amounts are 0

@@ -14,16 +14,16 @@ use quorate_util::files::{self, FileError};
 use super::{
     OnProgress,
     encoding::is_encoded,
-    find::{FindError, Found, Source, find},
+    find::{FindError, FoundBackup, Source, find},
     keys::Identities,
-    layout::{ChoiceError, Until},
+    layout::{ChoiceError, RecoveryTarget},
     log::Digests,
     protection::ClusterCredentials,
     replay::{ReplayError, replay},
     restore::{Restored, Seed, SourceError, check, restore},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
-    temporary_etcd::{Programs, ToolError},
+    temporary_etcd::{EtcdBinaries, ToolError},
     timeline::{Branch, Lineage, Refusal, Selection},
 };
 
@@ -87,7 +87,7 @@ pub enum Origin {
     /// A snapshot of the data of a surviving member of this cluster.
     Survivor(MemberName, PathBuf),
     /// A backup, and the change log from there to the recovery target.
-    Backup(Store, Box<Found>, Option<Until>),
+    Backup(Store, Box<FoundBackup>, Option<RecoveryTarget>),
 }
 
 /// The data of an [`Origin`], as a local snapshot.
@@ -201,7 +201,7 @@ impl Origin {
     /// Returns an error if the backup cannot be read or decrypted.
     pub async fn credentials(&self, name: &str) -> Result<Option<ClusterCredentials>, StoreError> {
         let Self::Backup(store, found, _) = self else { return Ok(None) };
-        let mut found = Found::clone(found);
+        let mut found = FoundBackup::clone(found);
         while found.place.owner.name == name {
             match store.secrets(&found.place).await {
                 Ok(secrets) => {
@@ -220,7 +220,7 @@ impl Origin {
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
     pub async fn restore_with_parent(
         &self,
-        programs: &Programs,
+        programs: &EtcdBinaries,
         seed: &Seed<'_>,
         seen: Option<i64>,
         on_progress: OnProgress<'_>,
@@ -243,7 +243,7 @@ impl Origin {
     /// Returns an error if the data cannot be fetched, or the change log cannot be replayed.
     pub async fn fetch(
         &self,
-        programs: &Programs,
+        programs: &EtcdBinaries,
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Fetched, RestoreError> {
@@ -256,7 +256,7 @@ impl Origin {
     /// See [`Self::fetch`].
     pub async fn fetch_with_parent(
         &self,
-        programs: &Programs,
+        programs: &EtcdBinaries,
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<(Fetched, Option<Branch>), RestoreError> {
@@ -280,8 +280,8 @@ impl Origin {
 /// Fetches a backup and replays the change log. Passes over a backup that turns out to be damaged.
 async fn fetch_backup(
     store: &Store,
-    found: &Found,
-    programs: &Programs,
+    found: &FoundBackup,
+    programs: &EtcdBinaries,
     work: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<(Fetched, Branch), RestoreError> {
@@ -321,7 +321,11 @@ async fn fetch_backup(
 
 /// Chooses another backup if `error` shows that `found` is damaged. No other error, such as a wrong key, leads to
 /// older data.
-async fn substitute(store: &Store, found: &Found, error: StoreError) -> Result<Found, StoreError> {
+async fn substitute(
+    store: &Store,
+    found: &FoundBackup,
+    error: StoreError,
+) -> Result<FoundBackup, StoreError> {
     let StoreError::Damaged { place, why } = error else { return Err(error) };
     let no_substitute = |refusal| StoreError::Damaged { place, why: format!("{why}. Without it, {refusal}") };
     found.without_backup(store).await?.map_err(no_substitute)
@@ -334,7 +338,10 @@ fn encoded_size(path: &Path) -> Option<u64> {
     Some(file.metadata().ok()?.len())
 }
 
-fn describe(store: &Store, Found { place, manifest, chain, missing, branch, .. }: &Found) -> String {
+fn describe(
+    store: &Store,
+    FoundBackup { place, manifest, chain, missing, branch, .. }: &FoundBackup,
+) -> String {
     let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
     let mut text = format!(
         "{} (cluster {}, revision {}{verified})",

@@ -9,13 +9,13 @@ use crate::{
     OnProgress,
     origin::{Origin, RestoreError},
     restore::{check_version, start_copy},
-    temporary_etcd::{Alone, Programs, ToolError},
+    temporary_etcd::{EtcdBinaries, TemporaryEtcd, ToolError},
 };
 
 /// A temporary etcd with the data of an [`Origin`], at its original revision numbers. No lease expires in it. Only
 /// its last revision is certain to be readable. Dropping this value kills the process.
 pub struct PastState {
-    alone: Alone,
+    alone: TemporaryEtcd,
     revision: i64,
     dir: PathBuf,
 }
@@ -28,7 +28,7 @@ impl PastState {
     /// Returns an error if the data cannot be fetched or decrypted, or if etcd rejects it.
     pub async fn open(
         origin: &Origin,
-        programs: &Programs,
+        programs: &EtcdBinaries,
         scratch: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Self, RestoreError> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorate_etcd::{Failure, HistoryError, MemberClient, News};
+use quorate_etcd::{Failure, HistoryError, MemberClient, WatchEvent};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::warn;
 
@@ -52,7 +52,7 @@ pub enum RecordError {
 
 /// A progress report from the recorder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told {
+pub enum RecorderProgress {
     /// The changes after this revision were compacted before they were recorded. Recording resumes from a
     /// newer backup.
     Missing(i64),
@@ -88,7 +88,7 @@ impl<'r> Recorder<'r> {
     pub async fn record(
         &mut self,
         member: &MemberClient,
-        report: &(dyn Fn(Told) + Sync),
+        report: &(dyn Fn(RecorderProgress) + Sync),
     ) -> Result<Infallible, RecordError> {
         loop {
             let Position::On(timeline) = locate::<RecordError>(self.store, &self.owner, member).await? else {
@@ -107,7 +107,7 @@ impl<'r> Recorder<'r> {
                     Err(RecordError::History(HistoryError::Compacted(_))) => {
                         let done = session.written.lock().last;
                         start = starts.pop().filter(|newer| *newer > done).ok_or(RecordError::NoBackup)?;
-                        report(Told::Missing(done));
+                        report(RecorderProgress::Missing(done));
                     }
                     Err(error) => return Err(error),
                 }
@@ -161,7 +161,7 @@ impl<'s> Session<'s> {
         Self { store: recorder.store, flusher: &recorder.flusher, timeline, member, written }
     }
 
-    async fn follow(&self, report: &(dyn Fn(Told) + Sync)) -> Result<Infallible, RecordError> {
+    async fn follow(&self, report: &(dyn Fn(RecorderProgress) + Sync)) -> Result<Infallible, RecordError> {
         let mut buffer = Buffer::after(self.written.lock().last);
         let Err(error) = self.watch(&mut buffer, report).await;
         // The member may have stopped permanently, and this may be the last copy of the buffered changes.
@@ -174,7 +174,7 @@ impl<'s> Session<'s> {
     async fn watch(
         &self,
         buffer: &mut Buffer,
-        report: &(dyn Fn(Told) + Sync),
+        report: &(dyn Fn(RecorderProgress) + Sync),
     ) -> Result<Infallible, RecordError> {
         // Start at a stored revision, because etcd reports no progress for a watch that starts in the future.
         let mut history = self.member.history(buffer.done.max(1)).await?;
@@ -202,13 +202,13 @@ impl<'s> Session<'s> {
                     goal = Some((self.confirm(buffer).await?, ticket));
                 }
                 news = history.next() => match news? {
-                    News::Changes(changes) => {
+                    WatchEvent::Changes(changes) => {
                         for (revision, change) in changes {
                             let added = buffer.add(revision, change, Timestamp::now());
                             added.map_err(|last| RecordError::LeftOut(last, revision))?;
                         }
                     }
-                    News::UpToDate => buffer.close(),
+                    WatchEvent::UpToDate => buffer.close(),
                 },
             }
             // A closed buffer shows that the watch was accepted, and so that its start has not been compacted.
@@ -220,7 +220,7 @@ impl<'s> Session<'s> {
                 self.write(buffer, reached.is_some()).await?;
                 due = Instant::now() + INTERVAL;
                 reached.into_iter().for_each(|(_, ticket)| self.flusher.served(ticket));
-                report(Told::Recorded(buffer.done));
+                report(RecorderProgress::Recorded(buffer.done));
             }
         }
     }

@@ -18,7 +18,7 @@ use quorate_util::files::{self, FileError};
 
 use self::leases::Leases;
 use super::{
-    Alone, OnProgress, Programs, ToolError,
+    EtcdBinaries, OnProgress, TemporaryEtcd, ToolError,
     log::{Digests, Segment, SegmentName},
     restore::{
         DATABASE,
@@ -90,7 +90,7 @@ impl fmt::Display for Replayed {
 pub async fn replay(
     (store, segments, mut known): (&Store, &[SegmentName], Digests),
     until: i64,
-    programs: &Programs,
+    programs: &EtcdBinaries,
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
@@ -118,7 +118,11 @@ pub async fn replay(
 }
 
 /// Moves the data in `file` into a temporary etcd. Also returns the number of bytes to write in this round.
-async fn begin_round(programs: &Programs, file: &Path, work: &Path) -> Result<(Alone, u64), ReplayError> {
+async fn begin_round(
+    programs: &EtcdBinaries,
+    file: &Path,
+    work: &Path,
+) -> Result<(TemporaryEtcd, u64), ReplayError> {
     let size = fs::metadata(file).map_err(|error| FileError::io("reading", file, error))?.len();
     let budget = MIN_ROUND.max(size / 4);
     files::make_empty(work)?;
@@ -131,7 +135,7 @@ async fn begin_round(programs: &Programs, file: &Path, work: &Path) -> Result<(A
 }
 
 /// Drops the history from the database of a temporary etcd, stops it, and moves the database to `file`.
-async fn end_round(alone: Alone, revision: i64, file: &Path, work: &Path) -> Result<(), ReplayError> {
+async fn end_round(alone: TemporaryEtcd, revision: i64, file: &Path, work: &Path) -> Result<(), ReplayError> {
     let found = alone.report().await?.revision;
     if found != revision {
         return Err(ReplayError::Shifted(revision, found));

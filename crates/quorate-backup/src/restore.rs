@@ -8,12 +8,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_etcd::snapshot::{HASH, Sum, check_room};
+use quorate_etcd::snapshot::{Checksum, HASH, check_room};
 use quorate_plan::{ClusterId, MemberId, MemberName, Report, version::Minor};
 use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
 
-use super::{Alone, Programs, ToolError};
+use super::{EtcdBinaries, TemporaryEtcd, ToolError};
 
 /// The minimum revision bump, which exceeds a week of 1,500 writes a second. Without it, clients that watch
 /// or cache revisions would mistake new revisions for ones that they have already seen.
@@ -81,7 +81,7 @@ pub async fn check(file: &Path) -> Result<(), SourceError> {
     let unreadable = |error| SourceError::Unreadable(file.to_owned(), error);
     let mut bytes = File::open(file).await.map_err(unreadable)?;
     let mut part = vec![0; 1 << 20];
-    let mut sum = Sum::default();
+    let mut sum = Checksum::default();
     loop {
         match bytes.read(&mut part).await.map_err(unreadable)? {
             0 if sum.fits() => return Ok(()),
@@ -104,7 +104,7 @@ fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
 /// # Errors
 /// Returns an error if a newer minor version of etcd wrote the data, or if `etcdutl` or etcd rejects it.
 pub async fn restore(
-    programs: &Programs,
+    programs: &EtcdBinaries,
     file: &Path,
     seed: &Seed<'_>,
     seen: Option<i64>,
@@ -116,7 +116,7 @@ pub async fn restore(
     unpack(programs, file, seed, &[&bump, "--mark-compacted=true"]).await?;
     let database = seed.folder.join(DATABASE);
     let suspended = database::suspend_leases(&database).await?;
-    let alone = Alone::start(programs, seed.name, seed.folder, &[]).await?;
+    let alone = TemporaryEtcd::start(programs, seed.name, seed.folder, &[]).await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = alone.report().await?;
     // Free pages count against the quota, and every member that joins would receive them.
     let has_room = || check_room(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
@@ -144,7 +144,7 @@ pub async fn restore(
 
 /// Refuses a snapshot or database from a newer minor version of etcd. etcd 3.5 would accept it, and the next
 /// upgrade would then fail.
-pub(super) async fn check_version(programs: &Programs, file: &Path) -> Result<(), ToolError> {
+pub(super) async fn check_version(programs: &EtcdBinaries, file: &Path) -> Result<(), ToolError> {
     // etcd describes an unreadable database better, and can recover from some damage.
     let Ok(Some(stored)) = database::storage_version(file).await else { return Ok(()) };
     let output = programs.etcdutl(&["version".to_owned()], None).await?;
@@ -176,20 +176,20 @@ fn leases(mut ids: Vec<i64>) -> Option<String> {
 /// Starts a temporary etcd on a copy of a snapshot, without bumping revisions. Its leases do not expire.
 /// Skips the hash check, because the SHA-256 was verified during the download.
 pub(super) async fn start_copy(
-    programs: &Programs,
+    programs: &EtcdBinaries,
     file: &Path,
     folder: &Path,
     flags: &[&str],
-) -> Result<Alone, ToolError> {
+) -> Result<TemporaryEtcd, ToolError> {
     let name = MemberName("copy".into());
     let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder };
     unpack(programs, file, &seed, &["--skip-hash-check"]).await?;
     database::suspend_leases(&folder.join(DATABASE)).await?;
-    Alone::start(programs, &name, folder, flags).await
+    TemporaryEtcd::start(programs, &name, folder, flags).await
 }
 
 /// Returns the revision of a snapshot.
-async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
+async fn revision(programs: &EtcdBinaries, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
     let output = programs.etcdutl(&arguments, None).await?;
     let status: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
@@ -200,7 +200,12 @@ async fn revision(programs: &Programs, file: &Path) -> Result<i64, ToolError> {
 }
 
 /// Runs `etcdutl snapshot restore` for a seed, with additional flags.
-async fn unpack(programs: &Programs, file: &Path, seed: &Seed<'_>, extra: &[&str]) -> Result<(), ToolError> {
+async fn unpack(
+    programs: &EtcdBinaries,
+    file: &Path,
+    seed: &Seed<'_>,
+    extra: &[&str],
+) -> Result<(), ToolError> {
     let mut arguments = ["snapshot", "restore", &file.display().to_string()].map(str::to_owned).to_vec();
     let flags = [
         ("data-dir", seed.folder.join("data").display().to_string()),

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    layout::Place,
+    layout::BackupLocation,
     log::{Mark, SegmentName},
     store::{Store, StoreError},
 };
@@ -23,7 +23,7 @@ const UPLOAD_TIMEOUT: SignedDuration = SignedDuration::from_hours(24);
 /// Returns an error if a request to the backup store fails.
 pub(super) async fn apply(
     store: &Store,
-    verified: &Place,
+    verified: &BackupLocation,
     oldest: Option<Timestamp>,
 ) -> Result<usize, StoreError> {
     let life = verified.life();
@@ -46,8 +46,8 @@ pub(super) async fn apply(
     }
     log.retain(|segment| segment.last <= begin);
     // Delete the manifests first, so that a partially deleted backup never looks complete.
-    store.delete(life, &expired.iter().map(Place::manifest).collect::<Vec<_>>()).await?;
-    let data = expired.iter().chain(&unfinished).flat_map(Place::contents);
+    store.delete(life, &expired.iter().map(BackupLocation::manifest).collect::<Vec<_>>()).await?;
+    let data = expired.iter().chain(&unfinished).flat_map(BackupLocation::contents);
     let is_old = |mark: &Mark| oldest.is_some_and(|oldest| mark.time < oldest.min(verified.time));
     let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(life));
     let data = data.chain(log.iter().map(SegmentName::key)).chain(marks);
@@ -56,25 +56,25 @@ pub(super) async fn apply(
     Ok(expired.len())
 }
 
-fn abandoned_before(verified: &Place) -> Timestamp {
+fn abandoned_before(verified: &BackupLocation) -> Timestamp {
     verified.time.checked_sub(UPLOAD_TIMEOUT).unwrap_or(Timestamp::MIN)
 }
 
 /// The candidates for deletion in the directory of a verified backup's timeline.
 struct Contents {
     /// The backups that are older than both the retention period and the verified backup, oldest first.
-    expired: Vec<Place>,
+    expired: Vec<BackupLocation>,
     /// The abandoned uploads, which will never get a manifest.
-    unfinished: Vec<Place>,
+    unfinished: Vec<BackupLocation>,
     /// All segments.
     log: Vec<SegmentName>,
 }
 
 impl Contents {
-    fn of(keys: &BTreeSet<String>, verified: &Place, oldest: Option<Timestamp>) -> Self {
+    fn of(keys: &BTreeSet<String>, verified: &BackupLocation, oldest: Option<Timestamp>) -> Self {
         let life = verified.life();
         let dirs: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
-        let places = dirs.into_iter().filter_map(Place::of_folder).filter(|one| one.life() == life);
+        let places = dirs.into_iter().filter_map(BackupLocation::of_folder).filter(|one| one.life() == life);
         let (mut expired, mut unfinished): (Vec<_>, Vec<_>) =
             places.partition(|one| keys.contains(&one.manifest()));
         expired.retain(|one| oldest.is_some_and(|oldest| one.time < oldest.min(verified.time)));
@@ -94,8 +94,9 @@ mod tests {
     #[test]
     fn only_old_backups_of_the_same_cluster_expire() {
         let day = |day: u8| format!("2026-12-{day:02}T06:00:00Z").parse().unwrap();
-        let place =
-            |prefix, owner, id, time| Place::new(prefix, Owner::named(owner), ClusterId(id), day(time));
+        let place = |prefix, owner, id, time| {
+            BackupLocation::new(prefix, Owner::named(owner), ClusterId(id), day(time))
+        };
         let own = |time| place("a", "prod/demo", 1, time);
         let others = [
             place("a", "prod/demo2", 1, 1),
@@ -104,7 +105,7 @@ mod tests {
             place("a/prod/demo/1/copy", "prod/demo", 1, 1),
         ];
         let mut keys: BTreeSet<_> =
-            [1, 15, 20, 21].map(own).iter().chain(&others).map(Place::manifest).collect();
+            [1, 15, 20, 21].map(own).iter().chain(&others).map(BackupLocation::manifest).collect();
         keys.extend([own(2).snapshot(), own(19).snapshot(), "a/prod/demo/1/notes/manifest.json".into()]);
         let contents = |oldest: Option<u8>| Contents::of(&keys, &own(20), oldest.map(day));
         assert_eq!(contents(Some(10)).expired, [own(1)]);

@@ -29,7 +29,7 @@ where
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
 async fn only_timeouts_are_retried_and_not_forever() {
-    use quorate_etcd::{Answer, Call};
+    use quorate_etcd::{Call, RawError};
 
     let deadline = Call::Status.deadline();
     for (takes, tries) in [(deadline, MAX_ATTEMPTS), (deadline / 2, 1)] {
@@ -37,7 +37,7 @@ async fn only_timeouts_are_retried_and_not_forever() {
         let failed = retry_on_timeout(async || {
             asked.set(asked.get() + 1);
             tokio::time::sleep(takes).await;
-            Err::<(), _>(Failure::new(Call::Status, "a", Answer::NoAnswer, String::new()))
+            Err::<(), _>(Failure::new(Call::Status, "a", RawError::NoAnswer, String::new()))
         });
         assert!(failed.await.is_err());
         assert_eq!(asked.get(), tries);

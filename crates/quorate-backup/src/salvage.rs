@@ -14,7 +14,7 @@ use quorate_etcd::snapshot::{SnapshotError, check_room};
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
-use super::{Alone, OnProgress, Programs, ToolError, restore::check_version};
+use super::{EtcdBinaries, OnProgress, TemporaryEtcd, ToolError, restore::check_version};
 
 /// An error creating a snapshot from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ pub fn data_in(dir: &Path) -> Vec<PathBuf> {
 /// # Errors
 /// Returns an error if etcd is still running on the directory, or the data cannot be read.
 pub async fn salvage(
-    programs: &Programs,
+    programs: &EtcdBinaries,
     data: &Path,
     work: &Path,
     on_progress: OnProgress<'_>,
@@ -82,7 +82,8 @@ pub async fn salvage(
     drop(locked);
     on_progress("reading", 0, 0);
     let alone =
-        Alone::start(programs, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"]).await?;
+        TemporaryEtcd::start(programs, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"])
+            .await?;
     let file = work.join("salvaged.db");
     // Do this immediately, because an expiring lease would add a revision that the member did not have.
     let report = alone.report().await.map_err(ToolError::from)?;

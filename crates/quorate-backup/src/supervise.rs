@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::{
     Outcome,
-    record::{RecordError, Recorder, Told},
+    record::{RecordError, Recorder, RecorderProgress},
 };
 
 /// The delay before retrying after a member or the backup store has failed.
@@ -48,19 +48,19 @@ pub async fn supervise<E: Display>(
     };
     let progress = Notify::new();
     let show = |event| match event {
-        Told::Missing(revision) => warn!(
+        RecorderProgress::Missing(revision) => warn!(
             revision,
             "changes after this revision were compacted before they were recorded: point-in-time recovery is \
              not possible between this revision and the next backup"
         ),
-        Told::Recorded(revision) if is_new(Recording::Works) => {
+        RecorderProgress::Recorded(revision) if is_new(Recording::Works) => {
             info!(revision, "recording changes, the change log is up to date");
         }
-        Told::Recorded(_) => {}
+        RecorderProgress::Recorded(_) => {}
     };
     let (healthy, backed_up) = (AtomicBool::new(false), AtomicBool::new(false));
     let on_event = |event| {
-        healthy.store(matches!(event, Told::Recorded(_)), Relaxed);
+        healthy.store(matches!(event, RecorderProgress::Recorded(_)), Relaxed);
         backed_up.store(false, Relaxed);
         progress.notify_one();
         show(event);

@@ -9,7 +9,7 @@ use tracing::warn;
 use super::{
     OnProgress,
     continuity::{Position, locate, recent},
-    layout::{FORMAT, HashKv, Manifest, Owner, Place},
+    layout::{BackupLocation, FORMAT, HashKv, Manifest, Owner},
     retry::retry_on_timeout,
     store::{Store, StoreError},
     timeline::{Header, Lineage, TimelineId},
@@ -53,7 +53,7 @@ pub(super) async fn take(
     (owner, lineage): (Owner, Lineage),
     hashed: bool,
     on_progress: OnProgress<'_>,
-) -> Result<(Place, Manifest), BackupError> {
+) -> Result<(BackupLocation, Manifest), BackupError> {
     let (timeline, lineage) = timeline(member, store, &owner, lineage).await?;
     // A linearizable read ensures that the member has applied every write acknowledged so far.
     let (_, before) = retry_on_timeout(|| member.revision()).await?;
@@ -72,7 +72,7 @@ pub(super) async fn take(
     if report.cluster_id != timeline.cluster_id {
         return Err(member.other_cluster(report.cluster_id).into());
     }
-    let place = Place::on_timeline(store.prefix(), owner, timeline, time);
+    let place = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
     if let Some(lineage) = lineage {
         store.begin_timeline(place.life(), &Header { started: time, lineage }).await?;
     }

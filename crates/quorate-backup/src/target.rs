@@ -3,22 +3,22 @@
 use jiff::Timestamp;
 use quorate_util::time::RestorePoint;
 
-use crate::layout::Until;
+use crate::layout::RecoveryTarget;
 
 /// Parses a revision, a time with a time zone, a Unix time such as `@1798270395`, or a time before `now` such as
 /// `-1h`. Returns `None` for `latest`.
 ///
 /// # Errors
 /// Returns the cause and a correct example if the text is invalid or ambiguous.
-pub fn parse(text: &str, now: Timestamp) -> Result<Option<Until>, String> {
+pub fn parse(text: &str, now: Timestamp) -> Result<Option<RecoveryTarget>, String> {
     Ok(match text.parse()? {
         RestorePoint::Latest => None,
-        RestorePoint::Revision(revision) => Some(Until::Revision(revision)),
-        RestorePoint::Time(time) => Some(Until::Time(time)),
+        RestorePoint::Revision(revision) => Some(RecoveryTarget::Revision(revision)),
+        RestorePoint::Time(time) => Some(RecoveryTarget::Time(time)),
         RestorePoint::Ago(duration) => {
             let time = now.checked_sub(duration).ok().filter(|time| *time >= Timestamp::UNIX_EPOCH);
             let too_early = || format!("{text:?} is too far in the past: use a relative time such as -1h");
-            Some(Until::Time(time.ok_or_else(too_early)?))
+            Some(RecoveryTarget::Time(time.ok_or_else(too_early)?))
         }
     })
 }

@@ -71,14 +71,14 @@ pub enum ToolError {
 
 /// The binaries of one etcd version.
 #[derive(Debug, Clone)]
-pub struct Programs {
+pub struct EtcdBinaries {
     /// The path of `etcd`.
     pub etcd: PathBuf,
     /// The path of `etcdutl`, in the same directory.
     pub etcdutl: PathBuf,
 }
 
-impl Programs {
+impl EtcdBinaries {
     /// Finds `etcdutl` in the directory of `etcd`.
     ///
     /// # Errors
@@ -132,7 +132,7 @@ fn error_line(output: &str) -> String {
 
 /// A temporary single-member etcd that listens on loopback. Dropping this value kills the process, and so does
 /// the death of this process.
-pub struct Alone {
+pub struct TemporaryEtcd {
     child: Child,
     _watchdog: Option<Watchdog>,
     client: MemberClient,
@@ -140,7 +140,7 @@ pub struct Alone {
     private_dir: PathBuf,
 }
 
-impl Alone {
+impl TemporaryEtcd {
     /// Starts etcd on `dir/data` with additional flags, and waits until it is ready.
     ///
     /// Only clients with a certificate from a newly generated CA can connect. The caller connects as root,
@@ -149,7 +149,7 @@ impl Alone {
     /// # Errors
     /// Returns an error if etcd does not become ready with this data.
     pub async fn start(
-        programs: &Programs,
+        programs: &EtcdBinaries,
         name: &MemberName,
         dir: &Path,
         extra_flags: &[&str],

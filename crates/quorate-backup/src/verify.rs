@@ -11,8 +11,8 @@ use quorate_etcd::{
 use quorate_util::files::{self, FileError};
 
 use super::{
-    OnProgress, Programs, ToolError, flush,
-    layout::{HashKv, Manifest, Place},
+    EtcdBinaries, OnProgress, ToolError, flush,
+    layout::{BackupLocation, HashKv, Manifest},
     restore::{DATABASE, start_copy},
     store::{Store, StoreError},
 };
@@ -25,7 +25,7 @@ pub enum VerifyError {
     Store(#[from] StoreError),
     /// There is not enough disk space for the test restore.
     #[error(transparent)]
-    Room(#[from] SnapshotError),
+    DiskSpace(#[from] SnapshotError),
     /// `etcdutl` or etcd rejected the data.
     #[error(transparent)]
     Tool(#[from] ToolError),
@@ -69,9 +69,9 @@ pub enum VerifyError {
 /// Returns an error if the backup cannot be shown to match the cluster's data. The backup stays in the store.
 pub(super) async fn verify(
     store: &Store,
-    place: &Place,
+    place: &BackupLocation,
     manifest: &Manifest,
-    programs: &Programs,
+    programs: &EtcdBinaries,
     scratch: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<Manifest, VerifyError> {
@@ -108,7 +108,7 @@ pub(super) async fn verify(
 pub(crate) async fn compare(
     manifest: &Manifest,
     expected: Option<HashKv>,
-    programs: &Programs,
+    programs: &EtcdBinaries,
     file: &Path,
     dir: &Path,
 ) -> Result<Manifest, VerifyError> {

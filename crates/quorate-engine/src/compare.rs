@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_etcd::{Call, Class, Failure, MemberClient};
 use quorate_plan::{
     MemberName,
-    divergence::{self, Divergence, Hash, Outcome, Question},
+    divergence::{self, Comparison, Divergence, Hash, Outcome},
 };
 use tokio::{task::JoinHandle, time::Instant};
 use tracing::{debug, error, info};
@@ -15,7 +15,7 @@ use tracing::{debug, error, info};
 use super::observe::Clients;
 
 /// Starts a comparison in the background. Returns `None` if a member has no client.
-pub(super) fn start(question: Question, clients: &Clients) -> Option<JoinHandle<Divergence>> {
+pub(super) fn start(question: Comparison, clients: &Clients) -> Option<JoinHandle<Divergence>> {
     let voters: Option<Vec<_>> =
         question.members.iter().map(|(name, _)| Some((name.clone(), clients.get(name)?.clone()))).collect();
     Some(tokio::spawn(run(question, voters?)))
@@ -23,7 +23,7 @@ pub(super) fn start(question: Question, clients: &Clients) -> Option<JoinHandle<
 
 /// Hashes one voter at a time. A member applies no writes while it hashes, so the others must form the
 /// quorum.
-async fn run(question: Question, voters: Vec<(MemberName, MemberClient)>) -> Divergence {
+async fn run(question: Comparison, voters: Vec<(MemberName, MemberClient)>) -> Divergence {
     let mut hashes = Vec::new();
     let mut took = Duration::ZERO;
     for (name, client) in voters {
@@ -77,7 +77,7 @@ mod tests {
             (MemberName(url), MemberClient::new(endpoint, Http::new(), None))
         });
         let comparison =
-            tokio::spawn(run(Question { members: Vec::new(), voters: 2, revision: 1 }, voters.into()));
+            tokio::spawn(run(Comparison { members: Vec::new(), voters: 2, revision: 1 }, voters.into()));
         let _busy = first.accept().await.unwrap();
         assert!(
             timeout(Duration::from_millis(100), second.accept()).await.is_err(),

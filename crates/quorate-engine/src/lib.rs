@@ -63,7 +63,7 @@ use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Ruling, Step, World, auth::MAX_PASSWORD_BYTES,
     divergence::Divergence, status::ClusterStatus,
 };
-use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
     auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
@@ -88,7 +88,7 @@ pub struct Engine<P> {
     awaits_authentication: bool,
     published_at: Option<Instant>,
     poll_interval: PollInterval,
-    complaint: Complaint,
+    complaint: LastError,
 }
 
 /// The result of an attempted step.
@@ -150,7 +150,7 @@ impl<P: Platform> Engine<P> {
             awaits_authentication: false,
             published_at: None,
             poll_interval: PollInterval::default(),
-            complaint: Complaint::default(),
+            complaint: LastError::default(),
         }
     }
 

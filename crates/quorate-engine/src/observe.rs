@@ -7,7 +7,7 @@ use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer
 use quorate_pki::Password;
 use quorate_plan::{
     ClusterId, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership, MissingRole, Policy,
-    Report, Scheme, Silence, World,
+    ProbeError, Report, Scheme, World,
     auth::ADMIN,
     divergence::{Divergence, Outcome},
     join::Join,
@@ -242,7 +242,7 @@ async fn report(
     desired: EtcdVersion,
     ready_by_kubelet: bool,
     formed: bool,
-) -> Option<Result<Report, Silence>> {
+) -> Option<Result<Report, ProbeError>> {
     let client = clients.get(&member.name).filter(|_| member.running())?;
     let answer = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
     match answer {
@@ -259,8 +259,8 @@ async fn report(
             tracing::debug!(member = %member.name, %error, "failed to read member status");
             // Only bootstrap needs this extra call. Later, it would delay the detection of a new leader.
             let leaderless = !formed && client.has_leader().await == Ok(false);
-            let unheard = || Silence::Unheard(format!("{}: {}", error.member, error.message));
-            Some(Err(if leaderless { Silence::NoLeader } else { unheard() }))
+            let unheard = || ProbeError::Unheard(format!("{}: {}", error.member, error.message));
+            Some(Err(if leaderless { ProbeError::NoLeader } else { unheard() }))
         }
     }
 }
@@ -269,12 +269,12 @@ async fn report(
 async fn membership(
     clients: &Clients,
     incarnations: &[Incarnation],
-    silent: &BTreeMap<MemberName, Silence>,
+    silent: &BTreeMap<MemberName, ProbeError>,
     expected: ClusterId,
 ) -> Membership {
     let unheard = silent.iter().find_map(|(name, silence)| match silence {
-        Silence::Unheard(why) => Some(format!("no member responds ({name} at {why})")),
-        Silence::NoLeader => None,
+        ProbeError::Unheard(why) => Some(format!("no member responds ({name} at {why})")),
+        ProbeError::NoLeader => None,
     });
     let mut why = unheard.unwrap_or_else(|| "no member responds".to_owned());
     for member in voters_to_query(incarnations) {

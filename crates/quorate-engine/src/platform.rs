@@ -10,8 +10,8 @@ use std::{
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, Desired, Incarnation, MemberName, PeerDomain, PlatformKind, Recipe, Record, Ruling,
-    Side, Sides, Snapshot, Step, Successor, Transport, World,
+    Admission, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind, Record,
+    Ruling, Side, Sides, Snapshot, Step, Successor, Transport, World,
     auth::AuthStore,
     backups::Backups,
     certificates::Certificates,
@@ -97,7 +97,7 @@ pub trait Platform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &Recipe,
+        recipe: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Creates a member on a volume left by a former cluster with this name. `alone` is set if no other
@@ -120,7 +120,11 @@ pub trait Platform {
     /// Stops a member's process and keeps its data.
     fn stop(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
     /// Recreates a member from another member template and keeps its data. A running process is stopped.
-    fn recreate(&self, name: &MemberName, recipe: &Recipe) -> impl Future<Output = Result<(), Self::Error>>;
+    fn recreate(
+        &self,
+        name: &MemberName,
+        recipe: &MemberTemplate,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Starts saving a snapshot from a member. Later observations report the result.
     fn snapshot(&self, name: &MemberName, to: Minor) -> impl Future<Output = Result<(), Self::Error>>;
     /// Creates a CA for the cluster. The first CA of `side` signs immediately. An additional CA is only

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use quorate_plan::status::ClusterStatus;
-use quorate_telemetry::last_error::Complaint;
+use quorate_telemetry::last_error::LastError;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error};
 
@@ -65,7 +65,7 @@ pub enum PassError<E> {
 #[derive(Default)]
 pub struct Retries {
     failures: u32,
-    complaint: Complaint,
+    complaint: LastError,
 }
 
 impl<P: Platform> Engine<P> {

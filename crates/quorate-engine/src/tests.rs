@@ -7,7 +7,7 @@ use std::{
 use quorate_api::{EtcdClusterSpec, validate};
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, PlatformKind, Recipe, Record, Side, Sides, Transport,
+    Admission, ClusterId, MemberName, MemberTemplate, PlatformKind, Record, Side, Sides, Transport,
     certificates::Certificates, transport::AuthorityId, version::Minor,
 };
 
@@ -62,12 +62,12 @@ impl Platform for EmptyPlatform {
 
     does_nothing! {
         record_starts(&[MemberName]);
-        reserve(&MemberName, u64, &Recipe, Option<&Admission>);
+        reserve(&MemberName, u64, &MemberTemplate, Option<&Admission>);
         adopt(&MemberName, bool, &Transport);
         admit(&MemberName, &Admission);
         start(&MemberName, bool);
         stop(&MemberName);
-        recreate(&MemberName, &Recipe);
+        recreate(&MemberName, &MemberTemplate);
         snapshot(&MemberName, Minor);
         add_authority(Side);
         use_authority(Side, &AuthorityId);

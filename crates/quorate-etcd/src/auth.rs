@@ -5,7 +5,7 @@ use etcd_client::{PermissionType, RoleRevokePermissionOptions, UserAddOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 use quorate_pki::Password;
-use quorate_plan::auth::{AuthChange, AuthStore, May, OWN, Permission};
+use quorate_plan::auth::{AccessLevel, AuthChange, AuthStore, OWN, Permission};
 
 use super::{Call, MemberClient, client::Result};
 
@@ -92,12 +92,13 @@ impl MemberClient {
         let answer =
             self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await).await?;
         let permissions = answer.permissions().into_iter().map(|permission| {
-            let may =
-                [May::Read, May::Write].into_iter().find(|may| kind(*may) as i32 == permission.get_type());
+            let may = [AccessLevel::Read, AccessLevel::Write]
+                .into_iter()
+                .find(|may| kind(*may) as i32 == permission.get_type());
             Permission {
                 from: permission.key().into(),
                 to: permission.range_end().into(),
-                may: may.unwrap_or(May::ReadWrite),
+                may: may.unwrap_or(AccessLevel::ReadWrite),
             }
         });
         Ok((name, permissions.collect()))
@@ -156,10 +157,10 @@ impl MemberClient {
     }
 }
 
-fn kind(may: May) -> PermissionType {
+fn kind(may: AccessLevel) -> PermissionType {
     match may {
-        May::Read => PermissionType::Read,
-        May::Write => PermissionType::Write,
-        May::ReadWrite => PermissionType::Readwrite,
+        AccessLevel::Read => PermissionType::Read,
+        AccessLevel::Write => PermissionType::Write,
+        AccessLevel::ReadWrite => PermissionType::Readwrite,
     }
 }

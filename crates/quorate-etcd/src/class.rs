@@ -1,8 +1,8 @@
 //! Classifies failed calls, with one table for etcd 3.5, 3.6 and 3.7. This module does no I/O.
 //!
 //! etcd's errors are matched by their text, because gRPC codes differ between versions. For example, errors
-//! about learners are `Unavailable` in 3.5 and `FailedPrecondition` since 3.6. The texts in [`Sign::Says`]
-//! and [`Sign::Begins`] are etcd's own and must match exactly.
+//! about learners are `Unavailable` in 3.5 and `FailedPrecondition` since 3.6. The texts in [`ErrorPattern::Says`]
+//! and [`ErrorPattern::Begins`] are etcd's own and must match exactly.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl Class {
 
 /// The way in which a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer<'a> {
+pub enum RawError<'a> {
     /// etcd returned an error.
     Said {
         /// The gRPC code.
@@ -78,9 +78,9 @@ pub enum Scope {
     Only(Call),
 }
 
-/// The pattern that a row matches against an [`Answer`].
+/// The pattern that a row matches against an [`RawError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sign {
+pub enum ErrorPattern {
     /// etcd's exact message, as [`bare`] returns it.
     Says(&'static str),
     /// A prefix of etcd's message.
@@ -89,13 +89,13 @@ pub enum Sign {
     Codes(&'static [Code]),
     /// Any failure.
     Otherwise,
-    /// [`Answer::NotSent`].
+    /// [`RawError::NotSent`].
     NotSent,
-    /// [`Answer::NoAnswer`].
+    /// [`RawError::NoAnswer`].
     NoAnswer,
-    /// [`Answer::Lost`].
+    /// [`RawError::Lost`].
     Lost,
-    /// [`Answer::Nonsense`].
+    /// [`RawError::Nonsense`].
     Nonsense,
 }
 
@@ -105,14 +105,14 @@ pub struct Row {
     /// The calls to which the row applies.
     pub scope: Scope,
     /// The failures that the row matches.
-    pub sign: Sign,
+    pub sign: ErrorPattern,
     /// The class of a matching failure.
     pub class: Class,
     /// The cause and any remedy, appended to the error message.
     pub why: &'static str,
 }
 
-const fn row(scope: Scope, sign: Sign, class: Class, why: &'static str) -> Row {
+const fn row(scope: Scope, sign: ErrorPattern, class: Class, why: &'static str) -> Row {
     Row { scope, sign, class, why }
 }
 
@@ -121,8 +121,8 @@ const fn after(millis: u64) -> Class {
 }
 
 use Class::{Ambiguous, Broken, Done, Forbidden, MineAlready, Refused};
+use ErrorPattern::{Begins, Codes, Lost, NoAnswer, Nonsense, NotSent, Otherwise, Says};
 use Scope::{Any, Changes, Only, Reads};
-use Sign::{Begins, Codes, Lost, NoAnswer, Nonsense, NotSent, Otherwise, Says};
 
 const OUTCOME_UNKNOWN: &str = "the change may have been applied, or may still be applied when quorum returns";
 
@@ -336,7 +336,7 @@ pub const TABLE: &[Row] = &[
 const UNKNOWN: Row = row(Any, Otherwise, Ambiguous, OUTCOME_UNKNOWN);
 
 /// Returns the first row of [`TABLE`] that matches a failed call.
-pub fn classify(call: Call, answer: Answer<'_>) -> &'static Row {
+pub fn classify(call: Call, answer: RawError<'_>) -> &'static Row {
     TABLE.iter().find(|row| row.scope.covers(call) && row.sign.matches(answer)).unwrap_or(&UNKNOWN)
 }
 
@@ -359,17 +359,17 @@ impl Scope {
     }
 }
 
-impl Sign {
-    fn matches(self, answer: Answer<'_>) -> bool {
+impl ErrorPattern {
+    fn matches(self, answer: RawError<'_>) -> bool {
         match (self, answer) {
-            (Sign::Says(text), Answer::Said { message, .. }) => bare(message) == text,
-            (Sign::Begins(text), Answer::Said { message, .. }) => bare(message).starts_with(text),
-            (Sign::Codes(codes), Answer::Said { code, .. }) => codes.contains(&code),
-            (Sign::Otherwise, _)
-            | (Sign::NotSent, Answer::NotSent)
-            | (Sign::NoAnswer, Answer::NoAnswer)
-            | (Sign::Lost, Answer::Lost)
-            | (Sign::Nonsense, Answer::Nonsense) => true,
+            (ErrorPattern::Says(text), RawError::Said { message, .. }) => bare(message) == text,
+            (ErrorPattern::Begins(text), RawError::Said { message, .. }) => bare(message).starts_with(text),
+            (ErrorPattern::Codes(codes), RawError::Said { code, .. }) => codes.contains(&code),
+            (ErrorPattern::Otherwise, _)
+            | (ErrorPattern::NotSent, RawError::NotSent)
+            | (ErrorPattern::NoAnswer, RawError::NoAnswer)
+            | (ErrorPattern::Lost, RawError::Lost)
+            | (ErrorPattern::Nonsense, RawError::Nonsense) => true,
             _ => false,
         }
     }
@@ -380,7 +380,7 @@ mod tests {
     use super::*;
 
     fn said(call: Call, code: i32, message: &str) -> Class {
-        classify(call, Answer::Said { code: code.into(), message }).class
+        classify(call, RawError::Said { code: code.into(), message }).class
     }
 
     #[test]
@@ -423,13 +423,13 @@ mod tests {
     #[test]
     fn a_change_without_a_response_is_ambiguous() {
         for call in Call::ALL.into_iter().filter(|call| call.changes()) {
-            for answer in [Answer::NoAnswer, Answer::Lost, Answer::Nonsense] {
+            for answer in [RawError::NoAnswer, RawError::Lost, RawError::Nonsense] {
                 assert_eq!(classify(call, answer).class, Ambiguous, "{call:?} {answer:?}");
             }
             for code in [1, 2, 4, 10, 13, 14, 99] {
                 assert_eq!(said(call, code, "unheard of"), Ambiguous, "{call:?} {code}");
             }
-            assert_eq!(classify(call, Answer::NotSent).class, after(500));
+            assert_eq!(classify(call, RawError::NotSent).class, after(500));
         }
     }
 
@@ -439,13 +439,13 @@ mod tests {
         for call in Call::ALL {
             for (index, row) in TABLE.iter().enumerate() {
                 let answer = match row.sign {
-                    Says(message) | Begins(message) => Answer::Said { code: Code::Unknown, message },
-                    Codes(codes) => Answer::Said { code: codes[0], message: "" },
-                    Otherwise => Answer::Said { code: Code::Internal, message: "" },
-                    NotSent => Answer::NotSent,
-                    NoAnswer => Answer::NoAnswer,
-                    Lost => Answer::Lost,
-                    Nonsense => Answer::Nonsense,
+                    Says(message) | Begins(message) => RawError::Said { code: Code::Unknown, message },
+                    Codes(codes) => RawError::Said { code: codes[0], message: "" },
+                    Otherwise => RawError::Said { code: Code::Internal, message: "" },
+                    NotSent => RawError::NotSent,
+                    NoAnswer => RawError::NoAnswer,
+                    Lost => RawError::Lost,
+                    Nonsense => RawError::Nonsense,
                 };
                 let found = classify(call, answer);
                 reached[index] |= found == row;

@@ -5,8 +5,8 @@ use std::error::Error;
 use super::{
     Call,
     causes::chain,
-    class::{Answer, Class, bare, classify},
-    http::Fault,
+    class::{Class, RawError, bare, classify},
+    http::HttpError,
 };
 
 /// A failed call to a member, with its cause and class.
@@ -29,10 +29,10 @@ pub struct Failure {
 
 impl Failure {
     /// Classifies a failed call. `message` is used only if `answer` has no message from etcd.
-    pub fn new(call: Call, member: &str, answer: Answer<'_>, message: String) -> Self {
+    pub fn new(call: Call, member: &str, answer: RawError<'_>, message: String) -> Self {
         let row = classify(call, answer);
         let (code, message) = match answer {
-            Answer::Said { code, message } => (Some(code), bare(message).to_owned()),
+            RawError::Said { code, message } => (Some(code), bare(message).to_owned()),
             _ => (None, message),
         };
         Self { call, member: member.to_owned(), class: row.class, code, message, why: row.why }
@@ -51,21 +51,21 @@ impl Failure {
     /// Creates the failure for a call that exceeded its deadline.
     pub(super) fn no_answer(call: Call, member: &str) -> Self {
         let message = format!("no response within {} s", call.deadline().as_secs_f64());
-        Self::new(call, member, Answer::NoAnswer, message)
+        Self::new(call, member, RawError::NoAnswer, message)
     }
 
     /// Creates the failure for an unexpected response.
     pub(super) fn nonsense(call: Call, member: &str, message: String) -> Self {
-        Self::new(call, member, Answer::Nonsense, message)
+        Self::new(call, member, RawError::Nonsense, message)
     }
 
     /// Converts the error of an HTTP request.
-    pub(super) fn of_http(call: Call, url: &str, fault: &Fault) -> Self {
+    pub(super) fn of_http(call: Call, url: &str, fault: &HttpError) -> Self {
         let answer = match fault {
-            Fault::NotSent(_) => Answer::NotSent,
-            Fault::NoAnswer(_) => return Self::no_answer(call, url),
-            Fault::TooLarge | Fault::Url(_) => Answer::Nonsense,
-            Fault::Lost(_) => Answer::Lost,
+            HttpError::NotSent(_) => RawError::NotSent,
+            HttpError::NoAnswer(_) => return Self::no_answer(call, url),
+            HttpError::TooLarge | HttpError::Url(_) => RawError::Nonsense,
+            HttpError::Lost(_) => RawError::Lost,
         };
         Self::new(call, url, answer, fault.to_string())
     }
@@ -80,14 +80,14 @@ impl Failure {
     /// Converts an error of etcd-client.
     pub(super) fn of_client(call: Call, member: &str, error: &etcd_client::Error) -> Self {
         let etcd_client::Error::GRpcStatus(status) = error else {
-            return Self::new(call, member, Answer::Lost, chain(error));
+            return Self::new(call, member, RawError::Lost, chain(error));
         };
         // A status from etcd has no source. A status synthesized by the transport has one.
         let answer = match status.source() {
-            None => Answer::Said { code: status.code(), message: status.message() },
-            Some(source) if never_sent(source) => Answer::NotSent,
-            Some(_) if status.code() == tonic::Code::Internal => Answer::Nonsense,
-            Some(_) => Answer::Lost,
+            None => RawError::Said { code: status.code(), message: status.message() },
+            Some(source) if never_sent(source) => RawError::NotSent,
+            Some(_) if status.code() == tonic::Code::Internal => RawError::Nonsense,
+            Some(_) => RawError::Lost,
         };
         Self::new(call, member, answer, status.source().map(chain).unwrap_or_default())
     }
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn a_failure_says_which_call_failed_where_and_why() {
         let answer =
-            Answer::Said { code: tonic::Code::Unavailable, message: "etcdserver: unhealthy cluster" };
+            RawError::Said { code: tonic::Code::Unavailable, message: "etcdserver: unhealthy cluster" };
         let text = Failure::new(Call::AddLearner, "http://a:1", answer, String::new()).to_string();
         assert!(
             text.starts_with(

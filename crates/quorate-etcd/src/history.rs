@@ -22,7 +22,7 @@ pub struct Change {
 
 /// A message from a [`History`] watch.
 #[derive(Debug, Clone, PartialEq)]
-pub enum News {
+pub enum WatchEvent {
     /// Changes with their revisions, in order. The last revision may continue in the next message.
     Changes(Vec<(i64, Change)>),
     /// The member has sent all changes so far.
@@ -92,7 +92,7 @@ impl History {
         self.revision
     }
 
-    /// Requests a progress notification, which arrives as [`News::UpToDate`].
+    /// Requests a progress notification, which arrives as [`WatchEvent::UpToDate`].
     ///
     /// # Errors
     /// Fails if the connection is broken.
@@ -105,7 +105,7 @@ impl History {
     ///
     /// # Errors
     /// Fails if the member times out, has no leader or stops, or if the changes were compacted.
-    pub async fn next(&mut self) -> std::result::Result<News, HistoryError> {
+    pub async fn next(&mut self) -> std::result::Result<WatchEvent, HistoryError> {
         loop {
             let silent = self.last_message + Call::Watch.deadline();
             let answer = timeout_at(silent, self.stream.message()).await;
@@ -123,8 +123,8 @@ impl History {
                 }
                 Some(answer) if answer.canceled() => return Err(ended(answer.cancel_reason()).into()),
                 Some(answer) if answer.created() => {}
-                Some(answer) if answer.events().is_empty() => return Ok(News::UpToDate),
-                Some(answer) => return Ok(News::Changes(changes(&answer))),
+                Some(answer) if answer.events().is_empty() => return Ok(WatchEvent::UpToDate),
+                Some(answer) => return Ok(WatchEvent::Changes(changes(&answer))),
             }
         }
     }

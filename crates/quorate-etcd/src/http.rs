@@ -55,7 +55,7 @@ pub struct Reply {
 
 /// The reason why an HTTP request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum HttpError {
     /// The URL is invalid.
     #[error("{0:?} is not a valid URL")]
     Url(String),
@@ -119,7 +119,7 @@ impl Http {
     ///
     /// # Errors
     /// Fails if no complete response arrives before the deadline. An error status code is not a failure.
-    pub async fn get(&self, url: &str, deadline: Duration) -> Result<Reply, Fault> {
+    pub async fn get(&self, url: &str, deadline: Duration) -> Result<Reply, HttpError> {
         self.get_as(Side::Peer, url, deadline).await
     }
 
@@ -127,9 +127,9 @@ impl Http {
     ///
     /// # Errors
     /// See [`Self::get`].
-    pub async fn get_as(&self, side: Side, url: &str, deadline: Duration) -> Result<Reply, Fault> {
+    pub async fn get_as(&self, side: Side, url: &str, deadline: Duration) -> Result<Reply, HttpError> {
         let request = Request::builder().uri(url).body(Full::default());
-        self.send_with_deadline(side, request.map_err(|_| Fault::Url(url.to_owned()))?, deadline).await
+        self.send_with_deadline(side, request.map_err(|_| HttpError::Url(url.to_owned()))?, deadline).await
     }
 
     /// Sends a POST request with a JSON body and a bearer token, without retries.
@@ -142,14 +142,15 @@ impl Http {
         token: &str,
         body: Vec<u8>,
         deadline: Duration,
-    ) -> Result<Reply, Fault> {
+    ) -> Result<Reply, HttpError> {
         let request = Request::builder()
             .method(Method::POST)
             .uri(url)
             .header(header::AUTHORIZATION, format!("Bearer {token}"))
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::from(body));
-        self.send_with_deadline(Side::Peer, request.map_err(|_| Fault::Url(url.to_owned()))?, deadline).await
+        self.send_with_deadline(Side::Peer, request.map_err(|_| HttpError::Url(url.to_owned()))?, deadline)
+            .await
     }
 
     async fn send_with_deadline(
@@ -157,21 +158,21 @@ impl Http {
         side: Side,
         request: Request<Full<Bytes>>,
         deadline: Duration,
-    ) -> Result<Reply, Fault> {
+    ) -> Result<Reply, HttpError> {
         let pending = tokio::time::timeout(deadline, self.send(side, request));
-        pending.await.unwrap_or(Err(Fault::NoAnswer(deadline)))
+        pending.await.unwrap_or(Err(HttpError::NoAnswer(deadline)))
     }
 
-    async fn send(&self, side: Side, request: Request<Full<Bytes>>) -> Result<Reply, Fault> {
+    async fn send(&self, side: Side, request: Request<Full<Bytes>>) -> Result<Reply, HttpError> {
         let secure = request.uri().scheme() == Some(&Scheme::HTTPS);
         let pending = match (self.secure.get(side), secure) {
             (Some(client), true) => client.request(request),
-            (None, true) => return Err(Fault::NotSent("no TLS credentials are configured".into())),
+            (None, true) => return Err(HttpError::NotSent("no TLS credentials are configured".into())),
             (_, false) => self.plain.request(request),
         };
         let response = pending.await.map_err(|error| match error.is_connect() {
-            true => Fault::NotSent(chain(&error)),
-            false => Fault::Lost(chain(&error)),
+            true => HttpError::NotSent(chain(&error)),
+            false => HttpError::Lost(chain(&error)),
         })?;
         let status = response.status().as_u16();
         let header_value = |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok());
@@ -179,10 +180,10 @@ impl Http {
             (header_value("date").and_then(parse_date), header_value("x-etcd-cluster-id").map(str::to_owned));
         match Limited::new(response.into_body(), BODY_LIMIT).collect().await {
             Ok(body) => Ok(Reply { status, body: body.to_bytes(), date, cluster_id }),
-            Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(Fault::TooLarge),
+            Err(error) if error.is::<http_body_util::LengthLimitError>() => Err(HttpError::TooLarge),
             Err(error) => {
                 let error: Box<dyn Error> = error;
-                Err(Fault::Lost(chain(&*error)))
+                Err(HttpError::Lost(chain(&*error)))
             }
         }
     }

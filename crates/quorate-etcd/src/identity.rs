@@ -74,7 +74,7 @@ enum Source {
     /// The signing CA and the trusted CAs.
     Signed(AuthorityId, Vec<AuthorityId>),
     /// The stored certificate.
-    Kept(Identity),
+    Stored(Identity),
 }
 
 impl OperatorCredentials {
@@ -132,7 +132,7 @@ fn renew(
             (from, tls_config(&authorities.bundle(), Some((&own.certificate, &own.key)))?, until)
         }
         OperatorIdentity::Kept(kept) => {
-            let from = Source::Kept(kept.clone());
+            let from = Source::Stored(kept.clone());
             if known(&from) {
                 return Ok(());
             }

@@ -34,13 +34,13 @@ pub mod snapshot;
 
 pub use call::Call;
 pub use causes::chain;
-pub use class::{Answer, Class, classify};
+pub use class::{Class, RawError, classify};
 pub use client::{Endpoint, MemberClient, Observer};
 pub use connection::{connector, secured};
 pub use credentials::{Credentials, CredentialsError, config as tls_config};
 pub use credentials::{builder as tls_builder, speaking_h2};
 pub use failure::Failure;
-pub use history::{Change, History, HistoryError, News};
+pub use history::{Change, History, HistoryError, WatchEvent};
 pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentity};
 pub use keys::Key;
 pub use login::Login;

@@ -65,7 +65,7 @@ pub struct Snapshot {
     /// The first chunk, which is read early because it gives the total size.
     first: Option<SnapshotResponse>,
     size: u64,
-    sum: Sum,
+    sum: Checksum,
 }
 
 impl MemberClient {
@@ -92,7 +92,7 @@ impl Snapshot {
         let mut connection = Connection::logged_in(client_url, credentials).await.map_err(failed)?;
         let result = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
         let stream = result.map_err(|_| Failure::no_answer(Call::Snapshot, client_url))?.map_err(failed)?;
-        let (member, sum) = (client_url.to_owned(), Sum::default());
+        let (member, sum) = (client_url.to_owned(), Checksum::default());
         let mut snapshot = Self { member, stream, first: None, size: 0, sum };
         snapshot.first = snapshot.receive().await?;
         let database = snapshot.first.as_ref().map(|part| part.blob().len() as u64 + part.remaining_bytes());
@@ -141,19 +141,19 @@ impl Snapshot {
 }
 
 /// Incrementally verifies the checksum of a snapshot.
-pub struct Sum {
+pub struct Checksum {
     database: Context,
     /// The last bytes received. They are not hashed yet, because they may be the checksum.
     tail: Vec<u8>,
 }
 
-impl Default for Sum {
+impl Default for Checksum {
     fn default() -> Self {
         Self { database: Context::new(&SHA256), tail: Vec::new() }
     }
 }
 
-impl Sum {
+impl Checksum {
     /// Adds the next chunk.
     pub fn add(&mut self, part: &[u8]) {
         self.tail.extend_from_slice(part);
@@ -257,7 +257,7 @@ mod tests {
         let data = b"what a member has";
         let whole = [&data[..], ring::digest::digest(&SHA256, data).as_ref()].concat();
         let sum = |bytes: &[u8], size| {
-            let mut sum = Sum::default();
+            let mut sum = Checksum::default();
             bytes.chunks(size).for_each(|part| sum.add(part));
             sum
         };
@@ -267,6 +267,6 @@ mod tests {
         }
         let all = sum(&whole, 9).of_all();
         assert!(all.len() == 64 && all == sum(&whole, 100).of_all(), "{all}");
-        assert!(!Sum::default().fits(), "empty input is not a snapshot");
+        assert!(!Checksum::default().fits(), "empty input is not a snapshot");
     }
 }

@@ -26,7 +26,7 @@ use crate::{
     hosts::backups::policy::{self, Backups},
     process::{
         ProcessError, ProcessPlatform,
-        cluster_dir::Folder,
+        cluster_dir::ClusterDir,
         lock::{Lock, LockError},
         state::RecordFile,
     },
@@ -168,7 +168,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 }
 
 /// Returns a shell `export` command with the variables that etcdctl needs to reach the cluster.
-pub fn etcdctl(status: &ClusterStatus, folder: &Folder) -> String {
+pub fn etcdctl(status: &ClusterStatus, folder: &ClusterDir) -> String {
     EtcdctlAccess::of(status, folder).export(folder)
 }
 
@@ -184,7 +184,7 @@ pub struct EtcdctlAccess {
 
 impl EtcdctlAccess {
     /// Returns the access to the ready members.
-    pub fn of(status: &ClusterStatus, dir: &Folder) -> Self {
+    pub fn of(status: &ClusterStatus, dir: &ClusterDir) -> Self {
         let urls: Vec<_> =
             status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
         let uses_tls = urls.iter().any(|url| Scheme::of(url) == Scheme::Https);
@@ -195,7 +195,7 @@ impl EtcdctlAccess {
     }
 
     /// Returns a shell `export` command with etcdctl's variables.
-    pub fn export(&self, dir: &Folder) -> String {
+    pub fn export(&self, dir: &ClusterDir) -> String {
         let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", self.endpoints)];
         if self.uses_tls {
             let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];

@@ -33,7 +33,7 @@ pub struct Joiner<'a> {
 }
 
 /// The state that the platform must store when a migration begins. Store the CAs first.
-pub struct Begun {
+pub struct MigrationStart {
     /// The CAs taken over from the source cluster, for peer TLS and client TLS where enabled.
     pub authorities: Vec<(Side, Entries)>,
     /// The migration record.
@@ -45,7 +45,7 @@ impl Joiner<'_> {
     ///
     /// # Errors
     /// Returns an error that lists everything that blocks the migration.
-    pub fn check(&self, old: &Inspection, access: &Access) -> Result<Begun, JoinError> {
+    pub fn check(&self, old: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
         let running: Option<EtcdVersion> =
             old.reports().filter_map(|report| report.version.parse().ok()).max();
         let version = self.spec.version.as_ref().and_then(|version| version.parse().ok()).or(running);
@@ -84,7 +84,7 @@ impl Joiner<'_> {
         };
         let written =
             |entries: BTreeMap<_, _>| entries.into_iter().map(|(name, text)| (name, Some(text))).collect();
-        Ok(Begun {
+        Ok(MigrationStart {
             authorities: taken.into_iter().map(|(side, entries)| (side, written(entries))).collect(),
             join,
         })
@@ -154,7 +154,7 @@ impl Joiner<'_> {
     /// # Errors
     /// Returns an error if a check or a write fails. If creating the admin user fails, the writes are rolled
     /// back, provided that the source cluster is reachable.
-    pub async fn begin(&self, old: &Inspection, access: &Access) -> Result<Begun, JoinError> {
+    pub async fn begin(&self, old: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
         let begun = self.check(old, access)?;
         if let Some(signed) = old.client.signs_tokens().await {
             self.check_tokens(signed)?;

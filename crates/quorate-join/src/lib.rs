@@ -16,7 +16,7 @@ mod begin;
 mod inspect;
 
 pub use access::{Access, authority_files};
-pub use begin::{Begun, Joiner};
+pub use begin::{Joiner, MigrationStart};
 pub use inspect::{Inspected, Inspection};
 
 /// The reason why a source cluster cannot be inspected or migrated.

@@ -96,7 +96,7 @@ pub struct Summary {
 
 /// The reason why the database cannot take the writes of a restore.
 #[derive(Debug, PartialEq, Eq)]
-pub enum NoRoom {
+pub enum NoSpace {
     /// The NOSPACE alarm is active.
     Alarm,
     /// The writes could reach the quota.
@@ -133,15 +133,15 @@ impl Summary {
     ///
     /// # Errors
     /// Returns the reason if they may not fit.
-    pub fn check_room(&self, member: &Report, quota: Option<i64>) -> Result<(), NoRoom> {
+    pub fn check_room(&self, member: &Report, quota: Option<i64>) -> Result<(), NoSpace> {
         // The pages of the database are not full, and a replaced value stays until it is compacted.
         let needed = (self.put_bytes * 3 / 2).cast_signed();
         // etcd applies the quota to the size of the file, and free pages in it may be too scattered to be used.
         match quota.map(|quota| (quota - member.db_size).max(0)) {
             // etcd accepts deletes in any case.
             _ if needed == 0 => Ok(()),
-            _ if member.alarms.iter().any(|alarm| alarm == NOSPACE) => Err(NoRoom::Alarm),
-            Some(free) if needed > free => Err(NoRoom::Quota { needed, free }),
+            _ if member.alarms.iter().any(|alarm| alarm == NOSPACE) => Err(NoSpace::Alarm),
+            Some(free) if needed > free => Err(NoSpace::Quota { needed, free }),
             _ => Ok(()),
         }
     }

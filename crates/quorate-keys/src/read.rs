@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{Stream, stream};
-use quorate_etcd::{HistoryError, KeyRange, MemberClient, News, Page};
+use quorate_etcd::{HistoryError, KeyRange, MemberClient, Page, WatchEvent};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{error::KeysError, members::Members, usage::Tally};
@@ -61,10 +61,10 @@ pub async fn sample_writes(
         on_start();
         while Instant::now() < end {
             match timeout_at(end.min(Instant::now() + KEEP_ALIVE_INTERVAL), history.next()).await {
-                Ok(Ok(News::Changes(changes))) => {
+                Ok(Ok(WatchEvent::Changes(changes))) => {
                     changes.iter().for_each(|(_, change)| tally.add_write(&change.key));
                 }
-                Ok(Ok(News::UpToDate)) => {}
+                Ok(Ok(WatchEvent::UpToDate)) => {}
                 Ok(Err(HistoryError::Etcd(failure))) => return Err(failure),
                 Ok(Err(HistoryError::Compacted(revision))) => return Ok(Err(KeysError::Compacted(revision))),
                 Err(_) => history.ask().await?,

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use kube::{Resource, core::Status};
-use quorate_etcd::{IdentityError, http::Fault};
+use quorate_etcd::{IdentityError, http::HttpError};
 use quorate_join::JoinError;
 use quorate_pki::PkiError;
 use quorate_plan::{MemberName, Side, transport::AuthorityId};
@@ -244,7 +244,7 @@ pub enum GuardError {
     Silent {
         member: String,
         #[source]
-        source: Fault,
+        source: HttpError,
     },
     /// The guard rejected the request.
     #[error("the guard of member {member} rejected the {what} request: {why}")]

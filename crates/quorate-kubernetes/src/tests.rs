@@ -278,7 +278,7 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
 async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty() {
     use crate::{
         api_server::cluster::ClusterObjects,
-        cache::cached::ClaimView,
+        cache::cached::PvcView,
         platform::{desired::desired, effective::Effective},
     };
 
@@ -304,11 +304,7 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
             let (name, cluster) = (format!("demo-{serial}"), Some("demo".into()));
             let identity =
                 Identity { namespace: "ns".into(), uid: name.clone(), name, cluster, ..Identity::default() };
-            stores.claims.learn(ClaimView {
-                identity,
-                cluster_uid: Some((*uid).into()),
-                ..ClaimView::default()
-            });
+            stores.claims.learn(PvcView { identity, cluster_uid: Some((*uid).into()), ..PvcView::default() });
         }
         let mut writer = shared.writer.clone();
         writer.stores = stores;

@@ -7,26 +7,26 @@
 
 use std::time::Duration;
 
-use quorate_etcd::http::{Fault, Http};
+use quorate_etcd::http::{Http, HttpError};
 use quorate_plan::Side;
 
-use super::Word;
+use super::EtcdReadiness;
 
 /// How long the client port may be unresponsive after the member has caught up.
 const CLIENT_PORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns whether a joining member needs a restart, because it has caught up but does not respond at
 /// `client_url`. Returns `None` while that is not known yet.
-pub async fn is_unheard(word: Word, http: impl FnOnce() -> Http, client_url: &str) -> Option<bool> {
-    if matches!(word, Word::No | Word::Silent) {
+pub async fn is_unheard(word: EtcdReadiness, http: impl FnOnce() -> Http, client_url: &str) -> Option<bool> {
+    if matches!(word, EtcdReadiness::No | EtcdReadiness::Silent) {
         return None;
     }
     let answer = http().get_as(Side::Client, &format!("{client_url}/version"), CLIENT_PORT_TIMEOUT).await;
     // A bound port accepts connections before etcd serves it, so the symptom is a timeout.
-    let stalled = matches!(answer, Err(Fault::NoAnswer(_)));
+    let stalled = matches!(answer, Err(HttpError::NoAnswer(_)));
     // A member that has not applied its snapshot does not know that it is a learner, so it can report itself as
     // ready once. Only the next response tells it from a voter, which must not be restarted.
-    (!stalled || word == Word::Learns).then_some(stalled)
+    (!stalled || word == EtcdReadiness::Learns).then_some(stalled)
 }
 
 #[cfg(test)]
@@ -39,8 +39,8 @@ mod tests {
     async fn a_silent_client_port_is_checked_again_until_the_member_reports_as_a_learner() {
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", port.local_addr().unwrap());
-        assert_eq!(is_unheard(Word::No, Http::new, &url).await, None);
-        assert_eq!(is_unheard(Word::Serves, Http::new, &url).await, None);
-        assert_eq!(is_unheard(Word::Learns, Http::new, &url).await, Some(true));
+        assert_eq!(is_unheard(EtcdReadiness::No, Http::new, &url).await, None);
+        assert_eq!(is_unheard(EtcdReadiness::Serves, Http::new, &url).await, None);
+        assert_eq!(is_unheard(EtcdReadiness::Learns, Http::new, &url).await, Some(true));
     }
 }

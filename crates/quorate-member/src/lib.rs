@@ -24,6 +24,6 @@ mod versioned_flags;
 pub use data::{Closing, data_minor, data_present, has_log};
 pub use flags::{Addresses, CertificateFiles, Launch, render};
 pub use joining::is_unheard;
-pub use readyz::Word;
+pub use readyz::EtcdReadiness;
 pub use snapshots::Snapshots;
 pub use versioned_flags::{judged_flags, unfit, unknown_flag};

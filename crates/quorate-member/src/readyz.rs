@@ -6,7 +6,7 @@ use quorate_etcd::http::Http;
 
 /// The readiness that etcd reports at `/readyz`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Word {
+pub enum EtcdReadiness {
     /// The member serves linearizable reads.
     Serves,
     /// The member has caught up, and is unready only because it is a learner.
@@ -17,7 +17,7 @@ pub enum Word {
     Silent,
 }
 
-impl Word {
+impl EtcdReadiness {
     /// Queries the URL `readyz` once, with the timeout `within`.
     pub async fn asked(http: &Http, readyz: &str, within: Duration) -> Self {
         match http.get(readyz, within).await {
@@ -45,14 +45,14 @@ mod tests {
     fn a_caught_up_learner_is_recognized() {
         let (learner, read) = ("[-]non_learner failed: not supported for learner\n", "linearizable_read");
         for (status, body, word) in [
-            (200, "ok\n".to_owned(), Word::Serves),
-            (503, format!("{learner}[+]{read} ok\n"), Word::Learns),
-            (503, format!("[+]{read} ok\n{learner}"), Word::Learns),
-            (503, format!("{learner}[-]{read} failed: context canceled\n"), Word::No),
-            (503, format!("[+]non_learner ok\n[-]{read} failed: etcdserver: no leader\n"), Word::No),
-            (404, "404 page not found\n".to_owned(), Word::No),
+            (200, "ok\n".to_owned(), EtcdReadiness::Serves),
+            (503, format!("{learner}[+]{read} ok\n"), EtcdReadiness::Learns),
+            (503, format!("[+]{read} ok\n{learner}"), EtcdReadiness::Learns),
+            (503, format!("{learner}[-]{read} failed: context canceled\n"), EtcdReadiness::No),
+            (503, format!("[+]non_learner ok\n[-]{read} failed: etcdserver: no leader\n"), EtcdReadiness::No),
+            (404, "404 page not found\n".to_owned(), EtcdReadiness::No),
         ] {
-            assert_eq!(Word::of(status, &body), word, "{status} {body}");
+            assert_eq!(EtcdReadiness::of(status, &body), word, "{status} {body}");
         }
     }
 }

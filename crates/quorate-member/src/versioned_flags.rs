@@ -4,7 +4,7 @@
 use quorate_plan::{EtcdOptions, EtcdVersion, version::Minor};
 
 /// A flag that only some versions support.
-struct Spelling {
+struct VersionedFlag {
     /// The flag, without dashes.
     flag: &'static str,
     /// The oldest version that supports the flag.
@@ -18,26 +18,26 @@ struct Spelling {
 use Minor::{V3_5, V3_6, V3_7};
 
 /// A renamed flag: 3.5 accepts the old name, 3.7 the new name, and 3.6 both.
-const fn renamed(old_name: &'static str, new_name: &'static str) -> [Spelling; 2] {
+const fn renamed(old_name: &'static str, new_name: &'static str) -> [VersionedFlag; 2] {
     [old(old_name, new_name), new(new_name, old_name)]
 }
 
 /// A flag of 3.5 and 3.6 that 3.7 removed.
-const fn old(flag: &'static str, instead: &'static str) -> Spelling {
-    Spelling { flag, from: V3_5, to: V3_6, instead }
+const fn old(flag: &'static str, instead: &'static str) -> VersionedFlag {
+    VersionedFlag { flag, from: V3_5, to: V3_6, instead }
 }
 
 /// A flag that 3.6 introduced.
-const fn new(flag: &'static str, instead: &'static str) -> Spelling {
-    Spelling { flag, from: V3_6, to: V3_7, instead }
+const fn new(flag: &'static str, instead: &'static str) -> VersionedFlag {
+    VersionedFlag { flag, from: V3_6, to: V3_7, instead }
 }
 
 /// A flag that only one version supports.
-const fn only(flag: &'static str, minor: Minor, instead: &'static str) -> Spelling {
-    Spelling { flag, from: minor, to: minor, instead }
+const fn only(flag: &'static str, minor: Minor, instead: &'static str) -> VersionedFlag {
+    VersionedFlag { flag, from: minor, to: minor, instead }
 }
 
-const TABLE: &[&[Spelling]] = &[
+const TABLE: &[&[VersionedFlag]] = &[
     &renamed("experimental-compact-hash-check-time", "compact-hash-check-time"),
     &renamed("experimental-watch-progress-notify-interval", "watch-progress-notify-interval"),
     &renamed("experimental-snapshot-catchup-entries", "snapshot-catchup-entries"),
@@ -112,11 +112,11 @@ pub fn judged_flags() -> impl Iterator<Item = &'static str> {
     TABLE.iter().copied().flatten().map(|spelling| spelling.flag)
 }
 
-fn find(flag: &str) -> Option<&'static Spelling> {
+fn find(flag: &str) -> Option<&'static VersionedFlag> {
     TABLE.iter().copied().flatten().find(|spelling| spelling.flag == flag)
 }
 
-impl Spelling {
+impl VersionedFlag {
     fn known_to(&self, minor: Minor) -> bool {
         (self.from..=self.to).contains(&minor)
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use quorate_plan::certificates::{Kept, LeafFacts};
+use quorate_plan::certificates::{LeafFacts, StoredCertificate};
 
 use super::{Authorities, Authority, Certificate, Issued, PkiError, SecretKey, kept, read};
 
@@ -125,9 +125,9 @@ fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), Strin
 
 fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
     let facts = match kept(Some((&pair.certificate, &pair.key)), trusted) {
-        Kept::Leaf(facts) => facts,
-        Kept::Unreadable { why } => return Err(format!("tls.crt is unusable: {why}")),
-        Kept::Missing => return Err("tls.crt is missing".into()),
+        StoredCertificate::Leaf(facts) => facts,
+        StoredCertificate::Unreadable { why } => return Err(format!("tls.crt is unusable: {why}")),
+        StoredCertificate::Missing => return Err("tls.crt is missing".into()),
     };
     if !trusted.iter().any(|ca| ca.id == facts.issuer) {
         return Err("tls.crt is not signed by any CA in ca.crt".into());

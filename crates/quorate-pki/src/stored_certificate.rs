@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_plan::{
-    certificates::{self, Kept, Leaf, LeafFacts, WantedLeaf},
+    certificates::{self, DesiredLeaf, Leaf, LeafFacts, StoredCertificate},
     transport::AuthorityId,
 };
 
@@ -10,18 +10,18 @@ use super::{Authority, Certificate, Request, SecretKey, bundle};
 
 /// Classifies a stored certificate and key as missing, unreadable or usable. The issuer is looked up in
 /// `authorities`.
-pub fn kept(pair: Option<(&str, &SecretKey)>, authorities: &[Certificate]) -> Kept {
-    let Some((certificate, key)) = pair else { return Kept::Missing };
+pub fn kept(pair: Option<(&str, &SecretKey)>, authorities: &[Certificate]) -> StoredCertificate {
+    let Some((certificate, key)) = pair else { return StoredCertificate::Missing };
     let facts = match Certificate::read(certificate) {
         Ok(facts) => facts,
-        Err(error) => return Kept::Unreadable { why: error.to_string() },
+        Err(error) => return StoredCertificate::Unreadable { why: error.to_string() },
     };
     if !facts.fits(key) {
-        return Kept::Unreadable {
+        return StoredCertificate::Unreadable {
             why: "the private key is missing or does not match the certificate".into(),
         };
     }
-    Kept::Leaf(LeafFacts {
+    StoredCertificate::Leaf(LeafFacts {
         issuer: issuer(certificate, &facts, authorities)
             .map_or_else(|| AuthorityId("(unknown)".into()), |ca| ca.id.clone()),
         names: facts.names.into_iter().collect(),
@@ -31,18 +31,18 @@ pub fn kept(pair: Option<(&str, &SecretKey)>, authorities: &[Certificate]) -> Ke
 }
 
 /// Returns the planner's view of a stored certificate that `holder` uses, or `None` if it is unusable.
-pub fn in_use(kept: &Kept, holder: &str) -> Option<Leaf> {
+pub fn in_use(kept: &StoredCertificate, holder: &str) -> Option<Leaf> {
     match kept {
-        Kept::Leaf(facts) => Some(facts.leaf(holder)),
-        Kept::Missing | Kept::Unreadable { .. } => None,
+        StoredCertificate::Leaf(facts) => Some(facts.leaf(holder)),
+        StoredCertificate::Missing | StoredCertificate::Unreadable { .. } => None,
     }
 }
 
 impl Authority {
     /// Returns the reason why this CA must reissue the stored certificate, or `None` if no renewal is due.
-    pub fn renews(&self, kept: &Kept, request: &Request, now: Timestamp) -> Option<String> {
+    pub fn renews(&self, kept: &StoredCertificate, request: &Request, now: Timestamp) -> Option<String> {
         let names = request.names.iter().cloned().collect();
-        certificates::leaf_due(kept, &WantedLeaf { issuer: self.id().clone(), names }, now)
+        certificates::leaf_due(kept, &DesiredLeaf { issuer: self.id().clone(), names }, now)
     }
 }
 

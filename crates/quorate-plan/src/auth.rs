@@ -31,7 +31,7 @@ const PASSWORD_MARK: &[u8] = b"quorate::password:";
 
 /// The operations that are permitted on keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-pub enum May {
+pub enum AccessLevel {
     /// Get and watch keys.
     Read,
     /// Put and delete keys.
@@ -48,13 +48,17 @@ pub struct Permission {
     /// The exclusive end of the range. A single zero byte means that the range is unbounded.
     pub to: Vec<u8>,
     /// The permitted operations.
-    pub may: May,
+    pub may: AccessLevel,
 }
 
 impl Permission {
     /// Returns the mark for the password with this fingerprint: read access to a key that does not exist.
     pub fn password_mark(fingerprint: &str) -> Self {
-        Self { from: [PASSWORD_MARK, fingerprint.as_bytes()].concat(), to: Vec::new(), may: May::Read }
+        Self {
+            from: [PASSWORD_MARK, fingerprint.as_bytes()].concat(),
+            to: Vec::new(),
+            may: AccessLevel::Read,
+        }
     }
 
     /// Returns the mark of a user whose password cannot be read. Such a user keeps its current password, and is
@@ -81,7 +85,7 @@ impl Permission {
     /// Returns whether this permission grants read access to every key in the range of `other`.
     pub(super) fn reads(&self, other: &Self) -> bool {
         let as_far = self.to == [0] || (other.to != [0] && !other.to.is_empty() && self.to >= other.to);
-        self.may != May::Write && self.from <= other.from && as_far
+        self.may != AccessLevel::Write && self.from <= other.from && as_far
     }
 }
 

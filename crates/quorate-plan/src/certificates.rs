@@ -131,7 +131,7 @@ pub fn awaited(made: Timestamp, now: Timestamp) -> Option<Timestamp> {
 
 /// The contents of the location where a leaf certificate is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kept {
+pub enum StoredCertificate {
     /// No certificate is stored.
     Missing,
     /// The contents are not a certificate, or the private key does not match.
@@ -176,7 +176,7 @@ impl LeafFacts {
 
 /// The requirements that a leaf certificate must meet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WantedLeaf {
+pub struct DesiredLeaf {
     /// The current issuing CA.
     pub issuer: AuthorityId,
     /// Every DNS name and IP address of the holder, formatted as in [`LeafFacts::names`].
@@ -186,11 +186,13 @@ pub struct WantedLeaf {
 /// Returns why a new certificate must be issued, or `None` if the stored certificate is still suitable.
 ///
 /// Extra names are accepted. Otherwise a name that comes and goes would cause a new certificate each time.
-pub fn leaf_due(kept: &Kept, wanted: &WantedLeaf, now: Timestamp) -> Option<String> {
+pub fn leaf_due(kept: &StoredCertificate, wanted: &DesiredLeaf, now: Timestamp) -> Option<String> {
     let leaf = match kept {
-        Kept::Missing => return Some("no certificate exists".into()),
-        Kept::Unreadable { why } => return Some(format!("the certificate cannot be used: {why}")),
-        Kept::Leaf(leaf) => leaf,
+        StoredCertificate::Missing => return Some("no certificate exists".into()),
+        StoredCertificate::Unreadable { why } => {
+            return Some(format!("the certificate cannot be used: {why}"));
+        }
+        StoredCertificate::Leaf(leaf) => leaf,
     };
     let missing: Vec<_> = wanted.names.difference(&leaf.names).map(String::as_str).collect();
     if leaf.issuer != wanted.issuer {
@@ -248,12 +250,12 @@ mod tests {
             not_before: second(1000),
             not_after: second(38_200),
         };
-        let wanted = WantedLeaf { issuer: id("1a2b"), names: names(&["localhost", "127.0.0.1"]) };
-        let kept = Kept::Leaf(leaf.clone());
+        let wanted = DesiredLeaf { issuer: id("1a2b"), names: names(&["localhost", "127.0.0.1"]) };
+        let kept = StoredCertificate::Leaf(leaf.clone());
         let other = |change: &dyn Fn(&mut LeafFacts)| {
             let mut other = leaf.clone();
             change(&mut other);
-            Kept::Leaf(other)
+            StoredCertificate::Leaf(other)
         };
         let table = [
             ("fits", kept.clone(), 1000, None),
@@ -261,8 +263,8 @@ mod tests {
             ("two thirds", kept.clone(), 28_200, Some("two thirds")),
             ("over", kept.clone(), 38_200, Some("expired")),
             ("a clock behind", kept, 999, Some("not valid before 1970-01-01T00:16:40Z")),
-            ("none", Kept::Missing, 1000, Some("no certificate exists")),
-            ("garbage", Kept::Unreadable { why: "no PEM".into() }, 1000, Some("no PEM")),
+            ("none", StoredCertificate::Missing, 1000, Some("no certificate exists")),
+            ("garbage", StoredCertificate::Unreadable { why: "no PEM".into() }, 1000, Some("no PEM")),
             (
                 "rotated",
                 other(&|leaf| leaf.issuer = id("9f3c")),

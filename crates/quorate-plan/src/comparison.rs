@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use jiff::Timestamp;
 
 use super::{
-    divergence::{Divergence, Outcome, Question},
+    divergence::{Comparison, Divergence, Outcome},
     policy::Policy,
     view::View,
     world::{Membership, World, waited},
@@ -16,7 +16,7 @@ use super::{
 ///
 /// Returns `None` while any voter is unresponsive. Only the first comparison skips such voters, because
 /// removals wait for it.
-pub fn due(world: &World, now: Timestamp) -> Option<Question> {
+pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let Membership::Known(list) = &world.membership else { return None };
     let view = View::new(world, list, now);
     let voters: BTreeSet<_> =
@@ -37,7 +37,7 @@ pub fn due(world: &World, now: Timestamp) -> Option<Question> {
         return None;
     }
     asked.sort_by_key(|(_, report)| report.leader == Some(report.id));
-    Some(Question {
+    Some(Comparison {
         revision: asked.iter().map(|(_, report)| report.revision).min()?,
         members: asked.into_iter().map(|(name, report)| (name.clone(), report.id)).collect(),
         voters: voters.len(),

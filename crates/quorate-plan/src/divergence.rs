@@ -69,7 +69,7 @@ pub struct Hash {
 
 /// The parameters of a comparison.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Question {
+pub struct Comparison {
     /// The members to query, one at a time and the leader last.
     pub members: Vec<(MemberName, MemberId)>,
     /// The number of voters, including unresponsive voters.
@@ -78,7 +78,7 @@ pub struct Question {
     pub revision: i64,
 }
 
-impl Question {
+impl Comparison {
     /// Returns the result of this comparison. Unresponsive voters are not recorded as compared, so another
     /// comparison is due as soon as they respond.
     pub fn answered(&self, at: Timestamp, took: Duration, outcome: Outcome) -> Divergence {

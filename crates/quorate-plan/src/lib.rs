@@ -64,7 +64,7 @@ pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
 pub use presence::Presence;
-pub use probe_errors::{MissingRole, OPERATOR, Silence};
+pub use probe_errors::{MissingRole, OPERATOR, ProbeError};
 pub use quorum::{ClusterSize, SizeError, quorum};
 pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
 pub use step::Step;
@@ -72,7 +72,7 @@ pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
     Admission, Blocker, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Drift, DriftCause, Incarnation,
-    Listed, Membership, OldMember, Peer, PlatformKind, Process, Recipe, Record, Report, Snapshot,
+    Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report, Snapshot,
     SnapshotState, Successor, World, elapsed,
 };
 

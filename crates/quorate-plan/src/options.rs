@@ -18,10 +18,10 @@ pub use refused::{
     FEATURE_GATES, REFUSED_FLAGS, Refused, refused_flag, refused_value, refused_variable, typed_features,
     typed_flags,
 };
-pub use row::{DURATION_DIGITS, EtcdOption, Takes, Value};
+pub use row::{AllowedValues, DURATION_DIGITS, EtcdOption, Value};
 
 use super::version::Minor::{V3_5, V3_6};
-use Takes::{Durations, Numbers, Switch, Text, Words};
+use AllowedValues::{Durations, Numbers, Switch, Text, Words};
 
 /// The minimum quota, in bytes. A new database takes 20 KiB. Writing maximum-size values to a single key,
 /// with a compaction after each write, exhausted 8 MiB but not 16 MiB (measured on 3.6.16).

@@ -6,7 +6,7 @@ use super::auth::ADMIN;
 
 /// The reason why a running member did not report its status.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Silence {
+pub enum ProbeError {
     /// etcd is running and responded that it has no leader.
     NoLeader,
     /// The member did not respond. Holds the error message.

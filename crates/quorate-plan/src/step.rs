@@ -6,7 +6,7 @@ use super::{
     name::{ClusterId, MemberId, MemberName},
     transport::{AuthorityId, Side, Transport},
     version::Minor,
-    world::{Admission, Recipe},
+    world::{Admission, MemberTemplate},
 };
 
 /// A single effect on the platform or on etcd. A decision has no other effects.
@@ -19,7 +19,7 @@ pub enum Step {
         /// The serial of the name. It is recorded first, so that the name is never reused.
         serial: u64,
         /// The member template.
-        recipe: Box<Recipe>,
+        recipe: Box<MemberTemplate>,
         /// The bootstrap configuration, on platforms where member addresses are known in advance.
         admission: Option<Admission>,
     },
@@ -76,7 +76,7 @@ pub enum Step {
     Recreate {
         name: MemberName,
         /// The new member template.
-        recipe: Box<Recipe>,
+        recipe: Box<MemberTemplate>,
     },
     /// Take and keep a snapshot of the data before the first member changes its minor version.
     Snapshot {

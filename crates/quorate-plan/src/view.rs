@@ -14,13 +14,13 @@ use super::{
 pub(super) struct View<'a> {
     pub(super) world: &'a World,
     pub(super) now: Timestamp,
-    pub(super) voters: Vec<Seat<'a>>,
-    pub(super) learners: Vec<Seat<'a>>,
+    pub(super) voters: Vec<ListedMember<'a>>,
+    pub(super) learners: Vec<ListedMember<'a>>,
 }
 
 /// An entry of etcd's member list, and the member behind it.
 #[derive(Clone, Copy)]
-pub(super) struct Seat<'a> {
+pub(super) struct ListedMember<'a> {
     pub(super) listed: &'a Listed,
     /// The member on the platform, or `None` if there is none for this entry.
     pub(super) incarnation: Option<&'a Incarnation>,
@@ -39,7 +39,7 @@ impl<'a> View<'a> {
             let old = world.old.iter().find(|member| {
                 unmanaged && member.report.as_ref().is_some_and(|report| report.id == listed.id)
             });
-            Seat { listed, incarnation, unmanaged, old }
+            ListedMember { listed, incarnation, unmanaged, old }
         });
         let (learners, voters) = seats.partition(|seat| seat.listed.learner);
         Self { world, now, voters, learners }
@@ -50,34 +50,35 @@ impl<'a> View<'a> {
         self.world.incarnations.iter().filter(|member| !self.seats().any(|seat| seat.is(&member.name)))
     }
 
-    pub(super) fn seats(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(super) fn seats(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.voters.iter().chain(&self.learners)
     }
 
     /// Returns the voters that Quorate manages. Unmanaged voters count toward the quorum too.
-    pub(super) fn own_voters(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(super) fn own_voters(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.voters.iter().filter(|seat| !seat.unmanaged)
     }
 
     /// Returns the members that were added outside Quorate.
-    pub(super) fn unmanaged(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(super) fn unmanaged(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.seats().filter(|seat| seat.unmanaged)
     }
 
     /// Returns the source members of a migration in progress.
-    pub(super) fn old(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(super) fn old(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.unmanaged().filter(|_| self.world.record.open_join().is_some())
     }
 
     /// Returns the voters that are serving and have their data.
-    pub(super) fn healthy(&self) -> impl Iterator<Item = &Seat<'a>> {
+    pub(super) fn healthy(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.voters.iter().filter(|seat| seat.healthy(self.world))
     }
 
     /// The quorum check that guards every disruption. Succeeds if the other healthy voters form a quorum of
     /// both the current and the resulting membership. The error names the unhealthy voters.
-    pub(super) fn may_lose(&self, leaving: &Seat<'_>) -> Result<(), String> {
-        let stays = |seat: &&Seat<'_>| seat.listed.id != leaving.listed.id && seat.dependable(self.world);
+    pub(super) fn may_lose(&self, leaving: &ListedMember<'_>) -> Result<(), String> {
+        let stays =
+            |seat: &&ListedMember<'_>| seat.listed.id != leaving.listed.id && seat.dependable(self.world);
         let left = self.voters.iter().filter(stays).count();
         // The smaller membership never has a larger quorum, so checking the current membership is enough.
         let needed = quorum(self.voters.len());
@@ -120,14 +121,14 @@ impl<'a> View<'a> {
     pub(super) fn leader(&self) -> Option<MemberId> {
         self.voters
             .iter()
-            .filter_map(Seat::report)
+            .filter_map(ListedMember::report)
             .filter_map(|report| report.leader.map(|leader| (report.term, leader)))
             .max_by_key(|(term, _)| *term)
             .map(|(_, leader)| leader)
     }
 }
 
-impl<'a> Seat<'a> {
+impl<'a> ListedMember<'a> {
     /// Returns the status that the member reported in this pass.
     pub(super) fn report(&self) -> Option<&'a Report> {
         self.incarnation

@@ -18,8 +18,8 @@ use super::{
 
 /// The location and port number at which clients reach a container port.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Reach {
-    pub place: Place,
+pub(super) struct ReachablePort {
+    pub place: Location,
     pub port: String,
     /// Whether the port is routed, and is not also mapped to a host port.
     pub is_only_routed: bool,
@@ -27,13 +27,13 @@ pub(super) struct Reach {
 
 /// The location of a port, before `-ip` and `-useIpFromLabel` are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// An address of the host. `0.0.0.0` and `::` mean all addresses of one family, and an empty string means
     /// all addresses of both.
     Host(String),
     /// An address of the container, or an empty string if it has no usable address. Neither `-ip` nor the
     /// host's address replaces it.
-    Own(String),
+    Container(String),
     /// The network namespace that rootless Docker provides as the host network.
     Rootless,
 }
@@ -55,7 +55,7 @@ pub(super) fn reach(
     owner: Owner<'_>,
     rules: &Rules,
     host: &Host,
-) -> Result<Reach, Ignored> {
+) -> Result<ReachablePort, Ignored> {
     let is_labelled = label(container, rules).is_some();
     // A container that shares another container's network is reached through that container.
     let container = match (container.network_owner(), owner) {
@@ -67,15 +67,15 @@ pub(super) fn reach(
             return Err(Ignored::warning(why));
         }
     };
-    let at = |place| Ok(Reach { place, port: port.number.clone(), is_only_routed: false });
+    let at = |place| Ok(ReachablePort { place, port: port.number.clone(), is_only_routed: false });
     if container.has_isolated_host_network() {
-        return at(Place::Rootless);
+        return at(Location::Rootless);
     }
     if container.uses_host_network() {
-        return at(Place::Host(String::new()));
+        return at(Location::Host(String::new()));
     }
     if rules.internal {
-        return at(Place::Own(internal_address(container, rules)));
+        return at(Location::Container(internal_address(container, rules)));
     }
     let bindings = container.ports.get(port).map(Vec::as_slice).unwrap_or_default();
     let mapped = mapped(bindings, is_labelled, rules, host);
@@ -86,19 +86,21 @@ pub(super) fn reach(
         is_labelled || address.is_ok_and(|ip| rules.forced_ip().is_some() || !is_loopback(ip))
     };
     if let Some(binding) = mapped.filter(|binding| routed.is_none() || serves(binding)) {
-        let place = Place::Host(binding.ip.clone());
-        return Ok(Reach { place, port: binding.port.clone(), is_only_routed: false });
+        let place = Location::Host(binding.ip.clone());
+        return Ok(ReachablePort { place, port: binding.port.clone(), is_only_routed: false });
     }
     if let Some(ip) = routed {
-        let place = Place::Own(ip.to_owned());
-        return Ok(Reach { place, port: port.number.clone(), is_only_routed: mapped.is_none() });
+        let place = Location::Container(ip.to_owned());
+        return Ok(ReachablePort { place, port: port.number.clone(), is_only_routed: mapped.is_none() });
     }
     if bindings.iter().any(|binding| !binding.is_routed()) {
         let message = "is published only on a loopback address, so it is not reachable at the -ip address";
         return Err(Ignored::warning(format!("port {} {message}", port.number)));
     }
     if let Some(network) = lan_network(container, port) {
-        return at(Place::Own(own_address(network, Family::V4, rules).unwrap_or_default().to_owned()));
+        return at(Location::Container(
+            own_address(network, Family::V4, rules).unwrap_or_default().to_owned(),
+        ));
     }
     if !bindings.is_empty() {
         let why = "is routed, but the container's address is unknown or excluded by -ip-family; if a socket \
@@ -173,7 +175,12 @@ fn label<'a>(container: &'a Container, rules: &Rules) -> Option<(&'a String, &'a
 ///
 /// # Errors
 /// Returns a message with the cause and the fix if there is no usable address.
-pub(super) fn at(container: &Container, reach: &Reach, rules: &Rules, host: &Host) -> Result<String, String> {
+pub(super) fn at(
+    container: &Container,
+    reach: &ReachablePort,
+    rules: &Rules,
+    host: &Host,
+) -> Result<String, String> {
     if let Some((label, value)) = label(container, rules) {
         // A value such as 10.50.0.7/24 is cut at its last slash.
         let place = value.rsplit_once('/').map_or(value.as_str(), |(place, _)| place);
@@ -184,10 +191,10 @@ pub(super) fn at(container: &Container, reach: &Reach, rules: &Rules, host: &Hos
         };
     }
     match &reach.place {
-        Place::Own(ip) if ip.is_empty() => Err(missing_address(rules)),
-        Place::Own(ip) => Ok(ip.clone()),
-        Place::Host(bound) => host_address(bound, rules, host).map(str::to_owned),
-        Place::Rootless => match host_address("", rules, host) {
+        Location::Container(ip) if ip.is_empty() => Err(missing_address(rules)),
+        Location::Container(ip) => Ok(ip.clone()),
+        Location::Host(bound) => host_address(bound, rules, host).map(str::to_owned),
+        Location::Rootless => match host_address("", rules, host) {
             Ok(ROOTLESS_ADDRESS) => Ok(ROOTLESS_ADDRESS.to_owned()),
             _ => {
                 Err("--net=host does not open ports on the host with this rootless Docker; publish the port \

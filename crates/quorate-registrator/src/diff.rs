@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// The desired state of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct DesiredKey {
     /// The value to store.
     pub value: Arc<str>,
     /// The short container ID and the service ID, for log messages.
@@ -18,11 +18,11 @@ pub struct Wanted {
 }
 
 /// The keys that should be in etcd.
-pub type Entries = BTreeMap<Arc<str>, Wanted>;
+pub type Entries = BTreeMap<Arc<str>, DesiredKey>;
 
 /// The last observed state of a key in etcd.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedKey {
     /// The stored value.
     pub value: Arc<str>,
     /// The key's modification revision.
@@ -44,7 +44,7 @@ pub enum Owner {
 }
 
 /// The last observed state of the relevant keys. A key that does not exist has no entry.
-pub type Mirror = BTreeMap<Arc<str>, Seen>;
+pub type Mirror = BTreeMap<Arc<str>, ObservedKey>;
 
 /// How to handle a desired key that another writer owns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -88,7 +88,7 @@ const MAX_BATCH_BYTES: usize = 512 * 1024;
 pub fn difference(desired: &Entries, seen: &Mirror, on_conflict: OnConflict) -> Difference {
     let mut found = Difference::default();
     let mut operations = Vec::new();
-    for (key, Wanted { value, .. }) in desired {
+    for (key, DesiredKey { value, .. }) in desired {
         let put = |expects| Operation { key: key.clone(), value: Some(value.clone()), expects };
         match seen.get(key) {
             None => operations.push(put(0)),
@@ -133,7 +133,7 @@ pub fn applied(seen: &mut Mirror, batch: &[Operation], revision: i64) {
     for operation in batch {
         match &operation.value {
             Some(value) => {
-                let current = Seen { value: value.clone(), revision, owner: Owner::Mine };
+                let current = ObservedKey { value: value.clone(), revision, owner: Owner::Mine };
                 seen.insert(operation.key.clone(), current);
             }
             None => {

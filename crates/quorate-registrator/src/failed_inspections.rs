@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The containers whose inspection failed. Each stays in the set until an inspection succeeds.
 #[derive(Debug, Default)]
-pub(super) struct Unread {
+pub(super) struct FailedInspections {
     /// The last error message, by container ID.
     why: BTreeMap<String, String>,
     /// The number of retries scheduled since the set was last empty.
@@ -21,7 +21,7 @@ pub(super) struct Unread {
 /// The number of attempts after which the initial sync completes without the failing containers.
 const INITIAL_ATTEMPTS: u32 = 3;
 
-impl Unread {
+impl FailedInspections {
     /// Records a failed inspection. Returns whether the error is new for this container.
     pub(super) fn insert(&mut self, id: String, why: String) -> bool {
         let last = self.why.insert(id, why.clone());
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn retry_delay_grows_until_an_inspection_succeeds() {
-        let mut unread = Unread::default();
+        let mut unread = FailedInspections::default();
         let mut now = 0;
         for pause in [1, 2, 4, 8, 16, 32, 32] {
             unread.insert("a".into(), "it hangs".into());
@@ -108,7 +108,7 @@ mod tests {
         for (tries, known, enough) in
             [(0, 0, true), (1, 5, false), (2, 5, false), (3, 5, true), (9, 0, false)]
         {
-            let mut unread = Unread::default();
+            let mut unread = FailedInspections::default();
             for _ in 0..tries {
                 unread.plan(0);
                 unread.take_due(u64::MAX);
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn each_error_is_reported_once() {
-        let mut unread = Unread::default();
+        let mut unread = FailedInspections::default();
         let mut news = |id: &str, why: &str| unread.insert(id.into(), why.into());
         assert!(news("a", "it hangs"));
         assert!(news("b", "it hangs"));

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use quorate_telemetry::last_error::Complaint;
+use quorate_telemetry::last_error::LastError;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep},
 };
 
 use super::{
-    docker::{Engine, EngineError, Heard},
+    docker::{ContainerEvent, Engine, EngineError},
     metrics::Metrics,
 };
 
 /// A notification for the sync loop.
 pub(super) enum Event {
     /// A container event.
-    Heard(Heard),
+    Container(ContainerEvent),
     /// A new subscription has started, so earlier events may have been missed.
     Subscribed,
 }
@@ -29,7 +29,7 @@ pub(super) async fn listen(
     metrics: Metrics,
 ) -> EngineError {
     let mut pause = Duration::from_millis(100);
-    let mut complaint = Complaint::default();
+    let mut complaint = LastError::default();
     loop {
         let began = Instant::now();
         let mut events = engine.events();
@@ -42,7 +42,7 @@ pub(super) async fn listen(
                 Ok(Some(heard)) => {
                     heard_any = true;
                     metrics.heard();
-                    let _ = sender.send(Event::Heard(heard));
+                    let _ = sender.send(Event::Container(heard));
                 }
                 Ok(None) => break "the server closed the stream".to_owned(),
                 Err(error @ EngineError::OldSocket(_)) => return error,

@@ -13,7 +13,7 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::Registry,
 };
-use quorate_telemetry::{Register, http::Program};
+use quorate_telemetry::{Register, http::Monitored};
 
 /// The name of a label and its value.
 type Label = [(&'static str, &'static str); 1];
@@ -182,7 +182,7 @@ impl Metrics {
 
 /// The registrator is healthy unless a sync is stuck. It is ready once a full sync has finished, while the
 /// event stream is connected and the keys in etcd are in sync.
-impl Program for Metrics {
+impl Monitored for Metrics {
     fn metrics(&self) -> Result<String, fmt::Error> {
         self.render()
     }

@@ -18,7 +18,7 @@ use super::{
     metrics::Metrics,
     rules::Host,
     sync::{SyncLoop, inspect, log_problems},
-    tracked_containers::{Frame, Known},
+    tracked_containers::{Frame, TrackedContainers},
 };
 
 /// A fatal error of the registrator.
@@ -32,7 +32,7 @@ pub enum RunError {
     Engine(#[from] EngineError),
     /// An etcd call failed at startup.
     #[error(transparent)]
-    Etcd(#[from] super::etcd::Trouble),
+    Etcd(#[from] super::etcd::CallError),
     /// The address of `-listen` cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     #[expect(missing_docs, reason = "the field names are self-explanatory")]
@@ -146,7 +146,7 @@ async fn connect(settings: &Settings, writer: &mut Writer) -> Result<(Engine, Ho
 
 /// Prints the keys and values that would be written.
 async fn dry_run(engine: &Engine, frame: Frame) -> Result<(), RunError> {
-    let mut known = Known::new(frame);
+    let mut known = TrackedContainers::new(frame);
     let ids = engine.list().await?.into_iter().map(|container| container.id);
     for (_, found) in inspect(engine, ids).await {
         match found {

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    address::{self, Reach},
+    address::{self, ReachablePort},
     container::{Container, Health, Owner, Port},
     ignored::Ignored,
     metadata::{self, Metadata},
@@ -126,7 +126,7 @@ fn missing_ports(
 fn service(
     container: &Container,
     port: &Port,
-    reach: &Reach,
+    reach: &ReachablePort,
     group: bool,
     rules: &Rules,
     host: &Host,

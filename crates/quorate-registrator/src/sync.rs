@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream};
-use quorate_telemetry::last_error::Complaint;
+use quorate_telemetry::last_error::LastError;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -21,12 +21,12 @@ use super::{
     cli::Settings,
     container::{Container, short},
     diff::Entries,
-    docker::{Engine, EngineError, Heard, Listed},
-    failed_inspections::Unread,
+    docker::{ContainerEvent, Engine, EngineError, Listed},
+    failed_inspections::FailedInspections,
     host,
     listen::Event,
     metrics::Metrics,
-    tracked_containers::{Frame, Known, News},
+    tracked_containers::{ContainerUpdate, Frame, TrackedContainers},
 };
 
 /// The maximum number of concurrent inspections.
@@ -38,14 +38,14 @@ const SECOND_LIST_DELAY: Duration = Duration::from_millis(500);
 
 /// The state of the sync loop.
 pub(super) struct SyncLoop {
-    known: Known,
+    known: TrackedContainers,
     engine: Engine,
     metrics: Metrics,
     desired: watch::Sender<Option<Arc<Entries>>>,
     started: Instant,
     /// The containers to inspect in the next sync.
     marked: BTreeSet<String>,
-    unread: Unread,
+    unread: FailedInspections,
     /// Whether the initial sync is complete. No desired keys are sent before that, because the writer would
     /// delete the keys of containers that have not been inspected yet.
     complete: bool,
@@ -54,7 +54,7 @@ pub(super) struct SyncLoop {
     /// The duplicate keys that have already been logged.
     duplicates: Vec<String>,
     /// The error of the last list request, so that a repeated error is logged once.
-    trouble: Complaint,
+    trouble: LastError,
     settings: Settings,
     /// Whether the registered address is assigned to this machine, which makes a change detectable. This is
     /// `false` behind NAT and with `-ip`.
@@ -71,17 +71,17 @@ impl SyncLoop {
     ) -> Self {
         Self {
             is_local: settings.rules.forced_ip().is_none() && host::is_local(&frame.host),
-            known: Known::new(frame),
+            known: TrackedContainers::new(frame),
             engine,
             metrics,
             desired,
             started: Instant::now(),
             marked: BTreeSet::new(),
-            unread: Unread::default(),
+            unread: FailedInspections::default(),
             complete: false,
             fingerprints: BTreeMap::new(),
             duplicates: Vec::new(),
-            trouble: Complaint::default(),
+            trouble: LastError::default(),
             settings,
         }
     }
@@ -160,14 +160,14 @@ impl SyncLoop {
     fn handle_event(&mut self, event: Event) -> bool {
         match event {
             Event::Subscribed => return true,
-            Event::Heard(Heard::Container(id)) => {
+            Event::Container(ContainerEvent::Container(id)) => {
                 self.marked.insert(id);
             }
-            Event::Heard(Heard::Began(id)) => {
+            Event::Container(ContainerEvent::Began(id)) => {
                 self.known.began(&id);
                 self.marked.insert(id);
             }
-            Event::Heard(Heard::Signal(id, signal)) => {
+            Event::Container(ContainerEvent::Signal(id, signal)) => {
                 if self.settings.on_stop && self.known.asked_to_stop(&id, signal, self.now()) {
                     self.marked.insert(id);
                 }
@@ -321,7 +321,7 @@ pub(super) async fn inspect(
 
 /// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
 /// and the services that other hosts cannot reach.
-pub(super) fn log_problems(known: &Known, id: &str, news: &News) {
+pub(super) fn log_problems(known: &TrackedContainers, id: &str, news: &ContainerUpdate) {
     for service in known.on_loopback(id) {
         tracing::warn!(
             service,

@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     container::{Container, Owner},
-    diff::{Entries, Wanted},
+    diff::{DesiredKey, Entries},
     family::is_loopback,
     ignored::Ignored,
     layout::{Output, address_in},
@@ -35,7 +35,7 @@ pub struct Frame {
 
 /// The tracked containers of this host.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct TrackedContainers {
     frame: Frame,
     tracked: BTreeMap<String, Tracked>,
     /// The containers that received their stop signal, each with the time by which it should have exited.
@@ -45,7 +45,7 @@ pub struct Known {
 #[derive(Debug)]
 struct Tracked {
     container: Container,
-    entries: Vec<(Arc<str>, Wanted)>,
+    entries: Vec<(Arc<str>, DesiredKey)>,
     /// The number of entries that were rejected for an invalid key or value.
     refused: usize,
     /// If the container has failed, the time until which its keys are kept.
@@ -54,7 +54,7 @@ struct Tracked {
 
 /// The result of updating a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct News {
+pub struct ContainerUpdate {
     /// Whether keys may have changed.
     pub changed: bool,
     /// Ports that are not registered, and why.
@@ -65,21 +65,21 @@ pub struct News {
 
 /// The desired keys of all containers.
 #[derive(Debug, Clone, Default)]
-pub struct Wish {
+pub struct DesiredKeys {
     /// The keys that should be in etcd.
     pub entries: Entries,
     /// `KEY: WINNER and LOSER` for each key that two services of this host map to.
     pub duplicates: Vec<String>,
 }
 
-impl Known {
+impl TrackedContainers {
     /// Creates an empty set of containers.
     pub fn new(frame: Frame) -> Self {
         Self { frame, tracked: BTreeMap::new(), stopping: BTreeMap::new() }
     }
 
     /// Records the current state of a container.
-    pub fn put(&mut self, container: Container, now: u64) -> News {
+    pub fn put(&mut self, container: Container, now: u64) -> ContainerUpdate {
         let id = container.id.clone();
         if !container.state.running {
             let code = container.state.exit_code;
@@ -89,9 +89,11 @@ impl Known {
             return match (self.frame.corpses.filter(|_| failed), self.tracked.get_mut(&id)) {
                 (Some(time), Some(tracked)) => {
                     tracked.until.get_or_insert(now.saturating_add(time));
-                    News::default()
+                    ContainerUpdate::default()
                 }
-                (None, _) | (_, None) => News { changed: self.remove(&id), ..News::default() },
+                (None, _) | (_, None) => {
+                    ContainerUpdate { changed: self.remove(&id), ..ContainerUpdate::default() }
+                }
             };
         }
         let mut news = self.track(container);
@@ -99,13 +101,13 @@ impl Known {
         news
     }
 
-    fn track(&mut self, container: Container) -> News {
+    fn track(&mut self, container: Container) -> ContainerUpdate {
         let owner = match container.network_owner() {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
         let found = service::services(&container, owner, &self.frame.rules, &self.frame.host);
-        let mut news = News { ignored: found.ignored, ..News::default() };
+        let mut news = ContainerUpdate { ignored: found.ignored, ..ContainerUpdate::default() };
         let mut entries = Vec::new();
         for service in &found.services {
             let label: Arc<str> = format!("{} {}", container.short_id(), service.id).into();
@@ -113,7 +115,8 @@ impl Known {
                 match output.entry(service) {
                     Ok(None) => {}
                     Ok(Some((key, value))) => {
-                        entries.push((key.into(), Wanted { value: value.into(), service: label.clone() }));
+                        entries
+                            .push((key.into(), DesiredKey { value: value.into(), service: label.clone() }));
                     }
                     Err(error) => news.refused.push(error.to_string()),
                 }
@@ -227,8 +230,8 @@ impl Known {
 
     /// Returns the desired keys. If two containers map to the same key, the container that started first
     /// wins.
-    pub fn wish(&self) -> Wish {
-        let mut wish = Wish::default();
+    pub fn wish(&self) -> DesiredKeys {
+        let mut wish = DesiredKeys::default();
         let serves = |tracked: &&Tracked| !self.stopping.contains_key(&tracked.container.id);
         let mut order: Vec<&Tracked> = self.tracked.values().filter(serves).collect();
         order.sort_by_key(|tracked| &tracked.container.state.started_at);

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use super::{health::Health, metrics::Metrics};
 
 /// A source of metrics and health checks.
-pub trait Program: Send + Sync + 'static {
+pub trait Monitored: Send + Sync + 'static {
     /// Returns the metrics in the OpenMetrics text format.
     ///
     /// # Errors
@@ -39,7 +39,7 @@ pub trait Program: Send + Sync + 'static {
 }
 
 /// The implementation for `quorate up` and the operator.
-impl Program for (Arc<Metrics>, Arc<Health>) {
+impl Monitored for (Arc<Metrics>, Arc<Health>) {
     fn metrics(&self) -> Result<String, fmt::Error> {
         self.0.render()
     }
@@ -60,19 +60,19 @@ pub const fn everywhere(port: u16) -> [SocketAddr; 2] {
     [SocketAddr::new(v6, port), SocketAddr::new(v4, port)]
 }
 
-type ProgramState = State<Arc<dyn Program>>;
+type ServerState = State<Arc<dyn Monitored>>;
 
 /// Serves requests until the future is dropped. The caller binds the listener, so that a port conflict is a
 /// startup error rather than a later log line.
 ///
 /// # Errors
 /// Returns an error if the listener fails.
-pub async fn serve(listener: TcpListener, program: impl Program) -> io::Result<()> {
-    let program: Arc<dyn Program> = Arc::new(program);
+pub async fn serve(listener: TcpListener, program: impl Monitored) -> io::Result<()> {
+    let program: Arc<dyn Monitored> = Arc::new(program);
     let app = Router::new()
-        .route("/metrics", get(async |State(program): ProgramState| page(program.metrics())))
-        .route("/healthz", get(async |State(program): ProgramState| verdict(program.healthy())))
-        .route("/readyz", get(async |State(program): ProgramState| verdict(program.ready())))
+        .route("/metrics", get(async |State(program): ServerState| page(program.metrics())))
+        .route("/healthz", get(async |State(program): ServerState| verdict(program.healthy())))
+        .route("/readyz", get(async |State(program): ServerState| verdict(program.ready())))
         .with_state(program);
     axum::serve(listener, app).await
 }

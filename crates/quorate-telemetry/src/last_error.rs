@@ -3,9 +3,9 @@
 /// The last reported error. An error is reported again only if its message changes or it recurs after a
 /// success.
 #[derive(Debug, Default)]
-pub struct Complaint(Option<String>);
+pub struct LastError(Option<String>);
 
-impl Complaint {
+impl LastError {
     /// Records the current error, and returns whether it differs from the previous one.
     pub fn is_new(&mut self, message: &str) -> bool {
         let is_new = self.0.as_deref() != Some(message);
@@ -27,7 +27,7 @@ mod tests {
 
     #[test]
     fn an_error_is_reported_again_only_after_a_change_or_a_success() {
-        let mut complaint = Complaint::default();
+        let mut complaint = LastError::default();
         assert_eq!(["a", "a", "b", "a"].map(|message| complaint.is_new(message)), [true, false, true, true]);
         assert_eq!((complaint.settle().as_deref(), complaint.settle()), (Some("a"), None));
         assert!(complaint.is_new("a"));

@@ -25,9 +25,9 @@ pub enum LogFormat {
 
 /// Writes log lines to stderr, above the live progress view if there is one, so that both stay readable.
 #[derive(Debug, Clone, Default)]
-pub struct Above(pub Option<indicatif::MultiProgress>);
+pub struct LogWriter(pub Option<indicatif::MultiProgress>);
 
-impl<'a> MakeWriter<'a> for Above {
+impl<'a> MakeWriter<'a> for LogWriter {
     type Writer = Line;
 
     fn make_writer(&'a self) -> Line {
@@ -106,7 +106,7 @@ impl FormatTime for TimeOfDay {
 const FILTER: &str = "info";
 
 /// Starts logging. `RUST_LOG` selects what is logged; the default is `info`.
-pub fn init(format: LogFormat, above: Above) {
+pub fn init(format: LogFormat, above: LogWriter) {
     let requested =
         std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|text| EnvFilter::try_new(text).is_ok());
     let filter = EnvFilter::new(directives(requested.as_deref().unwrap_or(FILTER)));

@@ -38,7 +38,7 @@ pub struct Metrics {
     clusters: Clusters,
     /// The per-cluster metrics. `None` unless the handle was created by [`Self::of_cluster`].
     cluster: Option<Arc<Cluster>>,
-    seen: Mutex<Seen>,
+    seen: Mutex<PreviousValues>,
 }
 
 /// The metrics that all clusters share.
@@ -56,7 +56,7 @@ struct Counted {
 
 /// The values from the previous reconcile pass.
 #[derive(Debug, Default)]
-struct Seen {
+struct PreviousValues {
     leader: Option<String>,
     /// This cluster's contribution to the gauges, which are sums over all clusters.
     members: BTreeMap<&'static str, i64>,
@@ -193,7 +193,7 @@ impl Metrics {
     }
 
     /// Updates the totals of ready members and of conditions. A condition that has disappeared counts as false.
-    fn set_health(&self, seen: &mut Seen, status: &ClusterStatus) {
+    fn set_health(&self, seen: &mut PreviousValues, status: &ClusterStatus) {
         self.set_members(seen, "ready", status.members.iter().filter(|member| member.ready).count());
         for condition in &status.conditions {
             seen.conditions.entry(condition.kind.clone()).or_default();
@@ -204,7 +204,7 @@ impl Metrics {
         }
     }
 
-    fn set_members(&self, seen: &mut Seen, state: &'static str, count: usize) {
+    fn set_members(&self, seen: &mut PreviousValues, state: &'static str, count: usize) {
         let now = i64::try_from(count).unwrap_or(i64::MAX);
         let before = seen.members.insert(state, now).unwrap_or_default();
         self.counted.members.get_or_create(&[("state", state)]).inc_by(now - before);

@@ -6,7 +6,8 @@ use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored, survivors::Survivors};
 use quorate_hosts::{
     process::{
-        ProcessError, cluster_dir::Folder, lock::Lock, manifest::follow, state::RecordFile, work_dir::Work,
+        ProcessError, cluster_dir::ClusterDir, lock::Lock, manifest::follow, state::RecordFile,
+        work_dir::WorkDir,
     },
     restorer::local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
 };
@@ -36,18 +37,18 @@ const SWITCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The [`Restorer`] for a cluster directory.
 pub(in crate::commands) struct LocalRestorer<'a> {
-    folder: Folder,
+    folder: ClusterDir,
     wanted: (String, Manifest),
     /// The manifest's file, if `-f` names one.
     file: Option<&'a Path>,
     place: &'a PlaceArgs,
     /// The lock, the cluster record and the survivors' snapshots, during a recovery.
-    recovery: Option<(Lock, RecordFile, Work)>,
+    recovery: Option<(Lock, RecordFile, WorkDir)>,
 }
 
 impl<'a> LocalRestorer<'a> {
     pub fn new(
-        folder: Folder,
+        folder: ClusterDir,
         wanted: (String, Manifest),
         file: Option<&'a Path>,
         place: &'a PlaceArgs,
@@ -88,7 +89,7 @@ impl Restorer for LocalRestorer<'_> {
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
         let (lock, record) = cluster_dir::open(&self.folder, &self.wanted, None)?;
-        let (work, progress) = (Work::begin(self.folder.verifying())?, Progress::new());
+        let (work, progress) = (WorkDir::begin(self.folder.verifying())?, Progress::new());
         let on_progress = |what, done, total| progress.show(what, done, total);
         let cluster = cluster(&self.folder, &record, self.place);
         let survivors =
@@ -115,7 +116,7 @@ impl Restorer for LocalRestorer<'_> {
         let origin = match data {
             Data::Ready(origin) => origin,
             Data::Running(name) => {
-                let held = work.take().map_or_else(|| Work::begin(folder.verifying()), Ok)?;
+                let held = work.take().map_or_else(|| WorkDir::begin(folder.verifying()), Ok)?;
                 let (work, progress) = (work.insert(held), Progress::new());
                 let on_progress = |what, done, total| progress.show(what, done, total);
                 stoppable_until(deadline, async {
@@ -130,7 +131,7 @@ impl Restorer for LocalRestorer<'_> {
     }
 }
 
-fn cluster<'a>(dir: &'a Folder, record: &'a RecordFile, place: &'a PlaceArgs) -> Cluster<'a> {
+fn cluster<'a>(dir: &'a ClusterDir, record: &'a RecordFile, place: &'a PlaceArgs) -> Cluster<'a> {
     Cluster { dir, record, etcd: &place.etcd, port: place.port }
 }
 
@@ -146,7 +147,7 @@ pub(in crate::commands) async fn replace_data(
 
 /// Hands the loaded data to the running `up`, and waits until the restored cluster is available.
 async fn replace_while_running(
-    folder: &Folder,
+    folder: &ClusterDir,
     origin: &Origin,
     place: &PlaceArgs,
     deadline: Deadline,

@@ -16,7 +16,7 @@ use quorate_backup::{
     timeline::{Branch, Lineage, TimelineId},
 };
 use quorate_plan::{ClusterId, backups::StoreCheck};
-use quorate_telemetry::logs::{self, Above, LogFormat};
+use quorate_telemetry::logs::{self, LogFormat, LogWriter};
 use quorate_util::shutdown::StopSignals;
 
 use crate::commands::{
@@ -111,7 +111,7 @@ pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
 
 /// Records a cluster's changes until a stop signal arrives or recording keeps failing.
 pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
-    logs::init(format, Above(None));
+    logs::init(format, LogWriter(None));
     let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
     let on_progress = |what, done, total| progress.show(what, done, total);
     Ok(work.record(signals.received(), &on_progress).await?)

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate};
 use quorate_backup::{
     Origin, RestoreError, SelectError, Source,
-    layout::Until,
+    layout::RecoveryTarget,
     pod, target,
     timeline::{Refusal, Selection, TimelineId},
 };
@@ -47,7 +47,7 @@ pub struct RestoreArgs {
     /// The point to restore to: a revision, a time with a time zone such as "2026-12-19 10:04:59 UTC", or a time
     /// before now such as -1h.
     #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = moment, allow_hyphen_values = true)]
-    at: Moment,
+    at: RestoreTarget,
     /// Restore the nearest earlier point if the store cannot reach the requested one, for example a time between
     /// two backups without spec.backup.continuous.
     #[arg(long)]
@@ -80,7 +80,7 @@ pub struct RestoreArgs {
 
 impl RestoreArgs {
     /// Returns the value of `--at`, or `None` for `latest`.
-    pub fn at(&self) -> Option<Until> {
+    pub fn at(&self) -> Option<RecoveryTarget> {
         self.at.0
     }
 
@@ -120,10 +120,10 @@ pub struct PlaceArgs {
 
 /// The value of `--at`: a time or revision, or `None` for `latest`.
 #[derive(Debug, Clone, Copy)]
-struct Moment(Option<Until>);
+struct RestoreTarget(Option<RecoveryTarget>);
 
-fn moment(text: &str) -> Result<Moment, String> {
-    target::parse(text, Timestamp::now()).map(Moment)
+fn moment(text: &str) -> Result<RestoreTarget, String> {
+    target::parse(text, Timestamp::now()).map(RestoreTarget)
 }
 
 pub(in crate::commands) async fn run(

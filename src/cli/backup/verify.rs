@@ -6,9 +6,9 @@ use clap::Args;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
-    Programs,
+    EtcdBinaries,
     audit::{Audit, Finding, Verdict},
-    layout::Place,
+    layout::BackupLocation,
     pod, progress_text,
     store::Store,
     timeline::{Backup, TimelineId},
@@ -139,7 +139,8 @@ pub async fn of_store(
     }
     let programs = &programs(&args.etcd, etcd).await?;
     let (progress, current) = (Progress::new(), Mutex::new(String::new()));
-    let on_backup = |place: &Place| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
+    let on_backup =
+        |place: &BackupLocation| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
     let on_progress =
         |what, done, total| progress.say(format!("{}: {}", current.lock(), progress_text(what, done, total)));
     let checked = stoppable_until(deadline, async {
@@ -159,7 +160,7 @@ pub async fn of_store(
     report(&checked, args.output)?;
     let backups = timelines.iter().flat_map(|(_, timeline)| &timeline.backups);
     let was_checked =
-        |place: &Place| checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(place));
+        |place: &BackupLocation| checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(place));
     let mut backups = backups.filter(|backup| was_checked(&backup.place));
     if has_keys && !backups.any(Backup::is_encrypted) {
         let message = "the key was not tested, because no checked backup is encrypted; check spec.backup.encryption, \
@@ -169,13 +170,13 @@ pub async fn of_store(
     Ok(())
 }
 
-async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<Programs, CommandError> {
+async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<EtcdBinaries, CommandError> {
     if let Some(etcd) = own.filter(|_| named.is_empty()) {
-        return Ok(Programs::beside(&etcd)?);
+        return Ok(EtcdBinaries::beside(&etcd)?);
     }
     let binaries = Binaries::find(named).await?;
     let newest = binaries.versions().max().and_then(|version| binaries.get(version));
-    Ok(Programs::beside(
+    Ok(EtcdBinaries::beside(
         newest.ok_or_else(|| CommandError::failed("no etcd binary found; specify one with --etcd"))?,
     )?)
 }

@@ -3,7 +3,7 @@
 use quorate_engine::Observed;
 use quorate_hosts::{
     hosts::{access::ClusterAccess, admin::Admin},
-    process::{Members, binaries::Binaries, cluster_dir::Folder},
+    process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_plan::{Incarnation, status::ClusterStatus};
 use quorate_util::files;
@@ -23,7 +23,7 @@ pub(in crate::commands) trait Direct: ClusterAccess {
     async fn flags_of(&self, member: &Incarnation) -> Result<Option<Vec<String>>, CommandError>;
 }
 
-impl Direct for Folder {
+impl Direct for ClusterDir {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         // An unreadable status is treated as a missing status.
         let shown = files::read_yaml(&self.status()).ok().flatten();

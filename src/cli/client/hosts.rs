@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_hosts::hosts::{
-    Wish,
+    ChangeRequest,
     admin::{Admin, Survey},
     host_dir::AGENT,
-    stored_state::Register,
+    stored_state::StoredState,
 };
 use quorate_plan::{MemberName, Policy, Side, status::ClusterStatus};
 
@@ -72,7 +72,7 @@ impl Client for Admin {
 
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
         let survey = self.survey().await?;
-        let Register { cluster, members, .. } = &survey.replica.register;
+        let StoredState { cluster, members, .. } = &survey.replica.register;
         let mut receipt =
             Receipt { resized: (cluster.name.clone(), cluster.spec.size), ..Receipt::default() };
         let wish = match request {
@@ -83,21 +83,21 @@ impl Client for Admin {
                         "set spec.size to {size} in your manifest too, or the next `quorate up -f` reverts it"
                     )
                 });
-                Wish::Scale(size)
+                ChangeRequest::Scale(size)
             }
-            Request::Replace(name) => Wish::Replace(name.clone()),
+            Request::Replace(name) => ChangeRequest::Replace(name.clone()),
             Request::Restart(name) => {
                 receipt.members = match name {
                     Some(name) => vec![name.clone()],
                     None => members.iter().map(|member| member.name.clone()).collect(),
                 };
-                Wish::Restart(receipt.members.clone())
+                ChangeRequest::Restart(receipt.members.clone())
             }
             Request::RotateCertificates => {
                 receipt.remark = describe_rotation(self, &survey.replica.register);
-                Wish::Rotate
+                ChangeRequest::Rotate
             }
-            Request::Join(request) => Wish::Join(*request),
+            Request::Join(request) => ChangeRequest::Join(*request),
         };
         self.wish(wish).await?;
         Ok(receipt)
@@ -124,12 +124,12 @@ pub(in crate::commands) async fn check_leader(admin: &Admin) -> Result<(), Comma
 }
 
 /// Returns the member on the host called `name`, unless a member has that name too.
-fn member_on_host(register: &Register, name: &MemberName) -> Option<MemberName> {
+fn member_on_host(register: &StoredState, name: &MemberName) -> Option<MemberName> {
     let member = register.member_on(register.host(&name.0).ok()?)?;
     register.members.iter().all(|other| other.name != *name).then(|| member.name.clone())
 }
 
-fn describe_rotation(admin: &Admin, register: &Register) -> Option<String> {
+fn describe_rotation(admin: &Admin, register: &StoredState) -> Option<String> {
     let mut files = format!("{AGENT}/tls and {AGENT}/users on each host");
     if !admin.folder.is_of_agent() {
         files += &format!(
@@ -149,7 +149,7 @@ fn describe_rotation(admin: &Admin, register: &Register) -> Option<String> {
 pub(in crate::commands) async fn until(
     admin: &Admin,
     deadline: Deadline,
-    done: impl Fn(&Register, &ClusterStatus) -> bool,
+    done: impl Fn(&StoredState, &ClusterStatus) -> bool,
 ) -> Result<(), CommandError> {
     wait::follow(&admin.actor(), deadline, async || {
         let (survey, Poll { status, current, .. }) =

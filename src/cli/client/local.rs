@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_hosts::process::{
-    cluster_dir::Folder, lock::Lock, manifest::follow, requests, state::RecordFile,
+    cluster_dir::ClusterDir, lock::Lock, manifest::follow, requests, state::RecordFile,
 };
 use quorate_plan::{
     MemberName, Policy,
@@ -23,7 +23,7 @@ use crate::commands::{
 };
 
 #[async_trait(?Send)]
-impl Client for Folder {
+impl Client for ClusterDir {
     fn actor(&self) -> Actor {
         Actor { name: "`quorate up`", poll_interval: Duration::from_millis(200) }
     }
@@ -101,7 +101,7 @@ impl Client for Folder {
 }
 
 /// Fails unless `quorate up` is running.
-pub(in crate::commands) fn check_running(dir: &Folder) -> Result<(), CommandError> {
+pub(in crate::commands) fn check_running(dir: &ClusterDir) -> Result<(), CommandError> {
     if Lock::is_held(dir) {
         return Ok(());
     }
@@ -111,7 +111,7 @@ pub(in crate::commands) fn check_running(dir: &Folder) -> Result<(), CommandErro
 }
 
 /// Sets `spec.size` in the manifest. Returns the name of the cluster and its previous size.
-fn resize(folder: &Folder, size: i64) -> Result<(String, i64), CommandError> {
+fn resize(folder: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
     let path = folder.manifest();
     if !path.exists() {
         return Err(CommandError::no_cluster(folder));
@@ -132,7 +132,7 @@ fn resize(folder: &Folder, size: i64) -> Result<(String, i64), CommandError> {
 }
 
 /// Returns the member called `named`, which must exist, or else all members.
-fn members(folder: &Folder, named: Option<&MemberName>) -> Result<Vec<MemberName>, CommandError> {
+fn members(folder: &ClusterDir, named: Option<&MemberName>) -> Result<Vec<MemberName>, CommandError> {
     let all: Vec<_> = status::read(folder)?.members.into_iter().map(|member| member.name).collect();
     match named {
         None => Ok(all.into_iter().map(MemberName).collect()),

@@ -14,7 +14,7 @@ use crate::commands::{
     },
     cluster_dir::existing,
     kubernetes,
-    target::Place::{Hosts, Kubernetes, Local},
+    target::Location::{Hosts, Kubernetes, Local},
 };
 
 pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), CommandError> {

@@ -5,10 +5,10 @@ use std::{net::IpAddr, path::PathBuf};
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
 use quorate_hosts::hosts::{
-    Wish,
+    ChangeRequest,
     admin::{Admin, Installation},
     changes,
-    stored_state::{HostEntry, Register},
+    stored_state::{HostEntry, StoredState},
 };
 use quorate_plan::Side;
 
@@ -49,7 +49,7 @@ pub struct AddArgs {
 
 impl AddArgs {
     /// Returns the host to add. A host that is already in the cluster keeps the settings that are not given.
-    fn host(&self, register: &Register) -> Result<HostSpec, String> {
+    fn host(&self, register: &StoredState) -> Result<HostSpec, String> {
         let cluster: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
         let known = cluster.iter().find(|known| known.name == self.host.name);
         let same_ssh = known.filter(|known| known.host() == self.host.host()).unwrap_or(&self.host);
@@ -73,7 +73,7 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
     let host = args.host(&register).map_err(refused)?;
     let enter = async |entries: Vec<HostEntry>| {
         admin.check_ports(&register, &entries).await?;
-        admin.wish(Wish::Apply(None, entries)).await.map(drop)
+        admin.wish(ChangeRequest::Apply(None, entries)).await.map(drop)
     };
     let known = register.host(&host.name).ok();
     let listens_alike = |known: &&HostEntry| {

@@ -15,16 +15,16 @@ use clap::Args;
 use parking_lot::Mutex;
 use quorate_hosts::{
     hosts::{
-        HostsError, Wish,
+        ChangeRequest, HostsError,
         admin::Admin,
         agent::Agent,
-        host_dir::{AGENT, HostFolder, PROGRAMS},
+        host_dir::{AGENT, HostDir, PROGRAMS},
     },
-    process::{Members, binaries::Binaries, cluster_dir::Folder},
+    process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_telemetry::{
-    http::Program,
-    logs::{self, Above, LogFormat},
+    http::Monitored,
+    logs::{self, LogFormat, LogWriter},
     metrics::Metrics,
 };
 use quorate_util::shutdown::StopSignals;
@@ -57,8 +57,8 @@ pub struct RunArgs {
 }
 
 pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandError> {
-    logs::init(format, Above(None));
-    let folder = HostFolder(Folder::new(&args.dir));
+    logs::init(format, LogWriter(None));
+    let folder = HostDir(ClusterDir::new(&args.dir));
     if args.shutdown {
         Members::new(folder.0, Binaries::default()).stop_all().await?;
         info!("etcd is stopped");
@@ -88,7 +88,7 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
 }
 
 /// Serves the HTTP endpoints whenever their address is usable.
-async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostFolder) -> Infallible {
+async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostDir) -> Infallible {
     let Some(address) = address.filter(|address| !address.is_empty()) else { return pending().await };
     let address = address.to_string_lossy();
     let listen = async || -> Result<TcpListener, Box<dyn std::error::Error>> {
@@ -106,13 +106,13 @@ async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostFolder
 
 /// Stops the member by requesting a restart, so that the reconciler first checks the quorum, drains clients
 /// and transfers leadership.
-async fn stop_safely(agent: &Agent, folder: &HostFolder) -> Result<(), HostsError> {
+async fn stop_safely(agent: &Agent, folder: &HostDir) -> Result<(), HostsError> {
     let Some(member) = agent.member() else { return Ok(()) };
     let admin = Admin::open(folder.clone())?;
     tokio::select! {
         biased;
         () = agent.member_ended() => Ok(()),
-        Err(error) = admin.wish(Wish::Restart(vec![member])) => Err(error),
+        Err(error) = admin.wish(ChangeRequest::Restart(vec![member])) => Err(error),
     }
 }
 
@@ -120,7 +120,7 @@ async fn stop_safely(agent: &Agent, folder: &HostFolder) -> Result<(), HostsErro
 #[derive(Clone)]
 struct Pages(Arc<Mutex<Arc<Metrics>>>);
 
-impl Program for Pages {
+impl Monitored for Pages {
     fn metrics(&self) -> Result<String, fmt::Error> {
         self.0.lock().render()
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_api::{
-    BackupSource, Kept, added,
+    BackupSource, PinnedDefaults, added,
     manifest::{
         Manifest,
         hosts::{self, HostSettings, HostSpec},
@@ -14,7 +14,7 @@ use quorate_hosts::{
     hosts::{
         admin::{Admin, take_in_with},
         changes,
-        stored_state::{Register, Replica},
+        stored_state::{Replica, StoredState},
     },
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
     restorer::on_hosts::{Cluster, Data},
@@ -69,8 +69,8 @@ impl Creation<'_> {
         if origin.is_none() {
             installation.check_empty()?;
         }
-        let cluster = RecordFile::new(manifest, Kept::of_new_cluster());
-        let mut replica = Replica::from(Register::new(cluster, Vec::new()));
+        let cluster = RecordFile::new(manifest, PinnedDefaults::of_new_cluster());
+        let mut replica = Replica::from(StoredState::new(cluster, Vec::new()));
         replica.import_cas(&access, Timestamp::now())?;
         if !self.announce("creating", hosts).await? {
             return self.install(hosts, &replica.register.cluster).preview(installation).await;
@@ -123,7 +123,7 @@ impl Creation<'_> {
         let (joiner, old, access) = inspect_source(self.manifest, &self.admin().folder, false).await?;
         let cluster = RecordFile::of_join(self.manifest, joiner.check(&old, &access)?.join);
         let entries = self.install(hosts, &cluster).run(installation).await?;
-        let mut replica = Replica::from(Register::new(cluster, entries));
+        let mut replica = Replica::from(StoredState::new(cluster, entries));
         self.prepare(&mut replica).await?;
         for (side, entries) in joiner.begin(&old, &access).await?.authorities {
             replica.change_authorities(side, entries);

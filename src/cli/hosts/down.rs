@@ -1,7 +1,7 @@
 //! `quorate down` on hosts.
 
 use futures::future::join_all;
-use quorate_hosts::hosts::{admin::Admin, host_dir::AGENT, stored_state::Register};
+use quorate_hosts::hosts::{admin::Admin, host_dir::AGENT, stored_state::StoredState};
 
 use crate::commands::{
     backup::restore::confirm,
@@ -37,7 +37,7 @@ pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandErr
 ///
 /// A host that misses the wipe would keep its data. Before the cluster forms, a host has no data and cannot
 /// be forgotten, so it is skipped.
-async fn skip_unreachable_hosts(admin: &Admin, register: &mut Register) -> Result<(), CommandError> {
+async fn skip_unreachable_hosts(admin: &Admin, register: &mut StoredState) -> Result<(), CommandError> {
     let silent = join_all(
         register.hosts.iter().map(async |host| (!admin.answers(host).await).then(|| host.spec.name.clone())),
     );

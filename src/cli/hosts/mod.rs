@@ -19,7 +19,7 @@ pub(super) use self::{
     down::down,
     up::{restore_new, up},
 };
-use quorate_hosts::hosts::{Wish, admin::Admin};
+use quorate_hosts::hosts::{ChangeRequest, admin::Admin};
 use quorate_plan::hosts::choose;
 use quorate_telemetry::logs::LogFormat;
 
@@ -28,7 +28,7 @@ use super::{
     client::hosts::{check_leader, until},
     examples,
     exit::{self, CommandError, ExitCode},
-    target::Place,
+    target::Location,
 };
 
 /// The subcommands of `quorate host`.
@@ -129,7 +129,7 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
 }
 
 fn open(dir: &Dir) -> Result<Admin, CommandError> {
-    let Place::Hosts(folder) = dir.place() else {
+    let Location::Hosts(folder) = dir.place() else {
         let message = format!(
             "{} is not the directory of a cluster on hosts; specify the directory with --dir, run this command as \
              root on a host, or create the directory with `quorate up -f FILE`",
@@ -160,8 +160,8 @@ async fn remove_host(
     let host = replica.register.host(name)?;
     let refused = |why: String| Err(refused(why));
     let request = match (dead, admin.answers(host).await) {
-        (true, false) => Wish::ForgetHost(name.clone()),
-        (false, true) => Wish::RemoveHost(name.clone()),
+        (true, false) => ChangeRequest::ForgetHost(name.clone()),
+        (false, true) => ChangeRequest::RemoveHost(name.clone()),
         (true, true) => {
             return refused(format!(
                 "cannot forget host {name}: it is still reachable; use `quorate host remove {name}` instead"

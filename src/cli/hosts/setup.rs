@@ -12,10 +12,10 @@ use quorate_api::manifest::hosts::{HostSettings, HostSpec};
 use quorate_hosts::{
     hosts::{
         admin::{Admin, Installation},
-        host_dir::HostFolder,
-        stored_state::{HostEntry, Register},
+        host_dir::HostDir,
+        stored_state::{HostEntry, StoredState},
     },
-    process::{binaries::Binaries, cluster_dir::Folder, state::RecordFile},
+    process::{binaries::Binaries, cluster_dir::ClusterDir, state::RecordFile},
     restorer,
 };
 use quorate_plan::EtcdVersion;
@@ -25,7 +25,7 @@ use crate::commands::{
     Dir,
     exit::{self, CommandError},
     manifest,
-    target::Place,
+    target::Location,
 };
 
 /// The hosts that a command acts on.
@@ -38,10 +38,10 @@ pub(super) struct Inspected {
 }
 
 /// Returns the directory of a cluster on hosts, which may not exist yet.
-pub(super) fn host_folder(dir: &Dir) -> Result<HostFolder, CommandError> {
+pub(super) fn host_folder(dir: &Dir) -> Result<HostDir, CommandError> {
     let folder = match dir.place() {
-        Place::Hosts(folder) => folder,
-        _ => HostFolder(Folder::new(&dir.dir)),
+        Location::Hosts(folder) => folder,
+        _ => HostDir(ClusterDir::new(&dir.dir)),
     };
     if folder.record().exists() {
         return Err(refused(format!(
@@ -64,7 +64,7 @@ pub(super) async fn inspect(dir: &Dir, wanted: Option<(&str, &Path)>) -> Result<
 }
 
 /// Checks the hosts without changing them, and prints any warnings.
-pub(super) fn check(installation: &Installation, register: Option<&Register>) -> Result<(), CommandError> {
+pub(super) fn check(installation: &Installation, register: Option<&StoredState>) -> Result<(), CommandError> {
     installation.check(register)?.iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
     Ok(())
 }
@@ -75,7 +75,7 @@ pub(super) struct Install<'a> {
     pub hosts: &'a [HostSpec],
     pub cluster: &'a RecordFile,
     /// The state of the cluster, unless it is new.
-    pub register: Option<&'a Register>,
+    pub register: Option<&'a StoredState>,
     /// The groups in the manifest, if it has an EtcdHosts document. Otherwise the cluster keeps its groups.
     pub credential_groups: Option<&'a BTreeMap<String, String>>,
     /// Whether the spec comes from a manifest, and not from the cluster state that agents can change.
@@ -91,7 +91,7 @@ impl Install<'_> {
         let Self { hosts, cluster, register, credential_groups, from_manifest, .. } = self;
         installation.install(&binaries, &versions, &exit::note).await?;
         let groups =
-            credential_groups.or(register.map(Register::credential_groups)).cloned().unwrap_or_default();
+            credential_groups.or(register.map(StoredState::credential_groups)).cloned().unwrap_or_default();
         installation.configure(hosts, &groups, &exit::note).await?;
         installation.grant_directories(cluster.spec.backup.as_ref(), from_manifest, &exit::note).await?;
         let entries = installation.entries(register).await?.into_iter().zip(hosts);

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
-use quorate_hosts::hosts::{Wish, admin::Installation, host_dir::AGENT, stored_state::Register};
+use quorate_hosts::hosts::{ChangeRequest, admin::Installation, host_dir::AGENT, stored_state::StoredState};
 use quorate_plan::quorum;
 
 use super::{open, refused, setup};
@@ -96,14 +96,14 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
         return Ok(installation.admin.forget_cluster()?);
     }
     for name in leaving {
-        installation.admin.wish(Wish::ForgetHost(name.clone())).await?;
+        installation.admin.wish(ChangeRequest::ForgetHost(name.clone())).await?;
         exit::print(&format!("removed host {name} from the cluster; delete it from your manifest too\n"))?;
     }
     Ok(())
 }
 
 /// Returns how many members are on the `leaving` hosts, and how many are on the other hosts.
-fn count_members(register: &Register, leaving: &[String]) -> (usize, usize) {
+fn count_members(register: &StoredState, leaving: &[String]) -> (usize, usize) {
     let lost = register.placed().filter(|(_, host)| leaving.contains(&host.spec.name)).count();
     (lost, register.members.len() - lost)
 }

@@ -13,7 +13,7 @@ use quorate_hosts::{
     daemon::EtcdctlAccess,
     hosts::{
         admin::{Admin, Survey},
-        stored_state::Register,
+        stored_state::StoredState,
     },
     process::logins::Logins,
 };
@@ -122,12 +122,12 @@ async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), Com
 }
 
 /// Returns the drained hosts that have a member.
-fn drained(register: &Register) -> impl Iterator<Item = &String> {
+fn drained(register: &StoredState) -> impl Iterator<Item = &String> {
     register.placed().map(|(_, host)| &host.spec.name).filter(|name| register.is_drained(name))
 }
 
 /// Returns the warnings about a cluster. Those in `of_spec` matter only once the spec is applied.
-fn warnings(register: &Register, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
+fn warnings(register: &StoredState, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
     let unready = status.get(ConditionType::AuthReady).filter(|one| !one.is_true());
     let users = unready.map(|one| format!("cannot write the credentials of every user: {}", one.message));
     let unapplied = status.get(ConditionType::SpecApplied).filter(|one| !one.is_true());

@@ -12,10 +12,10 @@ use quorate_api::manifest::{
 };
 use quorate_hosts::{
     hosts::{
-        Wish,
+        ChangeRequest,
         admin::Admin,
         changes,
-        stored_state::{HostEntry, Register},
+        stored_state::{HostEntry, StoredState},
     },
     process::{logins::Logins, manifest::follow, state::RecordFile},
 };
@@ -108,18 +108,18 @@ pub(super) async fn update(
     // authentication.
     admin.apply_logins(&register, logins).await?;
     if cluster.users != register.cluster.users && wanted.is_some() {
-        admin.wish(Wish::Users(cluster.users)).await?;
+        admin.wish(ChangeRequest::Users(cluster.users)).await?;
     }
     match wanted {
         Some(_) => admin.apply_spec(&register, cluster.spec, added, entries).await?,
-        None => admin.wish(Wish::Apply(None, entries)).await?,
+        None => admin.wish(ChangeRequest::Apply(None, entries)).await?,
     };
     Ok(())
 }
 
 /// Validates a manifest as an update, and returns the cluster record with its spec and users.
 fn accept(
-    register: &Register,
+    register: &StoredState,
     text: &str,
     manifest: &Manifest,
     settings: Option<&HostSettings>,
@@ -155,7 +155,7 @@ fn accept(
 /// Checks the listed hosts against the cluster, and returns them with their listen addresses completed.
 async fn checked_hosts(
     Inspected { installation, hosts, .. }: &Inspected,
-    register: &Register,
+    register: &StoredState,
     leads: bool,
     file: &Path,
 ) -> Result<Vec<HostSpec>, CommandError> {
@@ -188,10 +188,10 @@ async fn checked_hosts(
 /// Makes the changes that need no leading agent, because no agent may be able to lead without them.
 async fn restore_quorum(
     admin: &Admin,
-    mut register: Register,
+    mut register: StoredState,
     changed: &[HostEntry],
     wanted: &RecordFile,
-) -> Result<Register, CommandError> {
+) -> Result<StoredState, CommandError> {
     let has_moved = |new: &&HostEntry| {
         register.hosts.iter().any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
     };

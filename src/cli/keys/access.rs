@@ -9,17 +9,17 @@ use std::{
 };
 
 use quorate_api::BackupPolicy;
-use quorate_backup::Programs;
+use quorate_backup::EtcdBinaries;
 use quorate_engine::{Clients, look};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_hosts::{
     hosts::access::ClusterAccess,
-    process::{binaries::Binaries, work_dir::Work},
+    process::{binaries::Binaries, work_dir::WorkDir},
     restorer,
 };
 use quorate_plan::{Policy, maintenance::quota};
 
-use super::stored::{Messages, Query, Workplace, messages};
+use super::stored::{Messages, Query, ScratchEtcd, messages};
 use crate::commands::exit::CommandError;
 
 /// A cluster as the commands need it.
@@ -52,7 +52,7 @@ pub(in crate::commands) struct Direct<'a, C> {
     cluster: &'a C,
     dir: &'a Path,
     /// The scratch directory, while a past state uses it. The two states of a diff share its lock.
-    work: RefCell<Weak<Work>>,
+    work: RefCell<Weak<WorkDir>>,
     opened: Cell<usize>,
 }
 
@@ -61,24 +61,24 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
         Self { cluster, dir, work: RefCell::default(), opened: Cell::default() }
     }
 
-    async fn workplace(&self, etcd: &[PathBuf]) -> Result<Workplace<Rc<Work>>, CommandError> {
+    async fn workplace(&self, etcd: &[PathBuf]) -> Result<ScratchEtcd<Rc<WorkDir>>, CommandError> {
         let programs = self.programs(etcd).await?;
         let held = self.work.borrow().upgrade();
         let work = match held {
             Some(work) => work,
-            None => Rc::new(Work::begin_in_turn(self.cluster.scratch()).await?),
+            None => Rc::new(WorkDir::begin_in_turn(self.cluster.scratch()).await?),
         };
         self.work.replace(Rc::downgrade(&work));
         let number = self.opened.replace(self.opened.get() + 1);
-        Ok(Workplace { programs, scratch: work.folder().join(number.to_string()), guard: work })
+        Ok(ScratchEtcd { programs, scratch: work.folder().join(number.to_string()), guard: work })
     }
 
     /// Returns the named binaries, or else those of the newest member, which can open the data of all others.
-    async fn programs(&self, etcd: &[PathBuf]) -> Result<Programs, CommandError> {
+    async fn programs(&self, etcd: &[PathBuf]) -> Result<EtcdBinaries, CommandError> {
         let members = self.cluster.observed().await?.incarnations;
         let newest = members.iter().filter(|member| member.running()).max_by_key(|member| member.version);
         match newest.filter(|_| etcd.is_empty()) {
-            Some(member) => Ok(Programs::beside(&self.cluster.etcd(member)?)?),
+            Some(member) => Ok(EtcdBinaries::beside(&self.cluster.etcd(member)?)?),
             None => Ok(restorer::programs(&self.cluster.read_record().await?, &Binaries::find(etcd).await?)?),
         }
     }

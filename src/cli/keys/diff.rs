@@ -5,7 +5,7 @@ use std::{ffi::OsString, os::unix::ffi::OsStrExt, path::PathBuf};
 use clap::Args;
 use jiff::Timestamp;
 use quorate_api::BackupSource;
-use quorate_backup::{layout::Until, target, timeline::TimelineId};
+use quorate_backup::{layout::RecoveryTarget, target, timeline::TimelineId};
 use quorate_keys::{
     Members,
     compare::{Difference, Side, Version},
@@ -18,7 +18,7 @@ use serde_json::json;
 use super::{
     Printer,
     access::KeyAccess,
-    states::{Comparison, Past, Reader, State},
+    states::{Comparison, PastStateRequest, Reader, State},
 };
 use crate::commands::{
     ClusterArgs,
@@ -73,7 +73,7 @@ pub struct DiffArgs {
 
 /// A time or revision, or `None` for `latest`.
 #[derive(Debug, Clone, Copy)]
-struct Point(Option<Until>);
+struct Point(Option<RecoveryTarget>);
 
 fn point(text: &str) -> Result<Point, String> {
     target::parse(text, Timestamp::now()).map(Point)
@@ -84,7 +84,7 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
     let members = Members::connect(cluster.clients.clone()).await?;
     let store = args.store.store(args.url.as_deref(), cluster.policy.as_ref()).ok();
     let of = args.of.as_ref().unwrap_or(&cluster.owner);
-    let past = |Point(at): Point| Past {
+    let past = |Point(at): Point| PastStateRequest {
         at,
         source: store.clone().map(|store| BackupSource {
             store,
@@ -156,14 +156,14 @@ fn as_row(change: &str, Difference { key, before, after }: &Difference, values: 
 
 fn as_json(change: &str, difference: &Difference, values: bool) -> Result<String, CommandError> {
     #[derive(Serialize)]
-    struct Shown<'a> {
+    struct KeyChangeOutput<'a> {
         change: &'a str,
         key: String,
-        before: Option<ShownVersion>,
-        after: Option<ShownVersion>,
+        before: Option<KeyVersionOutput>,
+        after: Option<KeyVersionOutput>,
     }
     #[derive(Serialize)]
-    struct ShownVersion {
+    struct KeyVersionOutput {
         size: u64,
         revision: i64,
         /// In hexadecimal, as etcdctl takes it. Many JSON parsers would round the number.
@@ -172,12 +172,12 @@ fn as_json(change: &str, difference: &Difference, values: bool) -> Result<String
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<String>,
     }
-    let shown = |version: &Version| ShownVersion {
+    let shown = |version: &Version| KeyVersionOutput {
         size: version.size,
         revision: version.mod_revision,
         lease: (version.lease != 0).then(|| format!("{:016x}", version.lease)),
         value: values.then(|| escaped(&version.value)),
     };
     let (before, after) = (difference.before.as_ref().map(shown), difference.after.as_ref().map(shown));
-    Ok(serde_json::to_string(&Shown { change, key: escaped(&difference.key), before, after })?)
+    Ok(serde_json::to_string(&KeyChangeOutput { change, key: escaped(&difference.key), before, after })?)
 }

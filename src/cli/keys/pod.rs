@@ -7,7 +7,7 @@ use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use futures::StreamExt;
-use quorate_backup::Programs;
+use quorate_backup::EtcdBinaries;
 use quorate_keys::transfer::{self, Failed, Message, Token};
 use tokio::{
     io::AsyncReadExt,
@@ -15,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::stored::{Query, Workplace, messages};
+use super::stored::{Query, ScratchEtcd, messages};
 use crate::commands::{
     exit::{CommandError, ExitCode},
     progress::stoppable,
@@ -50,8 +50,8 @@ pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), Comman
             accepted.map_err(|_| CommandError::new(ExitCode::TimedOut, "no client has connected"))??;
         let (mut reader, mut writer) = connection.split();
         let workplace = async {
-            Ok(Workplace {
-                programs: Programs::beside(&args.etcd)?,
+            Ok(ScratchEtcd {
+                programs: EtcdBinaries::beside(&args.etcd)?,
                 scratch: std::env::temp_dir(),
                 guard: (),
             })

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use quorate_keys::{
     Members, Spool, Written, apply,
     compare::Side,
-    plan::{Action, NoRoom, RESERVED, Rules, Summary},
+    plan::{Action, NoSpace, RESERVED, Rules, Summary},
     text::{escaped, visible},
 };
 use quorate_plan::{ClusterId, status::amount};
@@ -15,7 +15,7 @@ use super::{
     Printer,
     access::{Cluster, KeyAccess},
     show_keys,
-    states::{Comparison, Past, Reader},
+    states::{Comparison, PastStateRequest, Reader},
 };
 use crate::commands::{
     backup::restore::{RestoreArgs, ask},
@@ -51,7 +51,7 @@ pub(super) async fn run(
             members.id()
         )]));
     }
-    let past = Past {
+    let past = PastStateRequest {
         at: args.at(),
         source: args.source(&cluster.owner, cluster.policy.as_ref()).ok(),
         names_history: flags.names_history,
@@ -139,10 +139,10 @@ fn keys(count: u64) -> String {
     format!("{count} {}", if count == 1 { "key" } else { "keys" })
 }
 
-fn no_room(reason: NoRoom) -> CommandError {
+fn no_room(reason: NoSpace) -> CommandError {
     let why = match reason {
-        NoRoom::Alarm => "the NOSPACE alarm is active".to_owned(),
-        NoRoom::Quota { needed, free } => {
+        NoSpace::Alarm => "the NOSPACE alarm is active".to_owned(),
+        NoSpace::Quota { needed, free } => {
             format!(
                 "the writes need about {}, and only {} of the quota is free",
                 amount(needed),

@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf};
 
 use futures::{StreamExt, TryStreamExt, future::ready, stream::LocalBoxStream};
 use quorate_api::BackupSource;
-use quorate_backup::layout::Until;
+use quorate_backup::layout::RecoveryTarget;
 use quorate_etcd::Page;
 use quorate_keys::{
     KeysError, Members, Spool,
@@ -27,9 +27,9 @@ use crate::commands::{
 const ATTEMPTS: usize = 3;
 
 /// A past state that the user asked for.
-pub(super) struct Past<'a> {
+pub(super) struct PastStateRequest<'a> {
     /// The time or revision, or `None` for the newest state in the store.
-    pub at: Option<Until>,
+    pub at: Option<RecoveryTarget>,
     /// The same state in the backup store, if there is a store.
     pub source: Option<BackupSource>,
     /// Whether the user named a cluster or a timeline, in which a revision need not mean what it means in etcd.
@@ -93,8 +93,8 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
     /// state is a later one.
     pub async fn compare(
         &self,
-        before: &Past<'a>,
-        after: Option<&Past<'a>>,
+        before: &PastStateRequest<'a>,
+        after: Option<&PastStateRequest<'a>>,
         values: &[Side],
     ) -> Result<Comparison, CommandError> {
         let mut attempt = 1;
@@ -115,8 +115,8 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
 
     async fn attempt(
         &self,
-        before: &Past<'a>,
-        after: Option<&Past<'a>>,
+        before: &PastStateRequest<'a>,
+        after: Option<&PastStateRequest<'a>>,
         values: &[Side],
     ) -> Result<Comparison, Stop> {
         let mut differences = Spool::new()?;
@@ -147,14 +147,14 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
     }
 
     /// Opens a past state. The store is used only for what etcd's history cannot provide.
-    async fn open(&self, past: &Past<'a>) -> Result<(State, Pages<'a>), Stop> {
+    async fn open(&self, past: &PastStateRequest<'a>) -> Result<(State, Pages<'a>), Stop> {
         const HISTORY: &str = "etcd's history";
         let current = self.members.revision().await?;
         let retains = async |revision| match (1..=current).contains(&revision) {
             true => self.members.retains(revision).await,
             false => Ok(false),
         };
-        if let (Some(Until::Revision(revision)), false) = (past.at, past.names_history) {
+        if let (Some(RecoveryTarget::Revision(revision)), false) = (past.at, past.names_history) {
             if retains(revision).await? {
                 return Ok(self.live(revision, HISTORY));
             }
@@ -176,7 +176,7 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
             source,
             own: self.cluster.owner.clone(),
             cluster_id: self.members.id(),
-            find_own: recorded && matches!(past.at, Some(Until::Time(_))),
+            find_own: recorded && matches!(past.at, Some(RecoveryTarget::Time(_))),
             prefix: self.prefix.to_vec(),
         };
         let (mut messages, progress) = (self.access.stored(query, past.etcd).await?, Progress::new());
@@ -192,11 +192,17 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         Ok((state, messages.try_filter_map(page).err_into().boxed_local()))
     }
 
-    async fn without_store(&self, past: &Past<'a>, current: i64) -> Result<CommandError, KeysError> {
+    async fn without_store(
+        &self,
+        past: &PastStateRequest<'a>,
+        current: i64,
+    ) -> Result<CommandError, KeysError> {
         let need = match past.at {
             _ if past.names_history => "--of and --timeline need a backup store".to_owned(),
-            Some(Until::Revision(revision)) => format!("revision {revision} has been compacted"),
-            Some(Until::Time(_)) => "a time needs the change log, because etcd records no times".to_owned(),
+            Some(RecoveryTarget::Revision(revision)) => format!("revision {revision} has been compacted"),
+            Some(RecoveryTarget::Time(_)) => {
+                "a time needs the change log, because etcd records no times".to_owned()
+            }
             None => "`latest` is the newest state in a backup store".to_owned(),
         };
         let message = format!(

@@ -9,7 +9,7 @@ use futures::{
     stream::{self, LocalBoxStream},
 };
 use quorate_api::BackupSource;
-use quorate_backup::{Origin, PastState, Programs, inventory, progress_text};
+use quorate_backup::{EtcdBinaries, Origin, PastState, inventory, progress_text};
 use quorate_keys::{
     Members, pages,
     transfer::{Loaded, Message},
@@ -38,8 +38,8 @@ pub(in crate::commands) struct Query {
 pub(in crate::commands) type Messages<'a> = LocalBoxStream<'a, Result<Message, CommandError>>;
 
 /// What a private etcd needs.
-pub(super) struct Workplace<Guard> {
-    pub programs: Programs,
+pub(super) struct ScratchEtcd<Guard> {
+    pub programs: EtcdBinaries,
     pub scratch: PathBuf,
     /// Kept until the etcd has been stopped.
     pub guard: Guard,
@@ -48,7 +48,7 @@ pub(super) struct Workplace<Guard> {
 /// Reads a state while the returned stream is polled. `workplace` is awaited only once the state has been found.
 pub(super) fn messages<'a, Guard: 'a>(
     query: Query,
-    workplace: impl Future<Output = Result<Workplace<Guard>, CommandError>> + 'a,
+    workplace: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>> + 'a,
 ) -> Messages<'a> {
     let (sender, mut receiver) = mpsc::channel(2);
     let producer = async move {
@@ -62,7 +62,7 @@ pub(super) fn messages<'a, Guard: 'a>(
 
 async fn produce<Guard>(
     query: &Query,
-    workplace: impl Future<Output = Result<Workplace<Guard>, CommandError>>,
+    workplace: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>>,
     sender: &Sender<Result<Message, CommandError>>,
 ) -> Result<(), CommandError> {
     // The receiver is dropped only together with this future.
@@ -74,7 +74,7 @@ async fn produce<Guard>(
     {
         send(Message::Own(revision)).await;
     }
-    let Workplace { programs, scratch, guard: _guard } = workplace.await?;
+    let ScratchEtcd { programs, scratch, guard: _guard } = workplace.await?;
     let on_progress =
         |what, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(what, done, total))));
     let state = PastState::open(&origin, &programs, &scratch, &on_progress).await?;

@@ -8,11 +8,11 @@ use quorate_hosts::{
     hosts::{
         access::ClusterAccess,
         admin::Admin,
-        host_dir::HostFolder,
+        host_dir::HostDir,
         logs::{self, MemberLog},
         stored_state::HostEntry,
     },
-    process::{cluster_dir::Folder, lock::Lock, state::MemberFile},
+    process::{cluster_dir::ClusterDir, lock::Lock, state::MemberFile},
 };
 use quorate_plan::MemberName;
 use quorate_util::files;
@@ -25,7 +25,7 @@ use crate::commands::{
 };
 
 /// Collects a report in local mode. Fails only if the directory has no trace of a cluster.
-pub(super) async fn of_local(mut folder: Folder) -> Result<Vec<Part>, CommandError> {
+pub(super) async fn of_local(mut folder: ClusterDir) -> Result<Vec<Part>, CommandError> {
     if ![folder.record(), folder.status(), folder.members()].iter().any(|path| path.exists()) {
         return Err(CommandError::no_cluster(&folder));
     }
@@ -44,7 +44,7 @@ pub(super) async fn of_local(mut folder: Folder) -> Result<Vec<Part>, CommandErr
 }
 
 /// Collects a report on hosts.
-pub(super) async fn of_hosts(folder: HostFolder) -> Vec<Part> {
+pub(super) async fn of_hosts(folder: HostDir) -> Vec<Part> {
     let mut admin = match Admin::open(folder) {
         Ok(admin) => admin,
         Err(error) => return vec![Part::new("hosts", Err(error.into()))],
@@ -76,7 +76,7 @@ async fn state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
 }
 
 /// Reads the log of the running `quorate up`, which is its standard error.
-fn reconciler_log(folder: &Folder) -> Result<Content, CommandError> {
+fn reconciler_log(folder: &ClusterDir) -> Result<Content, CommandError> {
     let holder = files::read(&folder.lock())?.and_then(|text| text.trim().parse::<u32>().ok());
     let Some(pid) = holder.filter(|_| Lock::is_held(folder)) else {
         return Err(CommandError::failed("`quorate up` is not running"));
@@ -86,7 +86,7 @@ fn reconciler_log(folder: &Folder) -> Result<Content, CommandError> {
     })
 }
 
-async fn of_member(folder: &Folder, name: MemberName) -> Vec<Part> {
+async fn of_member(folder: &ClusterDir, name: MemberName) -> Vec<Part> {
     let member = folder.member(&name);
     let log = |log: MemberLog| {
         let text = log.read(&member).map(Content::Log).map_err(CommandError::from);

@@ -14,7 +14,7 @@ use clap::Args;
 use jiff::Timestamp;
 
 use self::part::{Content, Part};
-use super::{Build, ClusterArgs, CommandError, VersionOutput, exit, target::Place, version};
+use super::{Build, ClusterArgs, CommandError, VersionOutput, exit, target::Location, version};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -40,9 +40,9 @@ pub(super) async fn run(ReportArgs { which, to }: &ReportArgs, build: Build) -> 
     let path = to.clone().unwrap_or_else(name);
     archive::check_unused(&path)?;
     let (platform, parts) = match which.target.place() {
-        Place::Local(folder) => ("local mode", Box::pin(direct::of_local(folder)).await?),
-        Place::Hosts(folder) => ("hosts", Box::pin(direct::of_hosts(folder)).await),
-        Place::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(which)).await?),
+        Location::Local(folder) => ("local mode", Box::pin(direct::of_local(folder)).await?),
+        Location::Hosts(folder) => ("hosts", Box::pin(direct::of_hosts(folder)).await),
+        Location::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(which)).await?),
     };
     let about =
         format!("{}\nplatform: {platform}\ntime: {now:.0}\n", version::text(build, VersionOutput::Text)?);

@@ -1,7 +1,7 @@
 //! Cases for the etcd options in `spec.etcd`.
 
 use quorate_plan::{
-    options::{OPTIONS, REFUSED_FLAGS, Takes, typed_flags},
+    options::{AllowedValues, OPTIONS, REFUSED_FLAGS, typed_flags},
     version::Minor,
 };
 
@@ -120,7 +120,7 @@ fn options_by_row(cases: &mut Vec<Case>) {
         let alone = !["heartbeatInterval", "electionTimeout", "autoCompactionMode"].contains(&option.field);
         let mut values = vec![("null".to_owned(), Accepted), ("[1]".to_owned(), Malformed(option.field))];
         match option.takes {
-            Takes::Numbers(from, to, others) => {
+            AllowedValues::Numbers(from, to, others) => {
                 let allowed = [from, to].into_iter().chain(others.iter().copied());
                 values.extend(allowed.filter(|_| alone).map(|number| (number.to_string(), Accepted)));
                 let beyond = [from.checked_sub(1), to.checked_add(1)].into_iter().flatten();
@@ -128,19 +128,19 @@ fn options_by_row(cases: &mut Vec<Case>) {
                 values.extend(refused.map(|number| (number.to_string(), Refused(hint))));
                 values.push(("10Mi".to_owned(), Malformed("\"10Mi\" is not an integer")));
             }
-            Takes::Words(words) => {
+            AllowedValues::Words(words) => {
                 let allowed = words.iter().filter(|_| alone);
                 values.extend(allowed.map(|word| ((*word).to_owned(), Accepted)));
                 values.extend(["\"\"", "something", "INFO"].map(|word| (word.to_owned(), Refused(hint))));
                 values.push(("longer-than-any-of-them".to_owned(), Malformed(hint)));
             }
-            Takes::Durations(from, to) => {
+            AllowedValues::Durations(from, to) => {
                 values.extend([from, to].map(|duration| (duration.to_owned(), Accepted)));
                 let refused = ["0s", "999999h", "\"5\"", "1.5s", "-1s", "1h30m", "\"\"", "soon"];
                 values.extend(refused.map(|duration| (duration.to_owned(), Refused(hint))));
             }
-            Takes::Text => {}
-            Takes::Switch(_) => {
+            AllowedValues::Text => {}
+            AllowedValues::Switch(_) => {
                 values.extend(["true", "false"].map(|value| (value.to_owned(), Accepted)));
                 values.push(("\"no\"".to_owned(), Malformed("\"no\" is not true or false")));
             }

@@ -40,7 +40,7 @@ struct EngineState {
     /// The number of requests, by kind.
     requests: BTreeMap<String, usize>,
     /// The containers that cannot be inspected, by ID.
-    broken: BTreeMap<String, Broken>,
+    broken: BTreeMap<String, InspectFailure>,
     /// The requests that the registrator should not have sent.
     forbidden: Vec<String>,
     /// The component name in `/version`, or `None` for Docker.
@@ -56,7 +56,7 @@ struct EngineState {
 
 /// The way in which inspecting a container fails.
 #[derive(Debug, Clone, Copy)]
-pub enum Broken {
+pub enum InspectFailure {
     /// The engine returns HTTP status 500.
     Fails,
     /// The engine never responds.
@@ -269,7 +269,7 @@ impl Engine {
     }
 
     /// Makes inspections of a container fail, or succeed again if `broken` is `None`.
-    pub fn fail_inspect(&self, id: &str, broken: Option<Broken>) {
+    pub fn fail_inspect(&self, id: &str, broken: Option<InspectFailure>) {
         let mut inner = self.lock();
         inner.broken.remove(id);
         inner.broken.extend(broken.map(|broken| (id.to_owned(), broken)));
@@ -381,17 +381,17 @@ async fn inspect(State(engine): State<Engine>, Path(id): Path<String>) -> Respon
     let broken = engine.lock().broken.get(&id).copied();
     match broken {
         None => {}
-        Some(Broken::Hangs) => return std::future::pending().await,
-        Some(Broken::Fails) => {
+        Some(InspectFailure::Hangs) => return std::future::pending().await,
+        Some(InspectFailure::Fails) => {
             count(&engine, "failed inspect");
             return StatusCode::INTERNAL_SERVER_ERROR.into_response();
         }
-        Some(Broken::Removing) => {
+        Some(InspectFailure::Removing) => {
             let message =
                 json!({"message": format!("container {id} does not exist in database: no such container")});
             return (StatusCode::INTERNAL_SERVER_ERROR, Json(message)).into_response();
         }
-        Some(Broken::Truncated) => return r#"{"Config": {"Env": ["A=hidden-word"#.into_response(),
+        Some(InspectFailure::Truncated) => return r#"{"Config": {"Env": ["A=hidden-word"#.into_response(),
     }
     match engine.lock().containers.get(&id) {
         Some(container) => Json(container.clone()).into_response(),

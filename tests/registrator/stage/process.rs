@@ -12,12 +12,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::common::HANG_TIMEOUT;
 
 /// A running registrator, which is killed on drop.
-pub struct Program {
+pub struct RegistratorProcess {
     child: Child,
     log: PathBuf,
 }
 
-impl Program {
+impl RegistratorProcess {
     /// Starts a registrator with host name `host1` and address 10.9.17.201, unless `arguments` overrides
     /// them.
     pub fn start(
@@ -87,7 +87,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for RegistratorProcess {
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {

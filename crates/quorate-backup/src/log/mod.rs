@@ -23,7 +23,7 @@ pub use self::{
 };
 use quorate_etcd::{
     Change,
-    snapshot::{HASH, Sum},
+    snapshot::{Checksum, HASH},
 };
 
 /// A run of consecutive revisions.
@@ -155,7 +155,7 @@ impl Stored {
 
     /// Decodes a stored segment. If it has a payload, the segment is only an outline.
     pub fn read_with_payload(bytes: &[u8]) -> Result<(Self, Payload), String> {
-        let mut sum = Sum::default();
+        let mut sum = Checksum::default();
         sum.add(bytes);
         let content = bytes.len().checked_sub(HASH).and_then(|end| bytes.get(..end));
         let content = content.filter(|_| sum.fits()).ok_or("the trailing SHA-256 checksum does not match")?;

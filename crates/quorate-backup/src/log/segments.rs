@@ -9,7 +9,7 @@
 
 use jiff::Timestamp;
 
-use crate::layout::{Until, format_time, parse_time};
+use crate::layout::{RecoveryTarget, format_time, parse_time};
 
 const LOG_DIR: &str = "/log/";
 
@@ -57,11 +57,11 @@ impl SegmentName {
     }
 
     /// Returns whether no later segment can contain a change at or before the target.
-    pub(crate) fn reaches(&self, until: Until) -> bool {
+    pub(crate) fn reaches(&self, until: RecoveryTarget) -> bool {
         match until {
-            Until::Revision(revision) => self.last >= revision,
+            RecoveryTarget::Revision(revision) => self.last >= revision,
             // The next segment may hold more changes with the same timestamp.
-            Until::Time(time) => self.time > time,
+            RecoveryTarget::Time(time) => self.time > time,
         }
     }
 }
@@ -128,13 +128,13 @@ pub enum Gap {
 }
 
 /// Selects the segments from revision `after` to the target `until`, stopping at the first gap.
-pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<Until>) -> Chain {
+pub fn chain(mut all: Vec<SegmentName>, after: i64, until: Option<RecoveryTarget>) -> Chain {
     all.sort_by_key(|name| (name.first, name.last));
     let mut covered = after;
     let mut segments = Vec::new();
     let done = |segments: &[SegmentName]| match (until, segments.last()) {
         (Some(until), Some(last)) => last.reaches(until),
-        (Some(Until::Revision(revision)), None) => revision <= after,
+        (Some(RecoveryTarget::Revision(revision)), None) => revision <= after,
         _ => false,
     };
     for name in all {
@@ -186,18 +186,18 @@ mod tests {
             let found = chain(all.iter().rev().cloned().collect(), after, until);
             (found.segments.iter().map(|name| name.last).collect::<Vec<_>>(), found.gap)
         };
-        let time = |second| Some(Until::Time(Timestamp::from_second(second).unwrap()));
+        let time = |second| Some(RecoveryTarget::Time(Timestamp::from_second(second).unwrap()));
         let gap = Some(Gap::Until(30, Timestamp::from_second(40).unwrap()));
         assert_eq!(chained(1, None), (vec![10, 12, 20], gap));
         assert_eq!(chained(11, None), (vec![12, 20], gap));
-        assert_eq!(chained(1, Some(Until::Revision(12))), (vec![10, 12], None));
-        assert_eq!(chained(1, Some(Until::Revision(21))), (vec![10, 12, 20], gap));
+        assert_eq!(chained(1, Some(RecoveryTarget::Revision(12))), (vec![10, 12], None));
+        assert_eq!(chained(1, Some(RecoveryTarget::Revision(21))), (vec![10, 12, 20], gap));
         assert_eq!(chained(1, time(12)), (vec![10, 12, 20], None));
         assert_eq!(chained(1, time(20)), (vec![10, 12, 20], gap), "the next change may have the same time");
         assert_eq!(chained(29, None), (vec![40], Some(Gap::End)));
         assert_eq!(chained(29, time(39)), (vec![40], None));
-        assert_eq!(chained(25, Some(Until::Revision(25))), (vec![], None));
+        assert_eq!(chained(25, Some(RecoveryTarget::Revision(25))), (vec![], None));
         assert_eq!(chained(50, None), (vec![], Some(Gap::End)));
-        assert_eq!(chained(50, Some(Until::Revision(50))), (vec![], None));
+        assert_eq!(chained(50, Some(RecoveryTarget::Revision(50))), (vec![], None));
     }
 }

@@ -7,7 +7,7 @@ use object_store::ObjectStoreExt;
 
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
-    layout::{Owner, Place, Until, header_key, owner_directory},
+    layout::{BackupLocation, Owner, RecoveryTarget, header_key, owner_directory},
     log::{Log, Mark, SegmentName},
     timeline::{Backup, Header, Point, Timeline, TimelineId},
 };
@@ -20,7 +20,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the store cannot be listed.
-    pub async fn list(&self) -> Result<Vec<Place>, StoreError> {
+    pub async fn list(&self) -> Result<Vec<BackupLocation>, StoreError> {
         let complete = stream::iter(self.discover().await?)
             .map(async |place| Ok::<_, StoreError>(self.size(&place.manifest()).await?.map(|_| place)));
         complete.buffered(READS).try_filter_map(async |place| Ok(place)).try_collect().await
@@ -28,8 +28,8 @@ impl Store {
 
     /// Returns the backup directories at any depth under the store's URL, including those of unfinished uploads,
     /// sorted by cluster and then oldest first.
-    pub(crate) async fn discover(&self) -> Result<Vec<Place>, StoreError> {
-        if let Some(place) = Place::of_folder(self.prefix()) {
+    pub(crate) async fn discover(&self) -> Result<Vec<BackupLocation>, StoreError> {
+        if let Some(place) = BackupLocation::of_folder(self.prefix()) {
             return Ok(vec![place]);
         }
         let (mut places, mut pending) = (Vec::new(), vec![(self.prefix().to_owned(), 0)]);
@@ -41,7 +41,7 @@ impl Store {
                 Err(error) => return Err(error),
             };
             let found = places.len();
-            places.extend(children.iter().filter_map(|child| Place::of_folder(child)));
+            places.extend(children.iter().filter_map(|child| BackupLocation::of_folder(child)));
             if places.len() == found && depth < MAX_DEPTH {
                 pending.extend(children.into_iter().map(|child| (child, depth + 1)));
             }
@@ -61,7 +61,9 @@ impl Store {
     }
 
     /// Returns the directories of the timelines that these backups are in.
-    pub(crate) fn timelines_around<'p>(places: impl Iterator<Item = &'p Place>) -> Vec<(TimelineId, String)> {
+    pub(crate) fn timelines_around<'p>(
+        places: impl Iterator<Item = &'p BackupLocation>,
+    ) -> Vec<(TimelineId, String)> {
         with_ids(places.map(|place| place.life().to_owned()).collect::<BTreeSet<_>>())
     }
 
@@ -77,7 +79,8 @@ impl Store {
             return Ok(timeline);
         }
         let children = self.directories(&timeline.directory).await?;
-        let mut places: Vec<_> = children.iter().filter_map(|child| Place::of_folder(child)).collect();
+        let mut places: Vec<_> =
+            children.iter().filter_map(|child| BackupLocation::of_folder(child)).collect();
         places.sort_by_key(|place| std::cmp::Reverse(place.time));
         let mut backups = stream::iter(places).map(|place| self.backup(place)).buffered(READS.min(usable));
         let mut wanted = usable;
@@ -110,7 +113,7 @@ impl Store {
         &self,
         timeline: &mut Timeline,
         after: Option<Point>,
-        until: Option<Until>,
+        until: Option<RecoveryTarget>,
     ) -> Result<(), StoreError> {
         let dir = SegmentName::folder(&timeline.directory);
         let start = after.map_or(Mark::FIRST, |Point { revision, time }| Mark { revision, time });

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{READS, Store, StoreError};
 use crate::{
     encoding::worker::sha256,
-    layout::{FORMAT, HashKv, Manifest, Place},
+    layout::{BackupLocation, FORMAT, HashKv, Manifest},
     log::Digests,
     protection::ClusterCredentials,
     timeline::Backup,
@@ -54,12 +54,12 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the manifest cannot be read, is damaged, or has a newer format.
-    pub async fn manifest(&self, place: &Place) -> Result<Manifest, StoreError> {
+    pub async fn manifest(&self, place: &BackupLocation) -> Result<Manifest, StoreError> {
         Ok(self.existing(place).await?.manifest)
     }
 
     /// Reads the secrets of a backup, which also shows that the private key fits.
-    pub(crate) async fn secrets(&self, place: &Place) -> Result<Secrets, StoreError> {
+    pub(crate) async fn secrets(&self, place: &BackupLocation) -> Result<Secrets, StoreError> {
         let Stored { manifest, recent, encoding, plain_size, secrets_sha256 } = self.existing(place).await?;
         let secrets = match secrets_sha256 {
             Some(expected) => {
@@ -83,7 +83,7 @@ impl Store {
     }
 
     /// Reads the manifests of several backups concurrently, and returns them in the same order.
-    pub async fn manifests(&self, places: &[Place]) -> Vec<Result<Manifest, StoreError>> {
+    pub async fn manifests(&self, places: &[BackupLocation]) -> Vec<Result<Manifest, StoreError>> {
         futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).collect().await
     }
 
@@ -91,7 +91,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the write fails.
-    pub async fn publish(&self, place: &Place, manifest: &Manifest) -> Result<(), StoreError> {
+    pub async fn publish(&self, place: &BackupLocation, manifest: &Manifest) -> Result<(), StoreError> {
         let Some(before) = self.parse(&place.manifest()).await? else {
             return self.put_json(&place.manifest(), manifest).await;
         };
@@ -107,7 +107,7 @@ impl Store {
     /// unique, so the writes need no condition, which some stores do not support.
     pub(crate) async fn complete(
         &self,
-        place: &Place,
+        place: &BackupLocation,
         mut manifest: Manifest,
         mut recent: Digests,
         plain_size: u64,
@@ -132,7 +132,7 @@ impl Store {
     }
 
     /// Reads a backup's manifest and checks the size of its snapshot. Returns `None` for an unfinished upload.
-    pub(super) async fn backup(&self, place: Place) -> Result<Option<Backup>, StoreError> {
+    pub(super) async fn backup(&self, place: BackupLocation) -> Result<Option<Backup>, StoreError> {
         let Stored { manifest, recent, encoding, secrets_sha256, .. } = match self.stored(&place).await {
             Ok(None) => return Ok(None),
             Ok(Some(stored)) => stored,
@@ -159,12 +159,12 @@ impl Store {
         Ok(Some(Backup { place, manifest, recent, encoding }))
     }
 
-    async fn existing(&self, place: &Place) -> Result<Stored, StoreError> {
+    async fn existing(&self, place: &BackupLocation) -> Result<Stored, StoreError> {
         let missing = || self.failed("reading", &place.manifest(), "it does not exist".to_owned());
         self.stored(place).await?.ok_or_else(missing)
     }
 
-    async fn stored(&self, place: &Place) -> Result<Option<Stored>, StoreError> {
+    async fn stored(&self, place: &BackupLocation) -> Result<Option<Stored>, StoreError> {
         match self.parse(&place.manifest()).await? {
             Some(stored) if stored.manifest.verified.is_none() && !stored.manifest.bad => {
                 Ok(self.parse(&place.verdict()).await?.or(Some(stored)))

@@ -21,7 +21,7 @@ use super::{
     cloud::reason,
     encoding::{AGE, DecodeError, ZSTD, decode, worker},
     keys::Identities,
-    layout::Place,
+    layout::BackupLocation,
     protection::Protection,
 };
 
@@ -127,7 +127,7 @@ impl Store {
     }
 
     /// Returns the URL or path of a backup.
-    pub fn address(&self, place: &Place) -> String {
+    pub fn address(&self, place: &BackupLocation) -> String {
         format!("{}{}", self.base, place.folder)
     }
 

@@ -8,7 +8,7 @@ use std::{
 
 use futures::TryFutureExt;
 use object_store::{ObjectStoreExt, WriteMultipart};
-use quorate_etcd::snapshot::{self, Snapshot, SnapshotError, Sum};
+use quorate_etcd::snapshot::{self, Checksum, Snapshot, SnapshotError};
 use quorate_util::files::FileError;
 
 use super::{DISK, Store, StoreError, path};
@@ -19,7 +19,7 @@ use crate::{
         worker::{self, Hashed, PIECE},
     },
     flush::{STEP, flush},
-    layout::{Manifest, Place},
+    layout::{BackupLocation, Manifest},
 };
 
 /// S3's minimum part size, and its maximum number of parts in an object.
@@ -39,7 +39,7 @@ impl Store {
     pub(crate) async fn upload<E: From<StoreError> + From<SnapshotError>>(
         &self,
         mut snapshot: Snapshot,
-        place: &Place,
+        place: &BackupLocation,
         on_progress: OnProgress<'_>,
     ) -> Result<(u64, String), E> {
         let (size, encoding) = (snapshot.size(), self.protection.encoding.clone());
@@ -102,7 +102,7 @@ impl Store {
     /// Returns an error if the snapshot cannot be downloaded, decrypted or written, or is damaged.
     pub async fn fetch(
         &self,
-        place: &Place,
+        place: &BackupLocation,
         manifest: &Manifest,
         file: &File,
         on_progress: OnProgress<'_>,
@@ -133,8 +133,11 @@ impl Store {
         if found != size {
             return Err(self.damaged(key, format!("it has {found} bytes instead of {size}")));
         }
-        let mut output =
-            Local { file: snapshot::private(file).map_err(write_error)?, sum: Sum::default(), unflushed: 0 };
+        let mut output = Local {
+            file: snapshot::private(file).map_err(write_error)?,
+            sum: Checksum::default(),
+            unflushed: 0,
+        };
         let ((sender, mut input), identities) = (worker::input(), self.identities.clone());
         let received = async move {
             let length = if self.base == DISK { DISK_RANGE } else { RANGE };
@@ -190,7 +193,7 @@ impl Store {
 /// The local copy of a snapshot. It is flushed in steps, as [`crate::flush`] explains.
 struct Local {
     file: fs::File,
-    sum: Sum,
+    sum: Checksum,
     unflushed: u64,
 }
 

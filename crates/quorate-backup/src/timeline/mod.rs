@@ -27,7 +27,7 @@ pub(crate) use self::{
 };
 pub use crate::timeline_id::TimelineId;
 use crate::{
-    layout::{Manifest, Place},
+    layout::{BackupLocation, Manifest},
     log::{Digests, Log},
 };
 
@@ -76,7 +76,7 @@ pub struct Timeline {
 #[derive(Debug, Clone)]
 pub struct Backup {
     /// The location of the backup.
-    pub place: Place,
+    pub place: BackupLocation,
     /// The manifest, or a description of the damage to the manifest or the snapshot.
     pub manifest: Result<Manifest, String>,
     /// The digests of the last revisions before the backup. Empty in format 1. Those of an encrypted backup are

@@ -9,7 +9,7 @@ use quorate_plan::ClusterId;
 
 use super::{Backup, Branch, Header, Lineage, Refusal, Selection, Timeline, TimelineId, select};
 use crate::{
-    layout::{Manifest, Owner, Place, Until},
+    layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
     log::{Log, Mark, Revision, SegmentName},
 };
 
@@ -115,7 +115,7 @@ impl Model {
                 (TimelineId { number: id.number + 1, ..id }, Some(lineage))
             }
         };
-        let place = Place::on_timeline("", Owner::named("demo"), id, started);
+        let place = BackupLocation::on_timeline("", Owner::named("demo"), id, started);
         self.timelines.extend(lineage.map(|lineage| Timeline {
             id,
             directory: place.life().to_owned(),
@@ -163,7 +163,7 @@ impl Model {
     }
 
     /// Runs the selection, and replays its result.
-    fn restore(&self, at: Option<Until>, selection: &Selection) -> Result<(Data, Branch), Refusal> {
+    fn restore(&self, at: Option<RecoveryTarget>, selection: &Selection) -> Result<(Data, Branch), Refusal> {
         let mut choice = select(&self.timelines, at, selection)?;
         if let Some(last) = choice.segments.last() {
             let revisions: Vec<_> = self.segments[&last.key()].iter().map(|(one, _)| one.clone()).collect();
@@ -202,7 +202,7 @@ impl Model {
             .min()
             .unwrap();
         if cluster.production || time(second) >= own_from {
-            match self.restore(Some(Until::Time(time(second))), &own) {
+            match self.restore(Some(RecoveryTarget::Time(time(second))), &own) {
                 Ok((data, _)) => {
                     assert_eq!(
                         &data,
@@ -217,7 +217,7 @@ impl Model {
         }
         let position = self.below(cluster.revisions.len());
         let (revision, (_, expected)) = cluster.revisions.iter().nth(position).unwrap();
-        match self.restore(Some(Until::Revision(*revision)), &own) {
+        match self.restore(Some(RecoveryTarget::Revision(*revision)), &own) {
             Ok((data, _)) => {
                 assert_eq!(&data, expected, "seed {}, revision {revision}", self.seed);
                 self.count("revision");
@@ -225,7 +225,7 @@ impl Model {
             Err(_) => self.count("revision refused"),
         }
         assert!(
-            self.restore(Some(Until::Revision(cluster.current().0 + 1)), &own).is_err(),
+            self.restore(Some(RecoveryTarget::Revision(cluster.current().0 + 1)), &own).is_err(),
             "beyond the end"
         );
         let timeline = self.timeline(timeline).clone();
@@ -305,7 +305,7 @@ impl Model {
             }
             6 if is_stored => {
                 let position = self.below(cluster.revisions.len());
-                let at = cluster.revisions.keys().nth(position).copied().map(Until::Revision);
+                let at = cluster.revisions.keys().nth(position).copied().map(RecoveryTarget::Revision);
                 if let Ok((data, parent)) = self.restore(at, &own) {
                     let lineage = Lineage { parent: Some(parent), replaces: cluster.timeline };
                     let mut restored = self.create(data, self.now * BUMP, lineage, cluster.production);

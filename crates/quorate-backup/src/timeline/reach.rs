@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::{Backup, Refusal, Timeline};
 use crate::{
-    layout::{ChoiceError, Manifest, Until},
+    layout::{ChoiceError, Manifest, RecoveryTarget},
     log::{Gap, Revision, SegmentName, chain},
 };
 
@@ -88,14 +88,14 @@ impl Choice<'_> {
 
 impl Timeline {
     /// Returns the newest usable backup that is not later than the target.
-    fn base(&self, at: Option<Until>) -> Option<(&Backup, &Manifest)> {
+    fn base(&self, at: Option<RecoveryTarget>) -> Option<(&Backup, &Manifest)> {
         self.usable().rfind(|(backup, manifest)| {
             at.is_none_or(|at| !at.is_before(manifest.highest_revision, backup.place.time))
         })
     }
 
     /// Returns the state of the backup that [`Self::base`] selects.
-    pub(crate) fn base_point(&self, at: Option<Until>) -> Option<Point> {
+    pub(crate) fn base_point(&self, at: Option<RecoveryTarget>) -> Option<Point> {
         self.base(at).map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time })
     }
 
@@ -113,12 +113,12 @@ impl Timeline {
     }
 
     /// Returns the way to the target, or to the nearest earlier point. Returns `None` if no backup precedes it.
-    pub(crate) fn reach(&self, at: Option<Until>) -> Option<Choice<'_>> {
+    pub(crate) fn reach(&self, at: Option<RecoveryTarget>) -> Option<Choice<'_>> {
         let (backup, manifest) = self.base(at)?;
         let base = Point { revision: manifest.revision, time: backup.place.time };
         // The exact time of a backup selects that backup alone.
-        let named = at == Some(Until::Time(base.time));
-        let at = if named { Some(Until::Revision(base.revision)) } else { at };
+        let named = at == Some(RecoveryTarget::Time(base.time));
+        let at = if named { Some(RecoveryTarget::Revision(base.revision)) } else { at };
         let found = chain(self.log.segments.clone(), base.revision, at);
         let mut end = self.end(base, &found.segments);
         let passed = || {
@@ -127,15 +127,15 @@ impl Timeline {
         };
         let mut within = None;
         let shortfall = match (at, found.gap) {
-            (Some(Until::Revision(revision)), None) => {
+            (Some(RecoveryTarget::Revision(revision)), None) => {
                 end.revision = revision;
                 None
             }
-            (Some(Until::Time(time)), None) => {
+            (Some(RecoveryTarget::Time(time)), None) => {
                 within = Some(time);
                 None
             }
-            (Some(Until::Time(time)), _) if time <= end.time => None,
+            (Some(RecoveryTarget::Time(time)), _) if time <= end.time => None,
             (_, Some(Gap::Until(next, _))) => {
                 Some(format!("the change log has a gap between revisions {} and {next}", end.revision))
             }
@@ -192,9 +192,9 @@ impl Timeline {
     }
 }
 
-fn target(at: Until) -> String {
+fn target(at: RecoveryTarget) -> String {
     match at {
-        Until::Time(time) => time.to_string(),
-        Until::Revision(revision) => format!("revision {revision}"),
+        RecoveryTarget::Time(time) => time.to_string(),
+        RecoveryTarget::Revision(revision) => format!("revision {revision}"),
     }
 }

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_plan::{EtcdVersion, version::Minor};
 
 use super::{Choice, Lineage, Point, Selection, Timeline, TimelineId};
-use crate::layout::{ChoiceError, Until};
+use crate::layout::{ChoiceError, RecoveryTarget};
 
 /// How long a cluster with a recorder must be silent to count as ended. A recorder writes every ten seconds.
 const SILENT_LOG: SignedDuration = SignedDuration::from_secs(25);
@@ -64,7 +64,7 @@ pub enum Refusal {
 /// Returns an error unless exactly one state is meant and the store can reproduce it.
 pub fn select<'t>(
     timelines: &'t [Timeline],
-    at: Option<Until>,
+    at: Option<RecoveryTarget>,
     selection: &Selection,
 ) -> Result<Choice<'t>, Refusal> {
     let head = head(timelines, selection)?;
@@ -105,16 +105,16 @@ pub fn select<'t>(
 /// Returns an error unless exactly one timeline is meant.
 pub fn route<'t>(
     timelines: &'t [Timeline],
-    at: Option<Until>,
+    at: Option<RecoveryTarget>,
     selection: &Selection,
-) -> Result<(&'t Timeline, Option<Until>), Refusal> {
+) -> Result<(&'t Timeline, Option<RecoveryTarget>), Refusal> {
     let head = head(timelines, selection)?;
     let found = match at {
         None => return Ok((head, None)),
-        Some(Until::Time(time)) => {
+        Some(RecoveryTarget::Time(time)) => {
             ancestry(timelines, head).into_iter().find(|one| one.started() <= time).zip(at)
         }
-        Some(Until::Revision(revision)) => holder(timelines, head, revision),
+        Some(RecoveryTarget::Revision(revision)) => holder(timelines, head, revision),
     };
     Ok(found.map_or((head, at), |(timeline, at)| (timeline, Some(at))))
 }
@@ -195,12 +195,12 @@ fn holder<'t>(
     timelines: &'t [Timeline],
     head: &'t Timeline,
     mut revision: i64,
-) -> Option<(&'t Timeline, Until)> {
+) -> Option<(&'t Timeline, RecoveryTarget)> {
     let mut timeline = head;
     // The bound protects against headers that name each other.
     for _ in timelines {
         if timeline.usable().any(|(_, manifest)| manifest.highest_revision <= revision) {
-            return Some((timeline, Until::Revision(revision)));
+            return Some((timeline, RecoveryTarget::Revision(revision)));
         }
         let Lineage { parent, replaces } = timeline.lineage();
         let before = match parent {

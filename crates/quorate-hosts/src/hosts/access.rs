@@ -7,12 +7,12 @@ use quorate_plan::Incarnation;
 use quorate_util::files;
 
 use crate::{
-    hosts::{HostsError, Wish, admin::Admin},
+    hosts::{ChangeRequest, HostsError, admin::Admin},
     process::{
         Members, ProcessPlatform,
         backups::BackupsFile,
         binaries::Binaries,
-        cluster_dir::Folder,
+        cluster_dir::ClusterDir,
         state::{RecordFile, StoredRecord},
     },
 };
@@ -47,7 +47,7 @@ pub trait ClusterAccess {
     ) -> impl Future<Output = Result<(), HostsError>>;
 }
 
-impl ClusterAccess for Folder {
+impl ClusterAccess for ClusterDir {
     async fn read_record(&self) -> Result<RecordFile, HostsError> {
         Ok(self.read_stored_record().await?.file)
     }
@@ -110,6 +110,6 @@ impl ClusterAccess for Admin {
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {
         let mut backups = self.survey().await?.replica.register.backups;
         edit(&mut backups);
-        self.wish(Wish::Backups(backups)).await.map(drop)
+        self.wish(ChangeRequest::Backups(backups)).await.map(drop)
     }
 }

@@ -20,7 +20,7 @@ use rustls::{
 
 use super::{
     error::{HostsError, Result},
-    stored_state::Register,
+    stored_state::StoredState,
 };
 
 /// The name in every certificate.
@@ -82,7 +82,7 @@ impl AgentAuthority {
     /// Encodes the cluster state for storage in etcd: JSON, a newline, and the HMAC in hex. The signature is
     /// needed because any etcd client can write the key, and the cluster state determines what runs on the
     /// hosts.
-    pub fn sign(&self, register: &Register) -> Result<Vec<u8>> {
+    pub fn sign(&self, register: &StoredState) -> Result<Vec<u8>> {
         let json = serde_json::to_string(register)?;
         let tag: String = hmac::sign(&self.key(), json.as_bytes())
             .as_ref()
@@ -93,7 +93,7 @@ impl AgentAuthority {
     }
 
     /// Decodes a value written by [`Self::sign`]. Returns `None` unless an agent of this cluster signed it.
-    pub fn verify(&self, value: &[u8]) -> Option<Register> {
+    pub fn verify(&self, value: &[u8]) -> Option<StoredState> {
         let (json, hex) = std::str::from_utf8(value).ok()?.split_once('\n')?;
         let tag: Option<Vec<_>> =
             (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()).collect();

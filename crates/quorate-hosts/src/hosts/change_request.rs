@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::{HostsError, Result},
-    stored_state::{HostEntry, Register},
+    stored_state::{HostEntry, StoredState},
 };
 use crate::process::{backups::BackupsFile, manifest::follow_extended};
 
 /// A request to change the cluster state.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Wish {
+pub enum ChangeRequest {
     /// Sets the spec, and adds or updates hosts. Hosts that are not listed are kept, and so are the added fields.
     Apply(Option<Box<EtcdClusterSpec>>, Vec<HostEntry>),
     /// Replaces the set of users.
@@ -40,9 +40,9 @@ pub enum Wish {
     Backups(BackupsFile),
 }
 
-impl Wish {
+impl ChangeRequest {
     /// Applies the request. On error, `register` may be partly changed and must be discarded.
-    pub(super) fn apply(self, register: &mut Register, now: Timestamp) -> Result<()> {
+    pub(super) fn apply(self, register: &mut StoredState, now: Timestamp) -> Result<()> {
         let hosts_before = register.hosts.clone();
         match self {
             Self::Apply(spec, hosts) => {
@@ -87,7 +87,7 @@ impl Wish {
 
 /// Adds or updates hosts, and sets the spec and the added fields.
 pub(super) fn apply_manifest(
-    register: &mut Register,
+    register: &mut StoredState,
     spec: Option<(EtcdClusterSpec, added::Manifest)>,
     hosts: Vec<HostEntry>,
 ) -> Result<()> {
@@ -101,7 +101,7 @@ pub(super) fn apply_manifest(
     Ok(())
 }
 
-fn accept(register: &mut Register, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
+fn accept(register: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
     let before = &register.stored_record();
     let spec = follow_extended(
         before,
@@ -122,12 +122,12 @@ fn accept(register: &mut Register, spec: EtcdClusterSpec, added: added::Manifest
     if grows { enough_hosts(register) } else { Ok(()) }
 }
 
-fn enough_hosts(register: &Register) -> Result<()> {
+fn enough_hosts(register: &StoredState) -> Result<()> {
     let staying = register.hosts.iter().filter(|host| !host.leaving).count();
     hosts::check_size(register.cluster.spec.size, staying).map_err(HostsError::Refused)
 }
 
-fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
+fn put_host(register: &mut StoredState, new: HostEntry) -> Result<()> {
     let (name, address) = (&new.spec.name, new.spec.host());
     if let Some(known) = register.host_of(&new.agent).filter(|known| known.spec.name != *name) {
         return Err(HostsError::Refused(format!(
@@ -154,7 +154,7 @@ fn put_host(register: &mut Register, new: HostEntry) -> Result<()> {
     Ok(())
 }
 
-fn leave(register: &mut Register, name: &str, dead: bool) -> Result<()> {
+fn leave(register: &mut StoredState, name: &str, dead: bool) -> Result<()> {
     if register.cluster.record.cluster_id.is_none() {
         return Err(HostsError::Refused(format!(
             "cannot remove host {name} before the cluster has formed: start over with `quorate down --wipe`"

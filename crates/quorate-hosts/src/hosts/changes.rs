@@ -15,7 +15,7 @@ use quorate_api::{
 use quorate_plan::{EtcdVersion, Side, quorum};
 use serde_json::Value;
 
-use super::stored_state::Register;
+use super::stored_state::StoredState;
 use crate::process::{logins::Logins, state::RecordFile};
 
 /// The fields whose values are not printed, because they may hold secrets.
@@ -102,7 +102,7 @@ fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
 }
 
 /// Returns the changes to the hosts. `hosts` must be [completed](HostSpec::completed).
-pub fn of_hosts(register: &Register, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
+pub fn of_hosts(register: &StoredState, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
     let mut changes = Vec::new();
     for host in hosts {
         let name = &host.name;
@@ -134,7 +134,7 @@ pub fn of_hosts(register: &Register, hosts: &[HostSpec], settings: &HostSettings
 ///
 /// # Errors
 /// Returns the reason why a change would take members down.
-pub fn check_hosts(register: &Register, hosts: &[HostSpec], serves: bool) -> Result<(), String> {
+pub fn check_hosts(register: &StoredState, hosts: &[HostSpec], serves: bool) -> Result<(), String> {
     let mut unreachable = Vec::new();
     for (_, known) in register.placed() {
         let Some(host) = hosts.iter().find(|host| host.name == known.spec.name) else { continue };

@@ -19,8 +19,8 @@ use serde::de::DeserializeOwned;
 use super::{
     authority::{AgentAuthority, NAME},
     error::{HostsError, Result},
-    protocol::{BODY_LIMIT, Known, Order, PARTS, REQUESTS, Report, Request},
-    stored_state::{HostEntry, Register, Replica, agent_port},
+    protocol::{AgentView, BODY_LIMIT, Order, PARTS, REQUESTS, Report, Request},
+    stored_state::{HostEntry, Replica, StoredState, agent_port},
 };
 
 /// How long an idle connection is kept. Shorter than the agent's own idle timeout.
@@ -28,7 +28,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A host's report and how far its clock is ahead of the local clock, or the reason why the request failed.
-pub(super) type Heard = std::result::Result<(Report, SignedDuration), CallError>;
+pub(super) type ReportResult = std::result::Result<(Report, SignedDuration), CallError>;
 
 /// The reason why a request to an agent failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -85,29 +85,30 @@ impl Agents {
         serde_json::from_slice(&self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await?)?
     }
 
-    pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> Heard {
+    pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
         self.hear(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order)).await
     }
 
     /// Sends the same order to all hosts concurrently.
-    pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<Heard> {
+    pub async fn order_all(&self, replica: &Replica, order: Order) -> Vec<ReportResult> {
         join_all(replica.register.hosts.iter().map(|host| self.order(host, replica, order.clone()))).await
     }
 
     /// Requests a report from all hosts without sending them the cluster state.
-    pub async fn reports(&self, register: &Register) -> Vec<Heard> {
+    pub async fn reports(&self, register: &StoredState) -> Vec<ReportResult> {
         join_all(register.hosts.iter().map(|host| self.hear(host, &Request::Report))).await
     }
 
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
     pub async fn newest(&self, replica: Replica) -> Replica {
-        let asked = replica.register.hosts.iter().map(|host| self.ask::<Known>(&host.spec, &Request::Known));
+        let asked =
+            replica.register.hosts.iter().map(|host| self.ask::<AgentView>(&host.spec, &Request::Known));
         let answers = join_all(asked).await;
         answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
     }
 
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
-    pub async fn hear(&self, host: &HostEntry, request: &Request) -> Heard {
+    pub async fn hear(&self, host: &HostEntry, request: &Request) -> ReportResult {
         let report: Report = self.call(&host.spec, request).await?;
         if report.agent != host.agent {
             let (name, address) = (&host.spec.name, host.spec.host());

@@ -20,7 +20,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::{
     error::{HostsError, Result},
-    stored_state::{AgentId, Register},
+    stored_state::{AgentId, StoredState},
 };
 
 const REGISTER: &str = "/quorate/register";
@@ -89,7 +89,7 @@ impl Election {
     }
 
     /// Updates the endpoints from the cluster state. The member on the agent's own host is tried first.
-    pub fn follow(&self, register: &Register, own: &AgentId, credentials: Credentials) {
+    pub fn follow(&self, register: &StoredState, own: &AgentId, credentials: Credentials) {
         let mut placed: Vec<_> = register.placed().filter(|(member, _)| member.started).collect();
         placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own));
         let endpoints =

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     change_request,
     error::{HostsError, Result},
-    stored_state::{HostEntry, Register, Replica},
+    stored_state::{HostEntry, Replica, StoredState},
 };
 use crate::process::{logins::Logins, state::StoredRecord};
 
@@ -35,7 +35,7 @@ pub(super) enum Amendment {
     Settings { require_client_certificates: bool, credential_groups: BTreeMap<String, String> },
     /// Replaces the passwords and file names of the users.
     Logins(Logins),
-    /// Like [`Wish::Apply`](change_request::Wish::Apply), but also replaces the added fields.
+    /// Like [`ChangeRequest::Apply`](change_request::ChangeRequest::Apply), but also replaces the added fields.
     Apply { spec: Box<EtcdClusterSpec>, hosts: Vec<HostEntry>, added: Box<added::Manifest> },
 }
 
@@ -48,7 +48,7 @@ impl Amendment {
     }
 
     /// Applies the request. `status` is the latest status of the leading agent.
-    pub fn apply(self, register: &mut Register, status: Option<&ClusterStatus>) -> Result<()> {
+    pub fn apply(self, register: &mut StoredState, status: Option<&ClusterStatus>) -> Result<()> {
         let before = register.extras.clone();
         match self {
             Self::Drain(name) if !register.is_drained(&name) => {
@@ -79,14 +79,14 @@ impl Amendment {
 }
 
 /// A drain stops the member as a restart does: the planner moves clients and leadership away first.
-fn set_restart(register: &mut Register, host: &str, restart: bool) -> Result<()> {
+fn set_restart(register: &mut StoredState, host: &str, restart: bool) -> Result<()> {
     let agent = register.host(host)?.agent.clone();
     let on_host = register.members.iter_mut().filter(|member| member.agent == agent);
     on_host.for_each(|member| member.restart = restart);
     Ok(())
 }
 
-fn check_drain(register: &Register, name: &str, status: Option<&ClusterStatus>) -> Result<()> {
+fn check_drain(register: &StoredState, name: &str, status: Option<&ClusterStatus>) -> Result<()> {
     let refused = |why: String| Err(HostsError::Refused(format!("cannot drain host {name}: {why}")));
     if register.cluster.record.cluster_id.is_none() {
         return refused("the cluster has not formed yet".into());
@@ -123,7 +123,7 @@ pub(super) fn drain_notice(host: &str) -> String {
     format!("host {host} is drained until you run `quorate host undrain {host}`")
 }
 
-impl Register {
+impl StoredState {
     /// Returns the cluster record with all its fields.
     pub(super) fn stored_record(&self) -> StoredRecord {
         StoredRecord {

@@ -25,7 +25,7 @@ use super::{
     error::Result,
     stored_state::{FORMAT, Replica},
 };
-use crate::process::{binaries::Binaries, cluster_dir::Folder};
+use crate::process::{binaries::Binaries, cluster_dir::ClusterDir};
 
 /// The agent directory that `up` creates on each host.
 pub const AGENT: &str = "/var/lib/quorate";
@@ -39,20 +39,20 @@ pub(super) const HOOKS: &str = "/etc/quorate/hooks";
 
 /// The directory of a multi-host cluster.
 #[derive(Debug, Clone)]
-pub struct HostFolder(pub Folder);
+pub struct HostDir(pub ClusterDir);
 
-impl Deref for HostFolder {
-    type Target = Folder;
+impl Deref for HostDir {
+    type Target = ClusterDir;
 
-    fn deref(&self) -> &Folder {
+    fn deref(&self) -> &ClusterDir {
         &self.0
     }
 }
 
-impl HostFolder {
+impl HostDir {
     /// Returns the directory at `path` if it belongs to a multi-host cluster.
     pub fn at(path: &Path) -> Option<Self> {
-        Some(Self(Folder::new(path))).filter(|folder| folder.authority().exists())
+        Some(Self(ClusterDir::new(path))).filter(|folder| folder.authority().exists())
     }
 
     /// Returns whether this is an agent's directory. Commands do not write cluster files there.

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::Result,
-    host_dir::HostFolder,
+    host_dir::HostDir,
     stored_state::{agent_port, network, ports},
 };
 
@@ -35,7 +35,7 @@ impl ListenFile {
         Self { port: host.port, addresses: network(host).shared_addresses() }
     }
 
-    pub fn read(folder: &HostFolder) -> Result<Self> {
+    pub fn read(folder: &HostDir) -> Result<Self> {
         let Some(text) = files::read(&folder.listen())? else { return Ok(Self::default()) };
         Ok(serde_json::from_str(&text)
             .map_err(|error| FileError::Invalid(folder.listen(), error.to_string()))?)
@@ -50,7 +50,7 @@ impl ListenFile {
     }
 }
 
-impl HostFolder {
+impl HostDir {
     /// Returns the ports that the agent of this directory and its member use.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use std::{
 use quorate_util::files::FileError;
 use serde::{Deserialize, Serialize};
 
-use crate::process::cluster_dir::MemberFolder;
+use crate::process::cluster_dir::MemberDir;
 
 /// How many bytes are read from the end of a log. As JSON, they must fit into an agent's response.
 pub const LIMIT: usize = 1 << 20;
@@ -17,9 +17,9 @@ pub const LIMIT: usize = 1 << 20;
 /// A log file in a member's directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberLog {
-    /// See [`MemberFolder::log`].
+    /// See [`MemberDir::log`].
     Etcd,
-    /// See [`MemberFolder::stderr`].
+    /// See [`MemberDir::stderr`].
     Stderr,
 }
 
@@ -39,7 +39,7 @@ impl MemberLog {
     ///
     /// # Errors
     /// See [`tail`].
-    pub fn read(self, member: &MemberFolder) -> Result<String, FileError> {
+    pub fn read(self, member: &MemberDir) -> Result<String, FileError> {
         tail(&member.root().join(self.file_name()))
     }
 }

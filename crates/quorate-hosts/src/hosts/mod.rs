@@ -40,4 +40,4 @@ pub mod stored_state;
 #[cfg(test)]
 mod tests;
 
-pub use self::{change_request::Wish, error::HostsError};
+pub use self::{change_request::ChangeRequest, error::HostsError};

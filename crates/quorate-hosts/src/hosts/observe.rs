@@ -16,16 +16,16 @@ use quorate_plan::{
 };
 
 use super::{
-    client::{CallError, Heard},
+    client::{CallError, ReportResult},
     error::{HostsError, Result},
     extras::drain_notice,
     host_dir::AGENT,
-    stored_state::{HostEntry, MemberEntry, Register, Replica},
+    stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
 use crate::process::{
     applied::{not_applied, unusable_schedule},
     backups::BackupsFile,
-    cluster_dir::Folder,
+    cluster_dir::ClusterDir,
     manifest::effective_spec,
     network::Network,
 };
@@ -42,7 +42,7 @@ pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Resu
 /// Builds the observed state. `heard` has one entry per host, in the order of the cluster state.
 pub(super) fn observed(
     replica: &Replica,
-    heard: &[Heard],
+    heard: &[ReportResult],
     credentials: Credentials,
     now: Timestamp,
 ) -> Result<Observed> {
@@ -107,7 +107,10 @@ pub(super) fn observed(
 }
 
 /// Returns the failures of optional parts in the hosts' reports, each with the name of its host.
-pub(super) fn optional_failures(register: &Register, heard: &[Heard]) -> Vec<(OptionalPart, String)> {
+pub(super) fn optional_failures(
+    register: &StoredState,
+    heard: &[ReportResult],
+) -> Vec<(OptionalPart, String)> {
     let reports =
         register.hosts.iter().zip(heard).filter_map(|(host, heard)| Some((host, &heard.as_ref().ok()?.0)));
     reports
@@ -119,13 +122,13 @@ pub(super) fn optional_failures(register: &Register, heard: &[Heard]) -> Vec<(Op
 
 /// Returns the user's own CAs while a rotation replaces them. A certificate named `client` from such a CA must not get
 /// the `root` role.
-fn user_cas(register: &Register, desired: &Desired) -> BTreeSet<AuthorityId> {
+fn user_cas(register: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
     let is_rotating = desired.tls.client != Source::Given && register.trusts_own_ca(Side::Client);
     if is_rotating { register.extras.own_cas.clone() } else { BTreeSet::new() }
 }
 
 /// Returns the desired state for the accepted spec.
-pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
+pub(super) fn desired(register: &StoredState, heard: &[ReportResult]) -> Result<Desired> {
     let transports: Vec<_> = register.members.iter().map(|member| member.recipe.transport.clone()).collect();
     let mut desired = effective_spec(&register.cluster, &transports).map_err(HostsError::Failed)?;
     if register.has_manual_members() {
@@ -161,7 +164,7 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
     desired.not_applied =
-        [desired.unfit.clone(), not_applied(&spec, &Folder::new(AGENT).members(), "on hosts")].concat();
+        [desired.unfit.clone(), not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts")].concat();
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.
     desired.asleep = false;
@@ -175,7 +178,7 @@ pub(super) fn desired(register: &Register, heard: &[Heard]) -> Result<Desired> {
     Ok(desired)
 }
 
-fn host(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVersion) -> Host {
+fn host(register: &StoredState, entry: &HostEntry, heard: &ReportResult, desired: EtcdVersion) -> Host {
     Host {
         name: entry.spec.name.clone(),
         zone: entry.spec.zone.clone().unwrap_or_default(),
@@ -186,7 +189,12 @@ fn host(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVers
 }
 
 /// Returns why a host cannot manage its member or take a new one, and what to do about it.
-fn trouble(register: &Register, entry: &HostEntry, heard: &Heard, desired: EtcdVersion) -> Option<String> {
+fn trouble(
+    register: &StoredState,
+    entry: &HostEntry,
+    heard: &ReportResult,
+    desired: EtcdVersion,
+) -> Option<String> {
     let name = &entry.spec.name;
     let drained = register.is_drained(name).then(|| drain_notice(name));
     let report = match heard {
@@ -218,10 +226,10 @@ fn not_installed(version: EtcdVersion, host: &str) -> String {
 /// Returns the observed state of a member. A member is reported even if its host is unreachable, because the
 /// planner would replace a missing member.
 fn incarnation(
-    register: &Register,
+    register: &StoredState,
     member: &MemberEntry,
     host: &HostEntry,
-    heard: &Heard,
+    heard: &ReportResult,
     trouble: Option<String>,
     now: Timestamp,
 ) -> Incarnation {

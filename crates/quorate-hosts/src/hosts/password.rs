@@ -16,13 +16,13 @@ use quorate_plan::transport::AuthorityId;
 
 use super::{
     error::{HostsError, Result},
-    stored_state::{PasswordHistory, Register, Replica},
+    stored_state::{PasswordHistory, Replica, StoredState},
 };
 
 /// How many passwords are kept. A login that tries all of them costs etcd about 100 ms for each.
 const KEPT: usize = 5;
 
-impl Register {
+impl StoredState {
     /// Returns whether the admin password was rotated, but is not yet known to be set in etcd.
     pub fn is_password_pending(&self) -> bool {
         self.extras.passwords.is_pending

@@ -15,7 +15,7 @@ use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
-    Admission, ClusterId, Incarnation, MemberName, Recipe, Side, Step, Transport, World,
+    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
     auth::AuthStore,
     backups::{Recording, StoreCheck},
     hosts::{self, Host},
@@ -28,14 +28,14 @@ use quorate_plan::{
 use tokio::sync::Notify;
 
 use super::{
-    change_request::Wish,
+    change_request::ChangeRequest,
     client::{Agents, CallError},
     election::{Election, Lease},
     error::{HostsError, Result},
     extras::Amendment,
     observe,
     protocol::Order,
-    stored_state::{AgentId, MemberEntry, Register, Replica, Stamp},
+    stored_state::{AgentId, MemberEntry, Replica, Stamp, StoredState},
 };
 use crate::process::tls::UserFiles;
 
@@ -146,15 +146,15 @@ impl HostsPlatform {
         self.change(|_| Ok(())).await
     }
 
-    pub async fn wish(&self, wish: Wish) -> Result<Register> {
+    pub async fn wish(&self, wish: ChangeRequest) -> Result<StoredState> {
         self.request(|register| wish.apply(register, Timestamp::now())).await
     }
 
-    pub async fn amend(&self, amendment: Amendment) -> Result<Register> {
+    pub async fn amend(&self, amendment: Amendment) -> Result<StoredState> {
         self.request(|register| amendment.apply(register, self.status.borrow().as_ref())).await
     }
 
-    pub async fn rotate_password(&self, replaced: &str) -> Result<Register> {
+    pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
         let agent_ca = self.agents.authority.id();
         self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca)).await?;
         self.requested.notify_one();
@@ -177,7 +177,7 @@ impl HostsPlatform {
         .await
     }
 
-    async fn request(&self, edit: impl FnOnce(&mut Register) -> Result<()>) -> Result<Register> {
+    async fn request(&self, edit: impl FnOnce(&mut StoredState) -> Result<()>) -> Result<StoredState> {
         self.change(|replica| edit(&mut replica.register)).await?;
         self.requested.notify_one();
         Ok(self.replica().register.clone())
@@ -334,7 +334,7 @@ impl Platform for &HostsPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &Recipe,
+        recipe: &MemberTemplate,
         _: Option<&Admission>,
     ) -> Result<()> {
         self.change(|Replica { register, .. }| {
@@ -375,7 +375,7 @@ impl Platform for &HostsPlatform {
         self.change_member(name, |member| member.restart = false).await
     }
 
-    async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<()> {
+    async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<()> {
         // The member stays drained until it serves with the new template. This is recorded first, because a
         // rolling update uses it to identify the member that it changed.
         self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now)).await?;

@@ -5,7 +5,7 @@ use std::{ops::Deref, time::Duration};
 use jiff::Timestamp;
 use quorate_api::added;
 use quorate_plan::{
-    Data, EtcdVersion, MemberName, Process, Recipe, Sides, Snapshot,
+    Data, EtcdVersion, MemberName, MemberTemplate, Process, Sides, Snapshot,
     certificates::Leaf,
     status::{ClusterStatus, OptionalPart},
     version::Minor,
@@ -13,7 +13,7 @@ use quorate_plan::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    change_request::Wish,
+    change_request::ChangeRequest,
     extras::Amendment,
     logs::MemberLog,
     stored_state::{AgentId, Replica},
@@ -32,13 +32,13 @@ pub(super) const BODY_LIMIT: usize = 2 << 20;
 pub(super) enum Request {
     /// Returns a [`Report`].
     Report,
-    /// Returns the agent's view of the cluster as a [`Known`].
+    /// Returns the agent's view of the cluster as a [`AgentView`].
     Known,
     /// An order that only the agent with this ID carries out. The agent keeps the cluster state, and rejects
     /// a state from a superseded leader. Returns a [`Report`].
     Order(AgentId, Box<Replica>, Order),
     /// A change request for the leading agent. Returns the updated cluster state.
-    Wish(Wish),
+    Wish(ChangeRequest),
     /// Like [`Self::Wish`], for changes that the first release does not know.
     Amend(Amendment),
     /// Returns the added fields as the agent would store them, which shows whether it knows them all. An agent up to
@@ -76,7 +76,7 @@ pub(super) enum Order {
     /// Stop the member. The agent then starts it again.
     Restart(MemberName),
     /// Restart the member with a new template.
-    Recreate(MemberName, Box<Recipe>),
+    Recreate(MemberName, Box<MemberTemplate>),
     /// Start taking the snapshot that precedes a minor version change.
     Snapshot(MemberName, Minor),
 }
@@ -117,7 +117,7 @@ impl Request {
 
 /// An agent's view of its cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Known {
+pub(super) struct AgentView {
     pub replica: Option<Replica>,
     /// The cluster status, if this is the leading agent.
     pub status: Option<ClusterStatus>,
@@ -174,7 +174,7 @@ pub struct HostReport {
 pub struct MemberReport {
     pub name: MemberName,
     /// The member's template and advertised address. `None` if its directory cannot be read.
-    pub made: Option<(Recipe, std::net::IpAddr)>,
+    pub made: Option<(MemberTemplate, std::net::IpAddr)>,
     /// The state of the etcd process.
     pub process: Process,
     /// The state of the data directory.

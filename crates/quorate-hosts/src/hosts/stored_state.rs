@@ -1,4 +1,4 @@
-//! The cluster state ([`Register`]): everything that is recorded about a multi-host cluster, and the rules
+//! The stored state: everything that is recorded about a multi-host cluster, and the rules
 //! for choosing between two copies.
 
 use std::{
@@ -14,7 +14,7 @@ use quorate_api::{
 use quorate_backup::timeline::Lineage;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    Admission, MemberName, Policy, Recipe, Side, Sides,
+    Admission, MemberName, MemberTemplate, Policy, Side, Sides,
     auth::UserState,
     join::JoinRequest,
     transport::{AuthorityId, Listen},
@@ -89,7 +89,7 @@ impl Stamp {
 /// The cluster state. Any etcd client can read it, so it contains no unencrypted secrets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Register {
+pub struct StoredState {
     /// The format version.
     pub format: u32,
     /// The version of this copy.
@@ -204,7 +204,7 @@ pub struct MemberEntry {
     /// When the member was created or, once it is admitted, when it was admitted.
     pub created: Timestamp,
     /// The member template, as last reported by the agent.
-    pub recipe: Recipe,
+    pub recipe: MemberTemplate,
     /// How the member joins the cluster. `None` while it is only reserved.
     pub admission: Option<Admission>,
     /// Whether etcd has ever been started on the member's data directory.
@@ -222,7 +222,7 @@ pub struct MemberEntry {
 }
 
 impl MemberEntry {
-    pub(super) fn new(name: MemberName, agent: AgentId, recipe: Recipe, created: Timestamp) -> Self {
+    pub(super) fn new(name: MemberName, agent: AgentId, recipe: MemberTemplate, created: Timestamp) -> Self {
         Self {
             name,
             agent,
@@ -239,7 +239,7 @@ impl MemberEntry {
     }
 }
 
-impl Register {
+impl StoredState {
     /// Creates the state of a cluster that has no members yet.
     pub fn new(cluster: RecordFile, hosts: Vec<HostEntry>) -> Self {
         Self {
@@ -353,7 +353,7 @@ fn missing<'n>(kind: &str, name: &str, names: impl Iterator<Item = &'n str>) -> 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Replica {
     /// The part that is also stored in etcd.
-    pub register: Register,
+    pub register: StoredState,
     pub(super) keys: Sides<BTreeMap<String, String>>,
     /// The admin password. Every cluster has one from the start, so two leading agents never generate
     /// different passwords.
@@ -369,8 +369,8 @@ impl fmt::Debug for Replica {
     }
 }
 
-impl From<Register> for Replica {
-    fn from(register: Register) -> Self {
+impl From<StoredState> for Replica {
+    fn from(register: StoredState) -> Self {
         Self { register, keys: Sides::default(), password: None, other_passwords: Vec::new() }
     }
 }

@@ -1,19 +1,21 @@
 //! Tests that need no host: merging of cluster states, requests, and the observed state.
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_api::{EtcdClusterSpec, Kept, manifest::Manifest};
+use quorate_api::{EtcdClusterSpec, PinnedDefaults, manifest::Manifest};
 use quorate_backup::timeline::Lineage;
 use quorate_pki::Authorities;
-use quorate_plan::{Admission, ClusterId, Data, MemberName, Process, Recipe, Side, version::DEFAULT_VERSION};
+use quorate_plan::{
+    Admission, ClusterId, Data, MemberName, MemberTemplate, Process, Side, version::DEFAULT_VERSION,
+};
 use quorate_util::yaml;
 use serde_json::json;
 
 use super::{
-    HostsError, Wish,
+    ChangeRequest, HostsError,
     authority::AgentAuthority,
     observe::observed,
     protocol::{HostReport, MemberReport, Report},
-    stored_state::{AgentId, HostEntry, MemberEntry, Register, Replica, Stamp},
+    stored_state::{AgentId, HostEntry, MemberEntry, Replica, Stamp, StoredState},
 };
 use crate::process::state::{RecordFile, Restore, StoredRecord};
 
@@ -25,14 +27,15 @@ fn host(spec: &str, agent: &str) -> HostEntry {
 }
 
 /// Returns a cluster state with three hosts. Each agent and member is named after its host.
-fn register() -> Register {
+fn register() -> StoredState {
     let manifest =
         Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
     let hosts = vec![host("a=10.0.0.1", "a"), host("b=10.0.0.2", "b"), host("c=fd00::3", "c")];
-    let mut register = Register::new(RecordFile::new(&manifest, Kept::of_new_cluster()), hosts.clone());
+    let mut register =
+        StoredState::new(RecordFile::new(&manifest, PinnedDefaults::of_new_cluster()), hosts.clone());
     register.cluster.record.cluster_id = Some(ClusterId(1));
     for HostEntry { spec, agent, .. } in hosts {
-        let recipe = Recipe {
+        let recipe = MemberTemplate {
             version: DEFAULT_VERSION.parse().unwrap(),
             options: Default::default(),
             transport: Default::default(),
@@ -51,7 +54,7 @@ fn register() -> Register {
 fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
     let first = register();
     let at = |life, term, number| {
-        Replica::from(Register { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
+        Replica::from(StoredState { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
     };
     for (old, new, fenced) in [
         (at(0, 5, 9), at(0, 6, 1), true),
@@ -78,7 +81,7 @@ fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
         let mut stored = json!(state);
         *stored.pointer_mut(field).unwrap() = value;
         assert_eq!(
-            serde_json::from_value::<Register>(stored).unwrap().stored_record().lineage(),
+            serde_json::from_value::<StoredState>(stored).unwrap().stored_record().lineage(),
             lineage,
             "{field}"
         );
@@ -132,7 +135,8 @@ fn only_a_state_signed_by_an_agent_is_accepted() {
 fn a_host_is_identified_by_its_agent_id() {
     let members = |spec, agent| {
         let mut register = register();
-        let applied = Wish::Apply(None, vec![host(spec, agent)]).apply(&mut register, Timestamp::now());
+        let applied =
+            ChangeRequest::Apply(None, vec![host(spec, agent)]).apply(&mut register, Timestamp::now());
         applied.map(|()| register.members.len()).map_err(|error| error.to_string())
     };
     assert_eq!(members("b=10.0.0.9", "b"), Ok(3), "another address");

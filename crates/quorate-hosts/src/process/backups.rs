@@ -7,7 +7,7 @@ use quorate_plan::backups::VerifiedBackup;
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
-use super::cluster_dir::Folder;
+use super::cluster_dir::ClusterDir;
 
 /// The contents of `backups.yaml`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct BackupsFile {
 impl BackupsFile {
     /// Reads the file. A read error is reported as a backup failure, because it must not stop reconciliation.
     /// The next backup overwrites the file.
-    pub fn read(folder: &Folder) -> Self {
+    pub fn read(folder: &ClusterDir) -> Self {
         match files::read_yaml(&folder.backups()) {
             Ok(file) => file.unwrap_or_default(),
             Err(error) => Self { failure: Some(error.to_string()), ..Self::default() },
@@ -36,7 +36,7 @@ impl BackupsFile {
     ///
     /// # Errors
     /// Returns an error if the file cannot be written.
-    pub fn edit(folder: &Folder, edit: impl FnOnce(&mut Self)) -> Result<(), FileError> {
+    pub fn edit(folder: &ClusterDir, edit: impl FnOnce(&mut Self)) -> Result<(), FileError> {
         let mut file = Self::read(folder);
         edit(&mut file);
         files::write_yaml(&folder.backups(), &file)

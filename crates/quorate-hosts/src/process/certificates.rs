@@ -10,7 +10,7 @@ use quorate_util::files::FileError;
 
 use super::{
     Members, ProcessError,
-    cluster_dir::MemberFolder,
+    cluster_dir::MemberDir,
     observe::readable_members,
     state::MemberFile,
     tls::{self, TlsError, UserFiles},
@@ -123,7 +123,7 @@ impl Members {
 
     fn renew_leaves(
         &self,
-        folder: &MemberFolder,
+        folder: &MemberDir,
         file: &MemberFile,
         known: &Sides<Authorities>,
     ) -> Result<(), TlsError> {
@@ -141,11 +141,7 @@ impl Members {
     }
 
     /// Writes the TLS files that etcd reads at startup: the member's certificates and the trusted CAs.
-    pub(super) fn prepare_certificates(
-        &self,
-        folder: &MemberFolder,
-        file: &MemberFile,
-    ) -> Result<(), TlsError> {
+    pub(super) fn prepare_certificates(&self, folder: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
         let known = self.authorities()?;
         self.renew_leaves(folder, file, &known)?;
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {

@@ -6,11 +6,11 @@ use quorate_plan::{MemberName, Side};
 
 /// The directory of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Folder {
+pub struct ClusterDir {
     root: PathBuf,
 }
 
-impl Folder {
+impl ClusterDir {
     /// Creates a handle for a directory, which need not exist yet. The path is made absolute, because member
     /// processes are recognized by it.
     pub fn new(root: impl AsRef<Path>) -> Self {
@@ -129,18 +129,18 @@ impl Folder {
     }
 
     /// Returns the directory of a member.
-    pub fn member(&self, name: &MemberName) -> MemberFolder {
-        MemberFolder { root: self.members().join(&name.0) }
+    pub fn member(&self, name: &MemberName) -> MemberDir {
+        MemberDir { root: self.members().join(&name.0) }
     }
 }
 
 /// The directory of one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberFolder {
+pub struct MemberDir {
     root: PathBuf,
 }
 
-impl MemberFolder {
+impl MemberDir {
     /// Returns the path of the directory.
     pub fn root(&self) -> &Path {
         &self.root

@@ -12,8 +12,8 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::http::Http;
-use quorate_member::{Addresses, Closing, Launch, Word, is_unheard, render};
-use quorate_plan::{Admission, ClusterState, MemberName, Recipe, Side, Sides, transport::Listen};
+use quorate_member::{Addresses, Closing, EtcdReadiness, Launch, is_unheard, render};
+use quorate_plan::{Admission, ClusterState, MemberName, MemberTemplate, Side, Sides, transport::Listen};
 use quorate_util::{
     files::{self, FileError},
     subprocess,
@@ -24,11 +24,11 @@ use tokio::process::Child;
 use super::{
     Members, ProcessError,
     child::ProcessId,
-    cluster_dir::MemberFolder,
+    cluster_dir::MemberDir,
     network::Site,
     observe::{member_names, running},
     ports,
-    process_state::{Life, crash},
+    process_state::{ProcessState, crash},
     setup,
     state::{MemberFile, Ports},
     tls,
@@ -47,7 +47,7 @@ impl Members {
         &self,
         first: u16,
         serial: u64,
-        recipe: &Recipe,
+        recipe: &MemberTemplate,
     ) -> Result<Ports, ProcessError> {
         let taken = self.taken_ports()?;
         let secured = Sides::each(|side| recipe.transport.get(side).listen == Listen::Tls);
@@ -59,7 +59,7 @@ impl Members {
         &self,
         name: &MemberName,
         ports: Ports,
-        recipe: &Recipe,
+        recipe: &MemberTemplate,
     ) -> Result<(), ProcessError> {
         let folder = self.folder.member(name);
         let fresh = self.folder.members().join(format!(".{name}.new"));
@@ -112,7 +112,7 @@ impl Members {
         let (folder, mut file) = self.member(name)?;
         if let Some(process) = running(name, &folder) {
             tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
-            self.lives.lock().insert(name.clone(), Life::of(Some(process)));
+            self.lives.lock().insert(name.clone(), ProcessState::of(Some(process)));
             return Ok(());
         }
         let refuse = |why: String| ProcessError::NotStarted { name: name.clone(), why };
@@ -155,7 +155,7 @@ impl Members {
         &self,
         binary: &std::path::Path,
         arguments: &[String],
-        folder: &MemberFolder,
+        folder: &MemberDir,
         file: &MemberFile,
         errors: File,
     ) -> std::io::Result<()> {
@@ -201,13 +201,13 @@ impl Members {
     /// Stops each joining member that has caught up but needs a restart before it accepts clients. The
     /// current pass then starts it again.
     pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), ProcessError> {
-        let joining = |(name, life): (&MemberName, &Life)| life.joins.then(|| name.clone());
+        let joining = |(name, life): (&MemberName, &ProcessState)| life.joins.then(|| name.clone());
         let names: Vec<_> = self.lives.lock().iter().filter_map(joining).collect();
         for name in names {
             let Ok((folder, file)) = self.member(&name) else { continue };
             let site = Site::of(&folder, &file)?;
             let readyz = format!("{}/readyz", site.metrics_url());
-            let word = Word::asked(&Http::new(), &readyz, READY_TIMEOUT).await;
+            let word = EtcdReadiness::asked(&Http::new(), &readyz, READY_TIMEOUT).await;
             let credentials = self.credentials()?;
             let client_url = site.endpoint(&file.transport).client_url;
             let unheard = is_unheard(word, || Http::with(credentials), &client_url).await;
@@ -261,7 +261,7 @@ async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
 /// Refuses to start a member on an empty data directory after its first start, or on existing data before its
 /// first start. A member that lost its data would vote again under its old ID, and acknowledged writes could
 /// be lost.
-fn guard(folder: &MemberFolder, file: &MemberFile) -> Result<(), String> {
+fn guard(folder: &MemberDir, file: &MemberFile) -> Result<(), String> {
     match (file.started, folder.data_present()) {
         (true, false) => Err("its data directory is empty, although it has been started before".into()),
         (false, true) => Err(format!(
@@ -292,7 +292,7 @@ fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses
 
 /// Returns the command-line flags of a member's etcd.
 fn arguments(
-    folder: &MemberFolder,
+    folder: &MemberDir,
     file: &MemberFile,
     site: &Site,
     admission: &Admission,
@@ -323,14 +323,14 @@ fn arguments(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::{binaries::Binaries, child::tests::stand_in, cluster_dir::Folder};
+    use crate::process::{binaries::Binaries, child::tests::stand_in, cluster_dir::ClusterDir};
 
     #[tokio::test]
     async fn a_running_process_is_adopted() {
         let dir = tempfile::tempdir().unwrap();
-        let members = Members::new(Folder::new(dir.path()), Binaries::default());
+        let members = Members::new(ClusterDir::new(dir.path()), Binaries::default());
         let name = MemberName(format!("taken-{}", std::process::id()));
-        let recipe = Recipe {
+        let recipe = MemberTemplate {
             version: "3.6.16".parse().unwrap(),
             options: Default::default(),
             transport: Default::default(),

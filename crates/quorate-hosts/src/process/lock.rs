@@ -8,7 +8,7 @@ use std::{
 
 use quorate_util::files::{FileError, identity};
 
-use super::cluster_dir::Folder;
+use super::cluster_dir::ClusterDir;
 
 /// The lock on a cluster directory. It is released when it is dropped or when the process exits for any
 /// reason.
@@ -46,7 +46,7 @@ impl Lock {
     ///
     /// # Errors
     /// Returns an error if another process holds the lock or the directory is not writable.
-    pub fn take(folder: &Folder) -> Result<Self, LockError> {
+    pub fn take(folder: &ClusterDir) -> Result<Self, LockError> {
         let path = folder.lock();
         let refused = |source| FileError::io("opening", &path, source);
         let mut file = File::options()
@@ -87,7 +87,7 @@ impl Lock {
     /// # Errors
     /// Returns an error if another process holds the current lock file, or if the directory is gone, replaced
     /// or not writable.
-    pub fn keep(&mut self, folder: &Folder) -> Result<(), LockError> {
+    pub fn keep(&mut self, folder: &ClusterDir) -> Result<(), LockError> {
         let root = folder.root();
         let there = identity(fs::metadata(folder.lock()));
         if there.is_some() && there == identity(self.file.metadata()) {
@@ -106,7 +106,7 @@ impl Lock {
     }
 
     /// Returns whether a running `up` holds the lock on a directory.
-    pub fn is_held(folder: &Folder) -> bool {
+    pub fn is_held(folder: &ClusterDir) -> bool {
         let Ok(file) = File::open(folder.lock()) else { return false };
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
     }
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn the_lock_follows_the_current_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::new(dir.path().join("demo"));
+        let folder = ClusterDir::new(dir.path().join("demo"));
         fs::create_dir(folder.root()).unwrap();
         let mut lock = Lock::take(&folder).unwrap();
         lock.keep(&folder).unwrap();
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_replaced_directory_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::new(dir.path().join("demo"));
+        let folder = ClusterDir::new(dir.path().join("demo"));
         let copy = dir.path().join("copy");
         for place in [folder.root(), &copy] {
             fs::create_dir(place).unwrap();

@@ -11,7 +11,7 @@ use quorate_plan::auth::{Permission, Users};
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
-use super::cluster_dir::Folder;
+use super::cluster_dir::ClusterDir;
 
 /// The users that have a password or renamed files, by name. Own passwords are of type `P`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,7 +95,7 @@ impl Logins<Password> {
     ///
     /// # Errors
     /// Returns an error if that password is unreadable.
-    pub fn sealed_for(&self, folder: &Folder) -> Result<Logins, FileError> {
+    pub fn sealed_for(&self, folder: &ClusterDir) -> Result<Logins, FileError> {
         Ok(self.sealed(files::read(&folder.login().join("password"))?.as_deref().map(Password::new).as_ref()))
     }
 
@@ -125,7 +125,7 @@ impl Logins {
     ///
     /// # Errors
     /// Returns an error if the file is unreadable.
-    pub fn read(folder: &Folder) -> Result<Self, FileError> {
+    pub fn read(folder: &ClusterDir) -> Result<Self, FileError> {
         Ok(files::read_yaml(&folder.logins())?.unwrap_or_default())
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_api::{
-    EtcdClusterSpec, EtcdUserSpec, Kept, Tls, added,
+    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, Tls, added,
     manifest::{self, Manifest, ManifestError},
     permissions,
     validate::{self, Problem},
@@ -18,7 +18,7 @@ use quorate_util::files::{self, FileError};
 use super::{
     applied::not_applied,
     binaries::Binaries,
-    cluster_dir::Folder,
+    cluster_dir::ClusterDir,
     logins::Logins,
     observe::readable_members,
     requests,
@@ -68,7 +68,7 @@ impl ParseCache {
 
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
-pub(super) fn accept(folder: &Folder, record: &StoredRecord, cache: &ParseCache) -> Accepted {
+pub(super) fn accept(folder: &ClusterDir, record: &StoredRecord, cache: &ParseCache) -> Accepted {
     let path = folder.manifest();
     let (text, problems) = match files::read(&path) {
         Ok(Some(text)) => match check_manifest(&text, record, cache) {
@@ -111,20 +111,20 @@ fn asks_for_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &Par
 
 /// Returns the cluster record with the manifest's spec, which `up` may not have accepted yet, or else why no backup
 /// may be written.
-pub(crate) fn for_backups(folder: &Folder, record: StoredRecord) -> Result<StoredRecord, String> {
+pub(crate) fn for_backups(folder: &ClusterDir, record: StoredRecord) -> Result<StoredRecord, String> {
     let Accepted { renewed, stops_backups, .. } = accept(folder, &record, &ParseCache::default());
     stops_backups.map_or(Ok(renewed.unwrap_or(record)), Err)
 }
 
 /// Returns the added fields of the manifest, which `up` may not have accepted yet, or else the accepted ones.
-pub(super) fn added_fields(folder: &Folder) -> Result<added::Manifest, FileError> {
+pub(super) fn added_fields(folder: &ClusterDir) -> Result<added::Manifest, FileError> {
     let Some(record) = files::read_yaml(&folder.record())? else { return Ok(added::Manifest::default()) };
     Ok(accept(folder, &record, &ParseCache::default()).renewed.unwrap_or(record).added)
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
 pub(super) fn desired(
-    folder: &Folder,
+    folder: &ClusterDir,
     record: &RecordFile,
     binaries: &Binaries,
     problems: Vec<String>,
@@ -191,7 +191,7 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
 }
 
 /// Stores the accepted logins, and returns whether they have changed.
-pub(super) fn store_logins(folder: &Folder, logins: &Logins<Password>) -> Result<bool, FileError> {
+pub(super) fn store_logins(folder: &ClusterDir, logins: &Logins<Password>) -> Result<bool, FileError> {
     let admin = logins.has_passwords().then(|| tls::ensure_password(folder)).transpose()?;
     let sealed = logins.sealed(admin.as_ref());
     if Logins::read(folder).is_ok_and(|stored| stored == sealed) {
@@ -209,7 +209,7 @@ pub(super) fn store_logins(folder: &Folder, logins: &Logins<Password>) -> Result
 /// Returns all problems with the manifest and with the change.
 pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let formed = record.record.cluster_id.is_some();
-    let kept = if formed { Kept::of_spec(&record.spec) } else { Kept::of_new_cluster() };
+    let kept = if formed { PinnedDefaults::of_spec(&record.spec) } else { PinnedDefaults::of_new_cluster() };
     let spec = manifest.spec.completed(kept);
     let last = formed.then_some(&record.spec);
     let mut problems = validate::check_update(&record.name, last, &manifest.name, &spec);
@@ -260,7 +260,8 @@ mod tests {
         let file = directory.path().join("password");
         let (cache, text) =
             (ParseCache::default(), with_user(&format!("password: {{file: {}}}", file.display())));
-        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster()).into();
+        let record =
+            RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster()).into();
         let logins = |password: &str| {
             std::fs::write(&file, password).unwrap();
             check_manifest(&text, &record, &cache).unwrap().logins.unwrap()
@@ -272,7 +273,8 @@ mod tests {
     #[test]
     fn an_unreadable_password_does_not_reject_the_rest_of_the_manifest() {
         let text = with_user("password: {file: /missing}");
-        let record = RecordFile::new(&manifest::read(&text).unwrap(), Kept::of_new_cluster()).into();
+        let record =
+            RecordFile::new(&manifest::read(&text).unwrap(), PinnedDefaults::of_new_cluster()).into();
         let accepted =
             check_manifest(&text.replace("size: 3", "size: 5"), &record, &ParseCache::default()).unwrap();
         assert_eq!(accepted.renewed.unwrap().spec.size, 5);

@@ -8,17 +8,17 @@ use parking_lot::Mutex;
 use quorate_etcd::OperatorCredentials;
 use quorate_member::Snapshots;
 use quorate_member::v2::Precheck;
-use quorate_plan::{MemberName, Policy, Recipe, status::ClusterStatus, version::Minor};
+use quorate_plan::{MemberName, MemberTemplate, Policy, status::ClusterStatus, version::Minor};
 use quorate_util::files;
 use tokio::sync::Notify;
 
 use super::{
     Names, ProcessError,
     binaries::Binaries,
-    cluster_dir::{Folder, MemberFolder},
+    cluster_dir::{ClusterDir, MemberDir},
     network::Site,
     observe::{self, running},
-    process_state::Life,
+    process_state::ProcessState,
     state::MemberFile,
     tls::UserFiles,
 };
@@ -26,10 +26,10 @@ use super::{
 /// The members in a cluster directory.
 #[derive(Debug)]
 pub struct Members {
-    pub(super) folder: Folder,
+    pub(super) folder: ClusterDir,
     pub(crate) binaries: Mutex<Binaries>,
     /// The process state of each member. The mutex is synchronous and never held across an await.
-    pub(super) lives: Mutex<BTreeMap<MemberName, Life>>,
+    pub(super) lives: Mutex<BTreeMap<MemberName, ProcessState>>,
     /// Notified when a process exits.
     pub(crate) ended: Arc<Notify>,
     pub(crate) snapshots: Arc<Snapshots>,
@@ -42,7 +42,7 @@ pub struct Members {
 
 impl Members {
     /// Creates a manager for the members in a directory, which starts them with `binaries`.
-    pub fn new(folder: Folder, binaries: Binaries) -> Self {
+    pub fn new(folder: ClusterDir, binaries: Binaries) -> Self {
         Self {
             snapshots: Arc::new(Snapshots::new(folder.snapshots())),
             folder,
@@ -56,7 +56,7 @@ impl Members {
         }
     }
 
-    pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberFolder, MemberFile), ProcessError> {
+    pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberDir, MemberFile), ProcessError> {
         let folder = self.folder.member(name);
         let file =
             files::read_yaml(&folder.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
@@ -89,7 +89,11 @@ impl Members {
 
     /// Applies a new template. The process is stopped first, so a crash in between leaves a stopped member
     /// that still needs the change.
-    pub(crate) async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
+    pub(crate) async fn recreate(
+        &self,
+        name: &MemberName,
+        recipe: &MemberTemplate,
+    ) -> Result<(), ProcessError> {
         self.stop_process(name).await?;
         self.edit_member(name, |file| {
             file.version = recipe.version;

@@ -46,7 +46,7 @@ pub(crate) use self::certificates::Names;
 use self::{
     backups::BackupsFile,
     binaries::Binaries,
-    cluster_dir::Folder,
+    cluster_dir::ClusterDir,
     logins::Logins,
     manifest::{Accepted, ParseCache},
     observe::Fingerprint,
@@ -57,7 +57,8 @@ pub use self::{error::ProcessError, failures::Failures, members::Members};
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, PlatformKind, Policy, Recipe, Record, Side, Step, Transport, World,
+    Admission, ClusterId, MemberName, MemberTemplate, PlatformKind, Policy, Record, Side, Step, Transport,
+    World,
     auth::AuthStore,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
@@ -73,7 +74,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The [`Platform`] of a local cluster.
 #[derive(Debug)]
 pub struct ProcessPlatform {
-    folder: Folder,
+    folder: ClusterDir,
     /// The members and their processes.
     pub members: Members,
     first_port: u16,
@@ -91,7 +92,7 @@ pub struct ProcessPlatform {
 impl ProcessPlatform {
     /// Creates the platform for a directory prepared by [`setup`]. New members get ports starting at
     /// `first_port`.
-    pub fn new(folder: Folder, binaries: Binaries, first_port: u16) -> Self {
+    pub fn new(folder: ClusterDir, binaries: Binaries, first_port: u16) -> Self {
         let members = Members::new(folder.clone(), binaries);
         Self {
             folder,
@@ -117,7 +118,7 @@ impl ProcessPlatform {
     }
 
     /// Returns the cluster directory.
-    pub fn folder(&self) -> &Folder {
+    pub fn folder(&self) -> &ClusterDir {
         &self.folder
     }
 
@@ -239,7 +240,7 @@ impl Platform for ProcessPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &Recipe,
+        recipe: &MemberTemplate,
         _told_at_once: Option<&Admission>,
     ) -> Result<(), ProcessError> {
         let ports = self.members.choose_ports(self.first_port, serial, recipe)?;
@@ -268,7 +269,7 @@ impl Platform for ProcessPlatform {
         self.members.stop_process(name).await
     }
 
-    async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), ProcessError> {
+    async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<(), ProcessError> {
         self.members.recreate(name, recipe).await
     }
 

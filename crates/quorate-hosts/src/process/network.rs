@@ -12,7 +12,7 @@ use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    cluster_dir::MemberFolder,
+    cluster_dir::MemberDir,
     state::{MemberFile, Ports},
 };
 
@@ -31,13 +31,13 @@ pub(crate) struct Network {
 
 impl Network {
     /// Reads a member's settings. A damaged file is an error, because the defaults would expose the member.
-    pub fn read(member: &MemberFolder) -> Result<Self, FileError> {
+    pub fn read(member: &MemberDir) -> Result<Self, FileError> {
         let path = Self::path(member);
         let Some(text) = files::read(&path)? else { return Ok(Self::default()) };
         serde_json::from_str(&text).map_err(|error| FileError::Invalid(path, error.to_string()))
     }
 
-    pub fn write(&self, member: &MemberFolder) -> Result<(), FileError> {
+    pub fn write(&self, member: &MemberDir) -> Result<(), FileError> {
         let path = Self::path(member);
         if *self == Self::default() {
             return files::remove(&path);
@@ -46,7 +46,7 @@ impl Network {
         files::write(&path, &text.map_err(|error| FileError::Invalid(path.clone(), error.to_string()))?)
     }
 
-    fn path(member: &MemberFolder) -> PathBuf {
+    fn path(member: &MemberDir) -> PathBuf {
         member.root().join("network.json")
     }
 
@@ -65,7 +65,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub fn of(folder: &MemberFolder, file: &MemberFile) -> Result<Self, FileError> {
+    pub fn of(folder: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
         Ok(Self { ports: file.ports, network: Network::read(folder)? })
     }
 

@@ -10,8 +10,8 @@ use quorate_util::files::{self, FileError};
 use super::{
     Members, ProcessError,
     child::{self, ProcessId},
-    cluster_dir::{Folder, MemberFolder},
-    process_state::Life,
+    cluster_dir::{ClusterDir, MemberDir},
+    process_state::ProcessState,
     requests,
     state::MemberFile,
 };
@@ -24,7 +24,7 @@ pub(super) struct Fingerprint {
 }
 
 /// Returns the names of the existing members.
-pub(super) fn member_names(folder: &Folder) -> Result<Vec<MemberName>, FileError> {
+pub(super) fn member_names(folder: &ClusterDir) -> Result<Vec<MemberName>, FileError> {
     let place = folder.members();
     // A leading dot marks a directory that is being created or deleted. See `setup::clear_debris`.
     let is_member = |name: &String| !name.starts_with('.') && place.join(name).is_dir();
@@ -32,9 +32,9 @@ pub(super) fn member_names(folder: &Folder) -> Result<Vec<MemberName>, FileError
 }
 
 /// Returns the members whose `member.yaml` is readable. [`Members::observe_members`] reports the others.
-pub(super) fn readable_members(folder: &Folder) -> Result<Vec<(MemberFolder, MemberFile)>, FileError> {
+pub(super) fn readable_members(folder: &ClusterDir) -> Result<Vec<(MemberDir, MemberFile)>, FileError> {
     let folders = member_names(folder)?.into_iter().map(|name| folder.member(&name));
-    let read = |folder: MemberFolder| {
+    let read = |folder: MemberDir| {
         let file = files::read_yaml(&folder.file()).ok()??;
         Some((folder, file))
     };
@@ -77,7 +77,8 @@ impl Members {
         let folder = self.folder.member(&file.name);
         let present = folder.data_present();
         let mut lives = self.lives.lock();
-        let life = lives.entry(file.name.clone()).or_insert_with(|| Life::of(running(&file.name, &folder)));
+        let life =
+            lives.entry(file.name.clone()).or_insert_with(|| ProcessState::of(running(&file.name, &folder)));
         if life.record_exit(&file.name, &folder, now, present) && file.started {
             file.started = false;
             files::write_yaml(&folder.file(), file)?;
@@ -122,7 +123,7 @@ fn client_url(file: &MemberFile) -> String {
 }
 
 /// Returns the running process of a member, regardless of which `up` started it.
-pub(super) fn running(name: &MemberName, folder: &MemberFolder) -> Option<ProcessId> {
+pub(super) fn running(name: &MemberName, folder: &MemberDir) -> Option<ProcessId> {
     // A corrupt PID file is ignored, and the process is then found by its command line.
     let recorded = files::read_yaml::<ProcessId>(&folder.pid()).ok().flatten();
     let own = recorded.filter(|process| process.alive() && child::works_in(process.pid, folder.root()));
@@ -133,7 +134,7 @@ pub(super) fn running(name: &MemberName, folder: &MemberFolder) -> Option<Proces
 /// member is reported as unable to start and is replaced only on request. The other members are still
 /// managed.
 fn unknown(
-    folder: &MemberFolder,
+    folder: &MemberDir,
     name: MemberName,
     desired: &Desired,
     error: Option<FileError>,
@@ -161,7 +162,7 @@ fn unknown(
     }
 }
 
-fn incarnation(folder: &MemberFolder, file: MemberFile, process: Process, data: Data) -> Incarnation {
+fn incarnation(folder: &MemberDir, file: MemberFile, process: Process, data: Data) -> Incarnation {
     let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
     let (client_url, recipe) = (client_url(&file), file.recipe());
     Incarnation {

@@ -15,7 +15,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_plan::{MemberName, Process, elapsed};
 
-use super::{child::ProcessId, cluster_dir::MemberFolder, state::MemberFile};
+use super::{child::ProcessId, cluster_dir::MemberDir, state::MemberFile};
 
 /// A process that ran this long before it exited is not in a crash loop.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ const TAIL: u64 = 16 * 1024;
 
 /// The in-memory state of one member's process.
 #[derive(Debug, Default)]
-pub(super) struct Life {
+pub(super) struct ProcessState {
     /// The current process, until its exit is noticed.
     pub(super) process: Option<ProcessId>,
     /// The number of consecutive unexpected exits.
@@ -43,7 +43,7 @@ pub(super) struct Life {
     pub(super) blocked: Option<(String, Timestamp)>,
 }
 
-impl Life {
+impl ProcessState {
     /// Creates the state for a member whose process was found, or that has no process.
     pub(super) fn of(process: Option<ProcessId>) -> Self {
         Self { process, ..Self::default() }
@@ -63,7 +63,7 @@ impl Life {
     pub(super) fn record_exit(
         &mut self,
         name: &MemberName,
-        folder: &MemberFolder,
+        folder: &MemberDir,
         now: Timestamp,
         data_present: bool,
     ) -> bool {
@@ -92,7 +92,7 @@ impl Life {
     }
 
     /// Returns the state of the process for the planner.
-    pub(super) fn state(&self, folder: &MemberFolder, file: &MemberFile, now: Timestamp) -> Process {
+    pub(super) fn state(&self, folder: &MemberDir, file: &MemberFile, now: Timestamp) -> Process {
         if let Some(process) = &self.process {
             return Process::Running { since: process.started(now) };
         }
@@ -111,7 +111,7 @@ impl Life {
 }
 
 /// Returns the end of etcd's output. Panics and flag errors occur after the last log line, so they come last.
-fn last_output(folder: &MemberFolder) -> String {
+fn last_output(folder: &MemberDir) -> String {
     let mut text = tail(&folder.log());
     let errors = tail(&folder.stderr());
     let errors = without_boilerplate(&errors);

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
-use super::cluster_dir::{Folder, MemberFolder};
+use super::cluster_dir::{ClusterDir, MemberDir};
 
 /// Writes the request file at `request` with the current time.
 ///
@@ -22,12 +22,12 @@ pub fn ask(request: &Path, now: Timestamp) -> Result<(), FileError> {
 }
 
 /// Returns when a restart was last requested. A file that does not contain a timestamp is ignored.
-pub(super) fn restart_requested(folder: &MemberFolder) -> Option<Timestamp> {
+pub(super) fn restart_requested(folder: &MemberDir) -> Option<Timestamp> {
     read_timestamp(&folder.restart_request())
 }
 
 /// Returns when a CA rotation was last requested.
-pub(super) fn rotation_requested(folder: &Folder) -> Option<Timestamp> {
+pub(super) fn rotation_requested(folder: &ClusterDir) -> Option<Timestamp> {
     read_timestamp(&folder.rotation_request())
 }
 
@@ -36,7 +36,7 @@ fn read_timestamp(request: &Path) -> Option<Timestamp> {
 }
 
 /// Returns whether a member's process started after `asked` and is still running.
-pub fn restarted_since(folder: &Folder, name: &MemberName, asked: Timestamp) -> bool {
+pub fn restarted_since(folder: &ClusterDir, name: &MemberName, asked: Timestamp) -> bool {
     let recorded = files::read_yaml::<super::child::ProcessId>(&folder.member(name).pid());
     recorded
         .ok()

@@ -17,7 +17,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::{
-    ClusterCredentials, OnProgress, Origin, Programs, RestoreError, Restored, Seed, timeline::Lineage,
+    ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, timeline::Lineage,
 };
 use quorate_engine::{Engine, StepError};
 use quorate_pki::Password;
@@ -29,13 +29,13 @@ use quorate_util::files::{self, FileError};
 use super::{
     Members, ProcessError, ProcessPlatform,
     binaries::Binaries,
-    cluster_dir::Folder,
+    cluster_dir::ClusterDir,
     manifest::added_fields,
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore, StoredRecord},
     tls,
-    work_dir::Work,
+    work_dir::WorkDir,
 };
 
 /// The entries that a restore replaces. The cluster record comes last, because it identifies the cluster that
@@ -48,7 +48,7 @@ pub struct Request<'a> {
     /// The source of the data.
     pub origin: &'a Origin,
     /// etcd and etcdutl of the cluster's version.
-    pub programs: Programs,
+    pub programs: EtcdBinaries,
     /// All known etcd binaries.
     pub binaries: Binaries,
     /// The first port to try for the new member.
@@ -80,11 +80,11 @@ pub enum LoadError {
 /// # Errors
 /// Returns an error if the member cannot be created or its data is unusable.
 pub async fn load(
-    folder: &Folder,
+    folder: &ClusterDir,
     record: &RecordFile,
     Request { origin, programs, binaries, first_port, seen }: Request<'_>,
     on_progress: OnProgress<'_>,
-) -> Result<(Work, Restored), LoadError> {
+) -> Result<(WorkDir, Restored), LoadError> {
     let (work, fresh) = prepare(folder, record)?;
     let is_new = record.record.cluster_id.is_none();
     let credentials =
@@ -108,14 +108,14 @@ pub async fn load(
 }
 
 /// Gives a cluster that has never formed the CAs and the admin password from its backup.
-fn import(folder: &Folder, credentials: &ClusterCredentials) -> Result<(), FileError> {
+fn import(folder: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
     credentials.sides().try_for_each(|(side, entries)| tls::mirror_authorities(folder, side, entries))?;
     credentials.password.iter().try_for_each(|password| import_password(folder, password))
 }
 
 /// Stores the admin password from a backup or from the agents. A different password is kept, because other backups
 /// may depend on it.
-pub(crate) fn import_password(folder: &Folder, password: &Password) -> Result<(), FileError> {
+pub(crate) fn import_password(folder: &ClusterDir, password: &Password) -> Result<(), FileError> {
     if let Some(former) = tls::read_password(folder)?.filter(|former| former != password) {
         let file = folder.root().join(format!("replaced-password-{}", former.fingerprint()));
         files::write_private(&file, former.reveal())?;
@@ -124,7 +124,7 @@ pub(crate) fn import_password(folder: &Folder, password: &Password) -> Result<()
 }
 
 /// Returns the `--port` that the cluster's members were created with, as far as their ports show it.
-pub fn first_port(folder: &Folder, record: &RecordFile) -> Option<u16> {
+pub fn first_port(folder: &ClusterDir, record: &RecordFile) -> Option<u16> {
     let names =
         (1..=record.record.serial).map(|serial| (serial, MemberName::nth(&record.name, &record.uid, serial)));
     let files = names.filter_map(|(serial, name)| {
@@ -134,15 +134,15 @@ pub fn first_port(folder: &Folder, record: &RecordFile) -> Option<u16> {
 }
 
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
-pub fn clear_abandoned(folder: &Folder) {
-    [folder.restoring(), folder.verifying()].into_iter().for_each(Work::clear_if_abandoned);
+pub fn clear_abandoned(folder: &ClusterDir) {
+    [folder.restoring(), folder.verifying()].into_iter().for_each(WorkDir::clear_if_abandoned);
 }
 
 /// Returns whether the last restore replaced members that were all [exposed](server_only::is_exposed), and the spec
 /// has not changed since.
-pub(super) fn replaced_exposed_members(folder: &Folder) -> Option<bool> {
-    let former = Folder::new(folder.replaced().join(files::names(&folder.replaced()).ok()?.pop()?));
-    let spec = |folder: &Folder| Some(files::read_yaml::<RecordFile>(&folder.record()).ok()??.spec);
+pub(super) fn replaced_exposed_members(folder: &ClusterDir) -> Option<bool> {
+    let former = ClusterDir::new(folder.replaced().join(files::names(&folder.replaced()).ok()?.pop()?));
+    let spec = |folder: &ClusterDir| Some(files::read_yaml::<RecordFile>(&folder.record()).ok()??.spec);
     let members = readable_members(&former).ok().filter(|members| !members.is_empty())?;
     let is_exposed =
         members.iter().all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
@@ -171,9 +171,9 @@ async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName
 ///
 /// # Errors
 /// Returns an error if another restore of this cluster is in progress, or if a file operation fails.
-pub fn prepare(folder: &Folder, record: &RecordFile) -> Result<(Work, Folder), ProcessError> {
-    let work = Work::begin(folder.restoring())?;
-    let fresh = Folder::new(work.folder());
+pub fn prepare(folder: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
+    let work = WorkDir::begin(folder.restoring())?;
+    let fresh = ClusterDir::new(work.folder());
     for place in [folder.tls(), fresh.members()] {
         fs::create_dir_all(&place).map_err(|error| FileError::io("creating", &place, error))?;
     }
@@ -261,7 +261,7 @@ pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf
 /// # Errors
 /// Returns an error if a file operation fails. Either nothing has changed, or the next [`finish`] completes
 /// the restore.
-pub fn commit(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
+pub fn commit(folder: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     files::rename(&folder.restoring(), &folder.restored())?;
     finish(folder)
 }
@@ -271,7 +271,7 @@ pub fn commit(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
 ///
 /// # Errors
 /// Returns an error if a file operation fails.
-pub fn finish(folder: &Folder) -> Result<Option<PathBuf>, FileError> {
+pub fn finish(folder: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     let restored = folder.restored();
     if !restored.exists() {
         return Ok(None);
@@ -319,7 +319,7 @@ mod tests {
     fn a_committed_restore_is_completed_after_any_interruption() {
         for done in 0..=MOVES.len() {
             let dir = tempfile::tempdir().unwrap();
-            let folder = Folder::new(dir.path());
+            let folder = ClusterDir::new(dir.path());
             let write = |path: &str, text: &str| {
                 let path = dir.path().join(path);
                 fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use quorate_api::{Kept, manifest::Manifest};
+use quorate_api::{PinnedDefaults, manifest::Manifest};
 use quorate_pki::Entries;
 use quorate_plan::{MemberName, Record, Side};
 use quorate_util::files::{self, FileError};
 
 use super::{
     ProcessError, child,
-    cluster_dir::{Folder, MemberFolder},
+    cluster_dir::{ClusterDir, MemberDir},
     observe, restore,
     state::RecordFile,
     tls,
@@ -18,7 +18,7 @@ use super::{
 /// Returns an error if the member is already running in another directory. Two instances with the same member
 /// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
 /// own.
-pub(super) fn refuse_copy(name: &MemberName, folder: &MemberFolder) -> Result<(), ProcessError> {
+pub(super) fn refuse_copy(name: &MemberName, folder: &MemberDir) -> Result<(), ProcessError> {
     child::find_elsewhere(name, folder.root()).map_or(Ok(()), |(process, place)| {
         Err(ProcessError::RunsElsewhere { name: name.clone(), process, place })
     })
@@ -30,7 +30,7 @@ pub(super) fn refuse_copy(name: &MemberName, folder: &MemberFolder) -> Result<()
 /// # Errors
 /// Returns an error if a file operation fails, if the directory has members but no record, or if its members
 /// are running in another directory.
-pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
+pub fn prepare(folder: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
     restore::finish(folder)?;
     let members = folder.members();
     fs::create_dir_all(&members).map_err(|error| FileError::io("creating", &members, error))?;
@@ -45,7 +45,7 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
     if !none_exists {
         return Err(ProcessError::RecordMissing(folder.record().display().to_string()));
     }
-    let record = RecordFile::new(manifest, Kept::of_new_cluster());
+    let record = RecordFile::new(manifest, PinnedDefaults::of_new_cluster());
     files::write_yaml(&folder.record(), &record)?;
     Ok(record)
 }
@@ -55,7 +55,7 @@ pub fn prepare(folder: &Folder, manifest: &Manifest) -> Result<RecordFile, Proce
 /// # Errors
 /// Returns an error if a file operation fails.
 pub fn record_join(
-    folder: &Folder,
+    folder: &ClusterDir,
     authorities: &[(Side, Entries)],
     record: &RecordFile,
 ) -> Result<(), FileError> {
@@ -70,7 +70,7 @@ pub fn record_join(
 
 /// Deletes the member directories that a crash left partly created or partly deleted. Their names start with
 /// a dot.
-pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
+pub(super) fn clear_debris(folder: &ClusterDir) -> Result<(), FileError> {
     let place = folder.members();
     for name in files::names(&place)?.iter().filter(|name| name.starts_with('.')) {
         files::remove_folder(&place.join(name))?;
@@ -83,7 +83,7 @@ pub(super) fn clear_debris(folder: &Folder) -> Result<(), FileError> {
 ///
 /// # Errors
 /// Returns an error if a file operation fails.
-pub fn wipe(folder: &Folder) -> Result<(), FileError> {
+pub fn wipe(folder: &ClusterDir) -> Result<(), FileError> {
     let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
     for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
         files::remove_folder(&path)?;

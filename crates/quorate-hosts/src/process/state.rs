@@ -7,13 +7,13 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_api::{
-    EtcdClusterSpec, Kept, added,
+    EtcdClusterSpec, PinnedDefaults, added,
     manifest::{Manifest, UserSpecs},
 };
 use quorate_backup::{compat::lineage_in_message, timeline::Lineage};
 use quorate_etcd::Endpoint;
 use quorate_plan::{
-    Admission, EtcdOptions, EtcdVersion, MemberName, Recipe, Record, Scheme, Side, Sides, Transport,
+    Admission, EtcdOptions, EtcdVersion, MemberName, MemberTemplate, Record, Scheme, Side, Sides, Transport,
     join::Join, transport::Listen,
 };
 use serde::{Deserialize, Serialize};
@@ -90,12 +90,12 @@ pub struct RecordFile {
 impl RecordFile {
     /// Creates the record for a cluster that is about to be migrated.
     pub fn of_join(manifest: &Manifest, join: Join) -> Self {
-        let new = Self::new(manifest, Kept::of_join(&join));
+        let new = Self::new(manifest, PinnedDefaults::of_join(&join));
         Self { record: Record::of_join(join), ..new }
     }
 
     /// Creates the record for a new cluster from its manifest.
-    pub fn new(manifest: &Manifest, kept: Kept) -> Self {
+    pub fn new(manifest: &Manifest, kept: PinnedDefaults) -> Self {
         Self {
             name: manifest.name.clone(),
             uid: uuid::Uuid::new_v4().to_string(),
@@ -150,8 +150,12 @@ pub struct MemberFile {
 
 impl MemberFile {
     /// Returns the member template.
-    pub fn recipe(&self) -> Recipe {
-        Recipe { version: self.version, options: self.options.clone(), transport: self.transport.clone() }
+    pub fn recipe(&self) -> MemberTemplate {
+        MemberTemplate {
+            version: self.version,
+            options: self.options.clone(),
+            transport: self.transport.clone(),
+        }
     }
 }
 

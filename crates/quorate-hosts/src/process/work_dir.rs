@@ -22,16 +22,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often to check whether another command has released the directory.
 const TURN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A work directory. It starts empty, only its owner can read it, and it is deleted on drop, unless [`Work::keep`] is called.
+/// A work directory. It starts empty, only its owner can read it, and it is deleted on drop, unless [`WorkDir::keep`] is called.
 #[derive(Debug)]
-pub struct Work {
+pub struct WorkDir {
     folder: PathBuf,
     /// The open directory, which holds the lock.
     _place: File,
     done: bool,
 }
 
-impl Work {
+impl WorkDir {
     /// Creates and locks a work directory, and deletes whatever an earlier command left in it.
     ///
     /// # Errors
@@ -87,7 +87,7 @@ impl Work {
     }
 }
 
-impl Drop for Work {
+impl Drop for WorkDir {
     fn drop(&mut self) {
         if self.done {
             return;

@@ -13,8 +13,8 @@ use quorate_util::files::{self, FileError};
 
 use super::{RestorerError, Result, load_until_switch, newest_backup, programs};
 use crate::process::{
-    Members, ProcessPlatform, binaries::Binaries, cluster_dir::Folder, restore, state::RecordFile,
-    work_dir::Work,
+    Members, ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, restore, state::RecordFile,
+    work_dir::WorkDir,
 };
 
 /// The first port to try if neither the user nor an existing member determines it.
@@ -25,7 +25,7 @@ pub const DEFAULT_PORT: u16 = 2379;
 #[derive(Debug, Clone, Copy)]
 pub struct Cluster<'a> {
     /// The cluster directory.
-    pub dir: &'a Folder,
+    pub dir: &'a ClusterDir,
     /// The cluster record, with the spec that the new member gets.
     pub record: &'a RecordFile,
     /// The etcd binaries from `--etcd`.
@@ -46,7 +46,7 @@ pub enum Data {
 /// Data that has been loaded into a new member. It is deleted on drop.
 #[derive(Debug)]
 pub struct Loaded {
-    work: Work,
+    work: WorkDir,
     /// The result of the restore.
     pub restored: Restored,
 }
@@ -62,7 +62,7 @@ impl Cluster<'_> {
     pub async fn survivors(
         &self,
         named: Option<&str>,
-        work: &Work,
+        work: &WorkDir,
         on_progress: OnProgress<'_>,
         on_unusable: &dyn Fn(&MemberName, &RestorerError),
     ) -> Result<Survivors<Data>> {
@@ -97,7 +97,7 @@ impl Cluster<'_> {
     pub async fn stop_survivor(
         &self,
         name: MemberName,
-        work: &Work,
+        work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Origin> {
         members(self.dir).stop_all().await?;
@@ -108,7 +108,7 @@ impl Cluster<'_> {
     async fn snapshot(
         &self,
         name: &MemberName,
-        work: &Work,
+        work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Salvaged> {
         let programs = programs(self.record, &Binaries::find(self.etcd).await?)?;
@@ -145,7 +145,7 @@ impl Loaded {
     ///
     /// # Errors
     /// See [`restore::switch`].
-    pub async fn switch(self, dir: &Folder) -> Result<(Restored, Option<PathBuf>)> {
+    pub async fn switch(self, dir: &ClusterDir) -> Result<(Restored, Option<PathBuf>)> {
         // The directory stays locked until it is renamed, or another command would take it for abandoned.
         let former = restore::switch(&members(dir), self.work.folder()).await?;
         self.work.keep();
@@ -156,7 +156,7 @@ impl Loaded {
     ///
     /// # Errors
     /// Returns an error if the cluster directory is not writable.
-    pub fn hand_over(self, dir: &Folder) -> Result<(Restored, Handover<'_>)> {
+    pub fn hand_over(self, dir: &ClusterDir) -> Result<(Restored, Handover<'_>)> {
         files::rename(self.work.folder(), &dir.restore_request())?;
         self.work.keep();
         Ok((self.restored, Handover(dir)))
@@ -165,7 +165,7 @@ impl Loaded {
 
 /// A request to the running `up` to switch to loaded data.
 #[derive(Debug)]
-pub struct Handover<'a>(&'a Folder);
+pub struct Handover<'a>(&'a ClusterDir);
 
 impl Handover<'_> {
     /// Returns whether `up` has switched.
@@ -196,15 +196,15 @@ impl Handover<'_> {
 }
 
 /// Returns the highest revision in the last status that `up` wrote.
-pub fn last_revision(dir: &Folder) -> Option<i64> {
+pub fn last_revision(dir: &ClusterDir) -> Option<i64> {
     files::read_yaml::<ClusterStatus>(&dir.status()).ok()??.revision
 }
 
-fn members(dir: &Folder) -> Members {
+fn members(dir: &ClusterDir) -> Members {
     Members::new(dir.clone(), Binaries::default())
 }
 
-async fn observe(dir: &Folder) -> Result<World> {
+async fn observe(dir: &ClusterDir) -> Result<World> {
     let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
     Ok(look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }

@@ -9,7 +9,7 @@ pub mod on_hosts;
 use futures::future::OptionFuture;
 use quorate_api::validate;
 use quorate_backup::{
-    Programs, RestoreError, SalvageError, ToolError, store::StoreError, survivors::NoSuchSurvivor,
+    EtcdBinaries, RestoreError, SalvageError, ToolError, store::StoreError, survivors::NoSuchSurvivor,
 };
 use quorate_plan::{
     EtcdVersion, World,
@@ -86,11 +86,11 @@ pub fn desired_version(cluster: &RecordFile) -> Result<EtcdVersion> {
 ///
 /// # Errors
 /// Returns an error if the spec is invalid or a binary is missing.
-pub fn programs(cluster: &RecordFile, binaries: &Binaries) -> Result<Programs> {
+pub fn programs(cluster: &RecordFile, binaries: &Binaries) -> Result<EtcdBinaries> {
     let version = desired_version(cluster)?;
     let etcd =
         binaries.get(version).ok_or_else(|| RestorerError::MissingBinary(binaries.missing(version)))?;
-    Ok(Programs::beside(etcd)?)
+    Ok(EtcdBinaries::beside(etcd)?)
 }
 
 /// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.

@@ -18,7 +18,7 @@ use crate::{
         admin::{Admin, losses},
         stored_state::{HostEntry, Replica},
     },
-    process::{binaries::Binaries, work_dir::Work},
+    process::{binaries::Binaries, work_dir::WorkDir},
 };
 
 /// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner
@@ -120,7 +120,7 @@ impl<'a> Cluster<'a> {
             }
             Data::Backup(origin) => {
                 let programs = programs(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
-                let work = Work::begin(admin.folder.scratch())?;
+                let work = WorkDir::begin(admin.folder.scratch())?;
                 let (Fetched { file, mut notes, newest }, parent) =
                     origin.fetch_with_parent(&programs, work.folder(), on_progress).await?;
                 if replica.register.cluster.record.cluster_id.is_none()

@@ -21,7 +21,7 @@ use super::{
     cluster::Cluster,
     error::{AdminError, of_call},
 };
-use crate::{api_server::writes::ApiWriter, certificates::SecretView, labels, render::Held};
+use crate::{api_server::writes::ApiWriter, certificates::SecretView, labels, render::SecretData};
 
 /// How many lines [`Server::log_tail`] requests.
 const TAIL_LINES: i64 = 10_000;
@@ -265,7 +265,7 @@ impl Server {
     }
 
     /// Returns the contents of a Secret, which are empty if the Secret does not exist.
-    pub async fn secret(&self, name: &str) -> Result<Held, AdminError> {
+    pub async fn secret(&self, name: &str) -> Result<SecretData, AdminError> {
         let what = format!("cannot read Secret {name} in namespace {}", self.namespace);
         let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&what))?;
         Ok(found.map(|secret| SecretView::of(secret).held).unwrap_or_default())

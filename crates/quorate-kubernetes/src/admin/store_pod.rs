@@ -17,7 +17,7 @@ use super::{
 use crate::{
     controllers::backup::{PodProgress, progress},
     labels,
-    render::{self, StoreTask, Surroundings},
+    render::{self, RenderContext, StoreTask},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -113,7 +113,7 @@ impl<'s> StorePod<'s> {
         let member_image = self.operator_image(cluster, &members).await?.ok_or_else(unknown)?;
         // The Pod connects to no member, so it needs no DNS domain.
         let around =
-            Surroundings { namespace: namespace.clone(), cluster_domain: String::new(), member_image };
+            RenderContext { namespace: namespace.clone(), cluster_domain: String::new(), member_image };
         let members: Vec<_> = members.iter().collect();
         let pod = render::store_pod(task, store, template, &members, &around).ok_or_else(unknown)?;
         let mut pod = pod.map_err(|error| AdminError::Refused(error.to_string()))?;

@@ -9,7 +9,7 @@ use quorate_plan::{MemberName, status::ClusterStatus};
 use super::writes::ApiWriter;
 use crate::{
     cache::{
-        cached::{ClaimView, ClusterView, MemberView, PodView},
+        cached::{ClusterView, MemberView, PodView, PvcView},
         store::Key,
     },
     error::KubernetesError,
@@ -113,12 +113,12 @@ impl ClusterObjects {
     }
 
     /// Returns the PVC of a member.
-    pub fn claim(&self, member: &str) -> Option<Arc<ClaimView>> {
+    pub fn claim(&self, member: &str) -> Option<Arc<PvcView>> {
         self.writer.stores.claims.get(&self.namespace, member)
     }
 
     /// Returns the PVCs labeled with this cluster's name, including those left by a previous cluster.
-    pub fn claims(&self) -> Vec<Arc<ClaimView>> {
+    pub fn claims(&self) -> Vec<Arc<PvcView>> {
         self.writer.stores.claims.of_cluster(&self.namespace, &self.name)
     }
 }

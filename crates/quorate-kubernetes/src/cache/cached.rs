@@ -75,14 +75,14 @@ pub struct ContainerView {
     /// The reason and message, if the container is waiting.
     pub waiting: Option<(String, String)>,
     /// The most recent termination.
-    pub ended: Option<Ended>,
+    pub ended: Option<Termination>,
     /// The restart count.
     pub restarts: u32,
 }
 
 /// The termination of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ended {
+pub struct Termination {
     /// When the container exited.
     pub at: Option<Timestamp>,
     /// The exit code.
@@ -149,7 +149,7 @@ fn view(status: &ContainerStatus) -> ContainerView {
     ContainerView {
         running: status.state.running.as_ref().and_then(|running| running.started_at),
         waiting: status.state.waiting.as_ref().map(|one| (one.reason.clone(), one.message.clone())),
-        ended: ended.map(|end| Ended {
+        ended: ended.map(|end| Termination {
             at: end.finished_at,
             code: end.exit_code,
             reason: end.reason.clone(),
@@ -166,14 +166,14 @@ fn controller(meta: &kube::core::ObjectMeta) -> Option<String> {
 
 /// The cached part of a PVC.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ClaimView {
+pub struct PvcView {
     /// The PVC's name, UID and resourceVersion.
     pub identity: Identity,
     /// The UID of the EtcdCluster that the PVC was created for.
     pub cluster_uid: Option<String>,
     /// The creation time.
     pub created: Option<Timestamp>,
-    /// `Pending`, `Bound` or `Lost`.
+    /// `Pending`, `Bound` or `LeadershipLost`.
     pub phase: String,
     /// The name of the bound PV.
     pub volume: Option<String>,
@@ -199,7 +199,7 @@ pub struct ClaimView {
     pub fingerprint: Option<String>,
 }
 
-impl ClaimView {
+impl PvcView {
     /// Returns whether the PVC was created for a different cluster. A PVC without a cluster UID has only lost
     /// its label, so it does not count.
     pub fn is_of_another(&self, cluster_uid: &str) -> bool {
@@ -386,7 +386,7 @@ macro_rules! view {
         })*
     };
 }
-view!(PodView, ClaimView, ObjectView, MemberEntry, ClusterView, BackupView);
+view!(PodView, PvcView, ObjectView, MemberEntry, ClusterView, BackupView);
 
 #[cfg(test)]
 mod tests {

@@ -126,7 +126,7 @@ pub struct ClaimResources {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct ClaimStatus {
-    /// `Pending`, `Bound` or `Lost`.
+    /// `Pending`, `Bound` or `LeadershipLost`.
     pub phase: String,
     pub capacity: BTreeMap<String, String>,
 }

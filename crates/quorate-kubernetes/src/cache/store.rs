@@ -341,16 +341,16 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Clone, PartialEq)]
-    struct Thing(Identity);
+    struct TestObject(Identity);
 
-    impl View for Thing {
+    impl View for TestObject {
         fn identity(&self) -> &Identity {
             &self.0
         }
     }
 
-    fn thing(name: &str, uid: &str, version: u64) -> Thing {
-        Thing(Identity {
+    fn thing(name: &str, uid: &str, version: u64) -> TestObject {
+        TestObject(Identity {
             namespace: "ns".into(),
             name: name.into(),
             uid: uid.into(),
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn objects_are_indexed_by_their_current_cluster_label() {
-        let store = Store::<Thing>::default();
+        let store = Store::<TestObject>::default();
         let names = |cluster: &str| -> Vec<_> {
             store.of_cluster("ns", cluster).iter().map(|object| object.0.name.clone()).collect()
         };

@@ -75,28 +75,28 @@ impl View for UserView {
 
 /// The `spec.password` and `spec.secret` of an EtcdUser.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct UserForm {
+pub(crate) struct CredentialSpec {
     pub password: Option<UserPassword>,
     pub secret: UserSecret,
 }
 
 /// The forms of the users that have set one, by UID, each with the generation that it was read from.
 #[derive(Debug, Default)]
-pub(crate) struct UserForms(Mutex<BTreeMap<String, (Option<i64>, UserForm)>>);
+pub(crate) struct CredentialSpecs(Mutex<BTreeMap<String, (Option<i64>, CredentialSpec)>>);
 
-impl UserForms {
+impl CredentialSpecs {
     /// Records the form of an EtcdUser, and returns its view. A cached view is thus never newer than its form.
     pub fn learn(&self, user: EtcdUser) -> UserView {
         let (password, secret) = (user.spec.password.clone(), user.spec.secret.clone().unwrap_or_default());
-        let (form, view, mut all) = (UserForm { password, secret }, UserView::of(user), self.0.lock());
+        let (form, view, mut all) = (CredentialSpec { password, secret }, UserView::of(user), self.0.lock());
         let known = all.get(&view.identity.uid);
-        if known.map_or(form != UserForm::default(), |(generation, _)| *generation < view.generation) {
+        if known.map_or(form != CredentialSpec::default(), |(generation, _)| *generation < view.generation) {
             all.insert(view.identity.uid.clone(), (view.generation, form));
         }
         view
     }
 
-    pub fn of(&self, user: &UserView) -> UserForm {
+    pub fn of(&self, user: &UserView) -> CredentialSpec {
         self.0.lock().get(&user.identity.uid).map(|(_, form)| form.clone()).unwrap_or_default()
     }
 

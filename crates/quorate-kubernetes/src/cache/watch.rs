@@ -17,13 +17,13 @@ use quorate_api::{
     EtcdCluster, EtcdMember,
     added::{self, Extended},
 };
-use quorate_telemetry::last_error::Complaint;
+use quorate_telemetry::last_error::LastError;
 use serde::de::DeserializeOwned;
 use tokio::{sync::mpsc, task::JoinSet};
 use tracing::{debug, warn};
 
 use super::{
-    cached::{ClaimView, ClusterView, MemberEntry, MemberView, ObjectView, PodView},
+    cached::{ClusterView, MemberEntry, MemberView, ObjectView, PodView, PvcView},
     store::{Entry, Identity, Store, View},
 };
 use crate::labels;
@@ -41,7 +41,7 @@ pub struct Stores {
     /// The members' Pods.
     pub pods: Store<PodView>,
     /// The members' PVCs.
-    pub claims: Store<ClaimView>,
+    pub claims: Store<PvcView>,
     /// The clusters' Services.
     pub services: Store<ObjectView>,
     /// The clusters' PodDisruptionBudgets.
@@ -106,7 +106,7 @@ pub fn start(
         let (all, own) = (None, Some(labels::CLUSTER));
         tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
         tasks.spawn(of_member().follow("Pod", own, PodView::of, |stores| &stores.pods));
-        tasks.spawn(of_member().follow("PersistentVolumeClaim", own, ClaimView::of, |stores| &stores.claims));
+        tasks.spawn(of_member().follow("PersistentVolumeClaim", own, PvcView::of, |stores| &stores.claims));
         let services = ObjectView::of::<Service>;
         tasks.spawn(of_cluster().follow("Service", own, services, |stores| &stores.services));
         let budgets = ObjectView::of::<PodDisruptionBudget>;
@@ -207,7 +207,7 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
     let label_selector = label.map(str::to_owned);
     let config = watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
     let mut events = watcher(api, config).default_backoff().boxed();
-    let (mut list, mut listed, mut complaint) = (Vec::new(), false, Complaint::default());
+    let (mut list, mut listed, mut complaint) = (Vec::new(), false, LastError::default());
     while let Some(event) = events.next().await {
         match event {
             Ok(watcher::Event::Init) => {

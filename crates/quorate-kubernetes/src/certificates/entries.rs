@@ -5,7 +5,7 @@ use quorate_member::guard::protocol::{authorities_file, certificate_file, key_fi
 use quorate_pki::SecretKey;
 use quorate_plan::Side;
 
-use crate::render::Held;
+use crate::render::SecretData;
 
 /// The entry names of a certificate, its private key and the CA bundle.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +22,7 @@ impl EntryNames {
     }
 
     /// Reads the three entries. Returns `None` if any is missing.
-    pub(super) fn of(self, held: &Held) -> Option<Identity> {
+    pub(super) fn of(self, held: &SecretData) -> Option<Identity> {
         Some(Identity {
             certificate: held.get(self.certificate)?.clone(),
             key: SecretKey::new(held.get(self.key)?.as_str()),

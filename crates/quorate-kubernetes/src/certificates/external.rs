@@ -11,7 +11,7 @@ use quorate_plan::{Side, certificates::LeafFacts};
 use super::{ClusterCertificates, source::CertificateSource};
 use crate::{
     labels,
-    render::{self, Held},
+    render::{self, SecretData},
 };
 
 impl ClusterCertificates<'_> {
@@ -78,7 +78,7 @@ impl ClusterCertificates<'_> {
     async fn external_clients(
         &self,
         name: &str,
-        members: &Held,
+        members: &SecretData,
         remedy: &str,
         age: Duration,
     ) -> Result<(LeafFacts, Issued), String> {
@@ -99,7 +99,7 @@ impl ClusterCertificates<'_> {
     }
 
     /// Returns the entries of an external Secret. A Secret that the operator manages is an error.
-    async fn external_secret(&self, name: &str, age: Duration) -> Result<Option<Held>, String> {
+    async fn external_secret(&self, name: &str, age: Duration) -> Result<Option<SecretData>, String> {
         let cluster = self.cluster.name_any();
         let issued = Side::ALL.map(|side| labels::issued_secret(&cluster, side));
         // The Secrets that cert-manager issues carry the cluster's UID label too.

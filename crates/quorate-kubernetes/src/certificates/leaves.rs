@@ -10,7 +10,7 @@ use quorate_pki::{self as pki, Authorities, Entries, Issued, Request, SecretKey}
 use quorate_plan::{
     Side, Sides,
     auth::CLIENT,
-    certificates::{Kept, Leaf, LeafFacts},
+    certificates::{Leaf, LeafFacts, StoredCertificate},
     transport::{AuthorityId, Listen},
 };
 
@@ -18,7 +18,7 @@ use super::{
     entries::{CLIENT_ENTRIES, EntryNames},
     source::CertificateSource,
 };
-use crate::{error::LeafError, render::Held};
+use crate::{error::LeafError, render::SecretData};
 
 /// Returns the sides (peer, client) on which a member listens with TLS.
 pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
@@ -31,7 +31,7 @@ pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
 /// the same bundle as before.
 pub(super) fn of_member(
     member: &EtcdMember,
-    held: &Held,
+    held: &SecretData,
     known: &Sides<CertificateSource>,
     names: impl Fn(Side) -> Vec<String>,
     now: Timestamp,
@@ -60,7 +60,7 @@ pub(super) fn of_member(
 
 /// Returns the entries to write to the client Secret. The result is empty if the Secret is up to date.
 pub(super) fn of_clients(
-    held: &Held,
+    held: &SecretData,
     source: &CertificateSource,
     now: Timestamp,
     life: Duration,
@@ -94,7 +94,7 @@ pub(super) fn of_clients(
 fn issue_if_due(
     side: Side,
     files: EntryNames,
-    held: &Held,
+    held: &SecretData,
     source: &CertificateSource,
     request: &Request,
     now: Timestamp,
@@ -103,7 +103,7 @@ fn issue_if_due(
     let kept = kept(held, files, &source.authorities);
     let Some(issuer) = source.authorities.issuer() else {
         return match kept {
-            Kept::Leaf(_) => Ok(Entries::new()),
+            StoredCertificate::Leaf(_) => Ok(Entries::new()),
             _ => Err(LeafError::NobodySigns(side)),
         };
     };
@@ -120,7 +120,7 @@ fn issue_if_due(
 fn copy_external(
     side: Side,
     files: EntryNames,
-    held: &Held,
+    held: &SecretData,
     source: &CertificateSource,
     (facts, issued): &(LeafFacts, Issued),
 ) -> Result<Entries, LeafError> {
@@ -137,9 +137,13 @@ fn copy_external(
 }
 
 /// Keeps the current certificate until every member trusts `issuer`. Fails if there is no usable one.
-fn keep_until_trusted(kept: &Kept, side: Side, issuer: &AuthorityId) -> Result<Entries, LeafError> {
+fn keep_until_trusted(
+    kept: &StoredCertificate,
+    side: Side,
+    issuer: &AuthorityId,
+) -> Result<Entries, LeafError> {
     match kept {
-        Kept::Leaf(_) => Ok(Entries::new()),
+        StoredCertificate::Leaf(_) => Ok(Entries::new()),
         _ => Err(LeafError::NotTrusted { side, id: issuer.clone() }),
     }
 }
@@ -151,7 +155,7 @@ fn certificate_entries(files: EntryNames, issued: &Issued) -> Entries {
     ])
 }
 
-fn kept(held: &Held, files: EntryNames, authorities: &Authorities) -> Kept {
+fn kept(held: &SecretData, files: EntryNames, authorities: &Authorities) -> StoredCertificate {
     let key = held.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
     let former = held.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
@@ -183,7 +187,7 @@ fn bundle<'a>(
 /// Returns a member's peer or client certificate as the planner sees it.
 pub(super) fn observe_member_leaf(
     holder: &str,
-    held: &Held,
+    held: &SecretData,
     side: Side,
     authorities: &Authorities,
 ) -> Option<Leaf> {
@@ -191,7 +195,7 @@ pub(super) fn observe_member_leaf(
 }
 
 /// Returns the certificate in the client Secret as the planner sees it.
-pub(super) fn observe_client_leaf(held: &Held, authorities: &Authorities) -> Option<Leaf> {
+pub(super) fn observe_client_leaf(held: &SecretData, authorities: &Authorities) -> Option<Leaf> {
     pki::in_use(&kept(held, CLIENT_ENTRIES, authorities), CLIENT)
 }
 

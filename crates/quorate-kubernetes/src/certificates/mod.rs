@@ -46,7 +46,7 @@ use super::{
     cache::{cached::MemberView, store::Key},
     error::KubernetesError,
     labels,
-    render::{self, Held},
+    render::{self, SecretData},
 };
 
 /// Access to the certificate Secrets of one cluster.
@@ -168,7 +168,7 @@ impl ClusterCertificates<'_> {
         &self,
         found: Option<&SecretView>,
         entries: Entries,
-        make: impl FnOnce(Held) -> Secret,
+        make: impl FnOnce(SecretData) -> Secret,
     ) -> Result<(), KubernetesError> {
         match found {
             _ if entries.is_empty() => Ok(()),
@@ -287,7 +287,7 @@ mod tests {
         ] {
             let (cluster_uid, owner) = (label.map(str::to_owned), owner.map(str::to_owned));
             let secret =
-                SecretView { identity: Identity::default(), cluster_uid, owner, held: Held::default() };
+                SecretView { identity: Identity::default(), cluster_uid, owner, held: SecretData::default() };
             assert_eq!(is_own(&secret, "c"), expected, "{case}");
         }
     }

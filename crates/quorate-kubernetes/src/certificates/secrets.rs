@@ -18,11 +18,11 @@ use crate::{
     api_server::writes::ApiWriter,
     cache::{
         store::{Identity, Key},
-        users::UserForms,
+        users::CredentialSpecs,
     },
     error::CallError,
     labels,
-    render::Held,
+    render::SecretData,
 };
 
 /// The maximum age of a cached Secret in a cluster's reconcile pass.
@@ -44,7 +44,7 @@ pub struct SecretView {
     /// The UID of the Secret's first owner.
     pub owner: Option<String>,
     /// The entries that are valid UTF-8.
-    pub held: Held,
+    pub held: SecretData,
 }
 
 impl fmt::Debug for SecretView {
@@ -75,13 +75,13 @@ pub struct Secrets {
     /// The result of each read or write, with its time. `None` records that the Secret does not exist.
     cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
     /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
-    pub(crate) forms: UserForms,
+    pub(crate) forms: CredentialSpecs,
 }
 
 impl Secrets {
     /// Creates an empty cache.
     pub fn new(writer: ApiWriter) -> Self {
-        Self { writer, cache: Mutex::default(), forms: UserForms::default() }
+        Self { writer, cache: Mutex::default(), forms: CredentialSpecs::default() }
     }
 
     /// Returns the named Secret, from the cache if it was read less than `age` ago.

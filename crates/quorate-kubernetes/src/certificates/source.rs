@@ -13,7 +13,7 @@ use quorate_plan::{
 };
 
 use super::{ClusterCertificates, entries::EntryNames};
-use crate::{cache::cached::MemberView, render::Held};
+use crate::{cache::cached::MemberView, render::SecretData};
 
 /// The source of the certificates of one side (peer or client).
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl CertificateSource {
     }
 
     /// Returns whether a member's Secret lacks the external certificate although every member trusts its CA.
-    pub(super) fn needs_external_copy(&self, held: &Held, side: Side) -> bool {
+    pub(super) fn needs_external_copy(&self, held: &SecretData, side: Side) -> bool {
         let Some((facts, issued)) = &self.members else { return false };
         let same =
             EntryNames::of_member(side).of(held).is_some_and(|own| own.certificate == issued.certificate);

@@ -14,7 +14,7 @@ use super::{CACHE_TTL, ClusterCertificates, SecretView, Secrets};
 use crate::{
     cache::users::UserView,
     labels::{self, restore_of},
-    render::{self, Held},
+    render::{self, SecretData},
 };
 
 /// The maximum age of a cached Secret with a user's password.
@@ -164,7 +164,7 @@ impl ClusterCertificates<'_> {
 }
 
 /// Returns the changes that update a user's Secret. Keys that someone else may have added are kept.
-fn changes(user: &UserCredentials<'_>, held: &Held, mut desired: Held, is_tls: bool) -> Entries {
+fn changes(user: &UserCredentials<'_>, held: &SecretData, mut desired: SecretData, is_tls: bool) -> Entries {
     // The type of a Secret is immutable, and this type requires both keys.
     for file in ["tls.crt", "tls.key"].into_iter().filter(|_| is_tls) {
         if let Some(text) = desired.get(user.name_of(file)).or(held.get(file)).cloned() {

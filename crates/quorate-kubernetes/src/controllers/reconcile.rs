@@ -22,7 +22,7 @@ use kube::{
 };
 use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
-use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 use tokio::sync::mpsc;
 use tracing::{Instrument, info_span, warn};
 
@@ -77,7 +77,7 @@ impl<'c> Controller<'c> {
         let (scheduled, mut writer) = reflector::store::<Request>();
         writer.apply_watcher_event(&Event::InitDone);
         let (writer, waiting) = (&Mutex::new(writer), &Mutex::new(HashMap::new()));
-        let failures = &Mutex::new(HashMap::<Key, (u32, Complaint)>::new());
+        let failures = &Mutex::new(HashMap::<Key, (u32, LastError)>::new());
         let requeue = move |key: &Key, delay: Duration| {
             writer.lock().apply_watcher_event(&Event::Apply(request(key)));
             Action::requeue(delay)

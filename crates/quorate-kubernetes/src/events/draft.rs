@@ -68,7 +68,7 @@ pub struct EventDraft {
 
 /// The state that prevents duplicate Events for one cluster. It affects only Events, never decisions.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct Reported {
     initialized: bool,
     /// Whether the start of the bootstrap was reported.
     begun: bool,
@@ -78,7 +78,7 @@ pub struct Told {
     failure: Option<String>,
 }
 
-impl Told {
+impl Reported {
     /// Returns the Events for a pass that changed the status from `previous` to `status`. `outcomes` holds
     /// the steps that were attempted.
     pub fn events(

@@ -23,14 +23,14 @@ use quorate_plan::{Decision, status::ClusterStatus};
 pub struct EventRecorder {
     sender: EventSender,
     regarding: ObjectReference,
-    told: draft::Told,
+    told: draft::Reported,
 }
 
 impl EventRecorder {
     /// Creates a recorder for the object `regarding`. The reference must include the UID, which
     /// `kubectl describe` uses to find Events.
     pub fn new(sender: EventSender, regarding: ObjectReference) -> Self {
-        Self { sender, regarding, told: draft::Told::default() }
+        Self { sender, regarding, told: draft::Reported::default() }
     }
 
     /// Records the Events for one pass, from the status before and after it, the decision, and the outcomes

@@ -66,11 +66,11 @@ pub struct Sender {
     instance: String,
     metrics: Arc<Metrics>,
     queued: mpsc::Receiver<QueuedEvent>,
-    known: HashMap<(Option<String>, EventDraft), Known>,
+    known: HashMap<(Option<String>, EventDraft), SentEvent>,
 }
 
 /// A recently sent Event.
-struct Known {
+struct SentEvent {
     name: String,
     count: i32,
     last: Instant,
@@ -125,7 +125,7 @@ impl Sender {
         let object = render(event, &self.instance);
         let name = object.metadata.name.clone().unwrap_or_default();
         api.create(&PostParams::default(), &object).await?;
-        self.known.insert(key, Known { name, count: 1, last: now });
+        self.known.insert(key, SentEvent { name, count: 1, last: now });
         Ok(())
     }
 }

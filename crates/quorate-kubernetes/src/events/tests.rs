@@ -7,7 +7,7 @@ use quorate_plan::{
 
 use super::{
     Kind, Outcome,
-    draft::{EventDraft, Told},
+    draft::{EventDraft, Reported},
 };
 
 /// Builds a status. Conditions are written as `Kind=Status/Reason`.
@@ -94,7 +94,7 @@ fn creating_a_cluster_produces_two_events() {
         (Decision::Settled, status(true, None, &SERVING)),
         (Decision::Settled, status(true, None, &SERVING)),
     ];
-    let (mut told, mut before, mut events) = (Told::default(), None, Vec::new());
+    let (mut told, mut before, mut events) = (Reported::default(), None, Vec::new());
     for (decision, after) in passes {
         events.extend(told.events(before.as_ref(), &after, &decision, &done(decision.steps())));
         before = Some(after);
@@ -133,7 +133,7 @@ fn a_condition_change_is_reported_once() {
     ];
     for (before, after, expected) in cases {
         let (before, after) = (status(true, None, before), status(true, None, after));
-        let events = Told::default().events(Some(&before), &after, &Decision::Settled, &[]);
+        let events = Reported::default().events(Some(&before), &after, &Decision::Settled, &[]);
         let events: Vec<_> = events.iter().map(|one| (one.kind, &*one.reason)).collect();
         assert_eq!(events, expected, "{before:#?} -> {after:#?}");
     }
@@ -163,7 +163,7 @@ fn significant_steps_are_reported_and_preparations_are_not() {
         ),
     ] {
         let decision = act(kind, "because", &steps);
-        let events = Told::default().events(Some(&serving), &serving, &decision, &done(&steps));
+        let events = Reported::default().events(Some(&serving), &serving, &decision, &done(&steps));
         let notes: Vec<_> = events.iter().map(|one| (&*one.reason, &*one.note)).collect();
         assert_eq!(notes, note.map(|note| (kind.name(), note)).into_iter().collect::<Vec<_>>());
     }
@@ -174,7 +174,7 @@ fn an_abandoned_bootstrap_is_a_warning() {
     let forming = status(false, Some("Bootstrap"), &[]);
     let steps = [Step::Discard { name: name() }];
     let decision = act(OperationKind::Bootstrap, "it did not form in 60 s", &steps);
-    let events = Told::default().events(Some(&forming), &forming, &decision, &done(&steps));
+    let events = Reported::default().events(Some(&forming), &forming, &decision, &done(&steps));
     assert_eq!(
         (events[0].kind, &*events[0].note),
         (Kind::Warning, "it did not form in 60 s (Discard demo-x)")
@@ -186,7 +186,7 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
     let serving = status(true, None, &SERVING);
     let (remove, discard) =
         (Step::Remove { id: MemberId(1), name: "demo-x".into() }, Step::Discard { name: name() });
-    let mut told = Told::default();
+    let mut told = Reported::default();
     let mut pass = |error: Option<&str>| {
         let outcomes = [
             Outcome { step: remove.clone(), error: None },

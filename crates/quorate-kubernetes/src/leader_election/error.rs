@@ -4,7 +4,7 @@ use super::{DEADLINE, REQUEST_TIMEOUT};
 
 /// The reason that this replica is no longer the leader.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Lost {
+pub enum LeadershipLost {
     /// The Lease no longer names this replica as its holder.
     #[error("Lease {lease} is no longer held by this replica (current holder: {by:?})")]
     Taken {

@@ -32,10 +32,10 @@ use tracing::{debug, info, warn};
 
 use self::error::{CallError, call_error};
 pub use self::{
-    error::Lost,
+    error::LeadershipLost,
     verdict::{Record, Verdict, evaluate},
 };
-use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 /// How long a Lease is valid after its last renewal.
 pub const TERM: Duration = Duration::from_secs(15);
@@ -60,19 +60,19 @@ pub struct Elector {
     name: String,
     me: String,
     metrics: Arc<Metrics>,
-    seen: Option<Seen>,
+    seen: Option<ObservedLease>,
     /// Whether `seen` may be outdated, so that the Lease must be read before the next write.
     stale: bool,
     /// When the last successful write that acquired or renewed the Lease was sent.
     renewed: Option<Instant>,
     /// Whether any write by this replica may have acquired the Lease.
     touched: bool,
-    complaint: Complaint,
+    complaint: LastError,
     pauses: u64,
 }
 
 /// The last observed state of the Lease.
-struct Seen {
+struct ObservedLease {
     record: Record,
     /// When this state was first observed.
     at: Instant,
@@ -93,7 +93,7 @@ impl Elector {
             stale: true,
             renewed: None,
             touched: false,
-            complaint: Complaint::default(),
+            complaint: LastError::default(),
             pauses: 0,
         }
     }
@@ -117,10 +117,10 @@ impl Elector {
     }
 
     /// Renews the Lease until leadership is lost. The caller must then stop all leader work immediately.
-    pub async fn hold(&mut self) -> Lost {
+    pub async fn hold(&mut self) -> LeadershipLost {
         let lost = loop {
             let Some(deadline) = self.renewed.map(|at| at + DEADLINE) else {
-                break Lost::NotHeld(self.label());
+                break LeadershipLost::NotHeld(self.label());
             };
             // A suspended process resumes here after the deadline, with or without a response.
             let late = Instant::now() >= deadline;
@@ -129,7 +129,7 @@ impl Elector {
                 Ok(Ok(())) if !late => {}
                 _ => {
                     let why = self.complaint.settle().unwrap_or_else(|| "no response".to_owned());
-                    break Lost::NotRenewed { lease: self.label(), why };
+                    break LeadershipLost::NotRenewed { lease: self.label(), why };
                 }
             }
         };
@@ -143,7 +143,7 @@ impl Elector {
     ///
     /// # Errors
     /// Returns the reason that leadership was lost.
-    pub async fn lead<F: Future>(&mut self, work: F) -> Result<F::Output, Lost> {
+    pub async fn lead<F: Future>(&mut self, work: F) -> Result<F::Output, LeadershipLost> {
         let mut work = pin!(work);
         tokio::select! {
             biased;
@@ -187,7 +187,7 @@ impl Elector {
     async fn try_release(&mut self) -> Result<(), CallError> {
         self.read().await?;
         match &self.seen {
-            Some(Seen { record, version: Some(version), .. }) if record.holder() == self.me => {
+            Some(ObservedLease { record, version: Some(version), .. }) if record.holder() == self.me => {
                 let (spec, version) = (write::release(record, Timestamp::now()), version.clone());
                 self.patch(&spec, &version).await.map(|_| ())
             }
@@ -214,7 +214,7 @@ impl Elector {
         }
     }
 
-    async fn renew_when_due(&mut self) -> Result<(), Lost> {
+    async fn renew_when_due(&mut self) -> Result<(), LeadershipLost> {
         if let Some(at) = self.renewed {
             sleep_until(at + PERIOD).await;
         }
@@ -236,7 +236,7 @@ impl Elector {
 
     /// Renews the Lease once. After a failure, reads the Lease first, because the failed write or another
     /// replica's write may have been applied.
-    async fn renew(&mut self) -> Result<Result<(), CallError>, Lost> {
+    async fn renew(&mut self) -> Result<Result<(), CallError>, LeadershipLost> {
         if self.stale
             && let Err(error) = self.read().await
         {
@@ -244,8 +244,8 @@ impl Elector {
         }
         match &self.seen {
             // Leadership is lost even if the holder is empty: another replica may have led in between.
-            Some(Seen { record, version: Some(_), .. }) if record.holder() != self.me => {
-                Err(Lost::Taken { lease: self.label(), by: record.holder().to_owned() })
+            Some(ObservedLease { record, version: Some(_), .. }) if record.holder() != self.me => {
+                Err(LeadershipLost::Taken { lease: self.label(), by: record.holder().to_owned() })
             }
             _ => Ok(self.claim().await),
         }
@@ -303,7 +303,7 @@ impl Elector {
         let version = lease.metadata.resource_version;
         match &mut self.seen {
             Some(seen) if seen.record == record => seen.version = version,
-            seen => *seen = Some(Seen { record, at: Instant::now(), version }),
+            seen => *seen = Some(ObservedLease { record, at: Instant::now(), version }),
         }
     }
 

@@ -9,7 +9,7 @@ use quorate_engine::{Observed, Platform};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, Recipe, Ruling, Side, Step, Transport, World, auth::AuthStore,
+    Admission, ClusterId, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World, auth::AuthStore,
     join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
@@ -25,7 +25,7 @@ use crate::{
     },
     error::KubernetesError,
     labels, render,
-    resources::adopt::{OverVolume, adopt},
+    resources::adopt::{AdoptedVolume, adopt},
 };
 
 impl Platform for KubernetesPlatform {
@@ -54,7 +54,7 @@ impl Platform for KubernetesPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &Recipe,
+        recipe: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> Result<(), KubernetesError> {
         let cluster = Effective::of(&self.objects)?.cluster;
@@ -74,7 +74,7 @@ impl Platform for KubernetesPlatform {
     ) -> Result<(), KubernetesError> {
         let effective = Effective::of(&self.objects)?;
         let desired = desired(&self.objects, &effective)?;
-        let over = OverVolume { desired: &desired, alone, transport };
+        let over = AdoptedVolume { desired: &desired, alone, transport };
         adopt(&self.objects, &self.shared.secrets, &effective.cluster, name, over).await
     }
 
@@ -115,7 +115,7 @@ impl Platform for KubernetesPlatform {
 
     /// Updates the EtcdMember, then deletes the Pod. A crash or a lost response in between leaves a Pod whose
     /// fingerprint does not match its EtcdMember, which the next pass detects.
-    async fn recreate(&self, name: &MemberName, recipe: &Recipe) -> Result<(), KubernetesError> {
+    async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<(), KubernetesError> {
         let cluster = Effective::of(&self.objects)?.cluster;
         let member = self.objects.existing_member(name)?;
         let spec = &member.object.spec;

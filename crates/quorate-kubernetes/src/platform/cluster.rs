@@ -18,7 +18,7 @@ use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
     cache::{store::Key, users::UserStore},
     certificates::{CertificateRequests, ClusterCertificates, Secrets},
-    render::Surroundings,
+    render::RenderContext,
     resources::update_in_place::InPlaceUpdates,
 };
 
@@ -46,8 +46,8 @@ pub struct Shared {
 
 impl Shared {
     /// Returns the operator settings that are needed to render Pods in a namespace.
-    pub(crate) fn surroundings(&self, namespace: &str) -> Surroundings {
-        Surroundings {
+    pub(crate) fn surroundings(&self, namespace: &str) -> RenderContext {
+        RenderContext {
             namespace: namespace.to_owned(),
             cluster_domain: self.cluster_domain.clone(),
             member_image: self.image.clone(),

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     api_server::cluster::ClusterObjects,
-    cache::cached::{ClaimView, MemberView},
+    cache::cached::{MemberView, PvcView},
     error::KubernetesError,
     labels, render,
 };
@@ -63,7 +63,7 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
 pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<Source> {
     let members = objects.members();
     // A PVC that is being deleted is only the remainder of an abandoned bootstrap attempt.
-    let left = |claim: &&Arc<ClaimView>| {
+    let left = |claim: &&Arc<PvcView>| {
         let member = members.iter().find(|member| member.identity.name == claim.identity.name);
         let over_data = |admission: &Admission| admission.is_over_data();
         let returns = |member: &Arc<MemberView>| member.object.spec.admission.as_ref().is_some_and(over_data);

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, EtcdMember, Kept, validate};
+use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, EtcdMember, PinnedDefaults, validate};
 use quorate_plan::EtcdOptions;
 
 use super::formed::{formed, record};
@@ -80,8 +80,9 @@ impl Effective {
 
 /// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
 pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
-    let kept = kept(objects)
-        .unwrap_or_else(|| record(cluster).join().map_or_else(Kept::of_new_cluster, Kept::of_join));
+    let kept = kept(objects).unwrap_or_else(|| {
+        record(cluster).join().map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
+    });
     EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(kept) }
 }
 
@@ -103,7 +104,7 @@ pub(super) fn check_added_fields(
 
 /// Returns the members' current values for the settings that a spec may omit. The newest version is used,
 /// because only some members run it during an upgrade.
-fn kept(objects: &ClusterObjects) -> Option<Kept> {
+fn kept(objects: &ClusterObjects) -> Option<PinnedDefaults> {
     let members = objects.members();
     let of_members = members.iter().map(|member| member.object.spec.version);
     // A PVC records its version even after the member's other objects are gone.
@@ -111,7 +112,7 @@ fn kept(objects: &ClusterObjects) -> Option<Kept> {
     let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
     let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
     let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
-    Some(Kept::of_members(
+    Some(PinnedDefaults::of_members(
         version,
         &oldest.map(|member| member.object.spec.options.clone()).unwrap_or_default(),
     ))
@@ -131,7 +132,7 @@ mod tests {
             "podTemplate": { "spec": { "priorityClassName": "high" } },
         });
         let model = EtcdMember::new("demo-a", serde_json::from_value(member).unwrap());
-        let core = cluster.spec.completed(Kept::of_members("3.5.35", &EtcdOptions::default()));
+        let core = cluster.spec.completed(PinnedDefaults::of_members("3.5.35", &EtcdOptions::default()));
         let effective = Effective::isolating(Arc::new(cluster), &core, is_formed.then_some(&model));
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     cache::{
-        cached::{ClaimView, MemberView},
+        cached::{MemberView, PvcView},
         store::Key,
     },
     error::KubernetesError,
@@ -183,7 +183,7 @@ fn recorded_restore(cluster: &EtcdCluster) -> Option<String> {
 }
 
 /// Returns the highest member serial that has been assigned.
-fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], claims: &[Arc<ClaimView>]) -> u64 {
+fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], claims: &[Arc<PvcView>]) -> u64 {
     let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse().ok());
     let of_members = members.iter().map(|member| member.object.spec.serial.cast_unsigned());
     let of_claims = claims.iter().filter_map(|claim| claim.serial);

@@ -9,8 +9,8 @@ use quorate_member::guard::protocol::{
     CLIENT_PORT, CLIENT_TLS_PORT, GuardReport, GuardState, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
 };
 use quorate_plan::{
-    Admission, ClusterState, Data, Desired, Drift, DriftCause, Incarnation, MemberName, PeerDomain, Process,
-    Recipe, Scheme, Snapshot, elapsed, hosts::Host, transport::Listen,
+    Admission, ClusterState, Data, Desired, Drift, DriftCause, Incarnation, MemberName, MemberTemplate,
+    PeerDomain, Process, Scheme, Snapshot, elapsed, hosts::Host, transport::Listen,
 };
 
 use super::{
@@ -19,10 +19,10 @@ use super::{
     formed::formed_with,
     guards,
     incarnation::{self, Facts},
-    volumes::{Whereabouts, fit},
+    volumes::{VolumeLocation, fit},
 };
 use crate::{
-    cache::cached::{ClaimView, MemberView, PodView},
+    cache::cached::{MemberView, PodView, PvcView},
     labels, render,
 };
 
@@ -111,7 +111,7 @@ impl KubernetesPlatform {
     ) -> ObservedMember {
         let name = &member.identity.name;
         let (pod, claim) = (self.objects.pod(name), self.objects.claim(name));
-        let Whereabouts { gone: volume_gone, node: volume_node } =
+        let VolumeLocation { gone: volume_gone, node: volume_node } =
             self.volumes.locate(&self.objects.writer, pod.as_deref(), claim.as_deref()).await;
         let node = pod.as_ref().and_then(|pod| pod.node.clone()).or(volume_node);
         let (answer, host) = self.ask_guard_and_node(pod.as_deref(), node.as_deref()).await;
@@ -206,11 +206,11 @@ impl KubernetesPlatform {
     }
 
     /// Describes a member of a formed cluster whose EtcdMember was deleted externally, but whose PVC remains.
-    pub(crate) fn orphan(&self, claim: &ClaimView, domain: &PeerDomain, desired: &Desired) -> Incarnation {
+    pub(crate) fn orphan(&self, claim: &PvcView, domain: &PeerDomain, desired: &Desired) -> Incarnation {
         let name = MemberName(claim.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, claim.transport.peer.listen);
         let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
-        let recipe = Recipe { version, ..desired.recipe(claim.transport.clone()) };
+        let recipe = MemberTemplate { version, ..desired.recipe(claim.transport.clone()) };
         let created = claim.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
         let why = format!(

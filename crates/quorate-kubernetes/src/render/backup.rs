@@ -12,7 +12,7 @@ use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Li
 use serde_json::{Map, Value, json};
 
 use super::{
-    ImagePull, Surroundings, merge, meta,
+    ImagePull, RenderContext, merge, meta,
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
@@ -51,7 +51,7 @@ const READ_DEADLINE_SECONDS: u32 = 600;
 pub fn backup_pod(
     backup: &EtcdBackup,
     members: &[&EtcdMember],
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     backup_pod_with_lineage(backup, None, Lineage::default(), None, members, around)
 }
@@ -67,7 +67,7 @@ pub fn backup_pod_with_lineage(
     lineage: Lineage,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let (spec, template) = (&backup.spec, backup.spec.pod_template.as_ref());
     let peers = peer_domain(&spec.cluster, &around.namespace, &around.cluster_domain);
@@ -101,7 +101,7 @@ pub fn recorder(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     members: &[&EtcdMember],
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let (name, status, template) =
         (cluster.name_any(), cluster.status.as_ref(), policy.pod_template.as_ref());
@@ -176,7 +176,7 @@ pub fn store_pod(
     store: &BackupStore,
     template: Option<&Value>,
     members: &[&EtcdMember],
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let member = newest(members)?;
     let (cluster, address) = (&member.spec.cluster, store.address(pod::VOLUME));
@@ -271,7 +271,7 @@ fn writing_pod(
     lineage: Lineage,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Option<Value> {
     let member = newest(members)?;
     let cluster = &member.spec.cluster;
@@ -306,7 +306,7 @@ fn base_pod(
     arguments: Vec<String>,
     more: Vec<(Value, Value)>,
     member: &EtcdMember,
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Value {
     let command = [format!("{POD_FOLDER}/quorate")].into_iter().chain(arguments);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();

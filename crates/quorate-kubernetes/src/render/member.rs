@@ -5,7 +5,7 @@ use quorate_api::{
     EtcdCluster, EtcdMember, EtcdMemberSpec,
     added::{self, Extended},
 };
-use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, Recipe};
+use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, MemberTemplate};
 use serde_json::Value;
 
 use super::{
@@ -29,7 +29,7 @@ pub fn member_spec(
     cluster: &EtcdCluster,
     name: &MemberName,
     serial: u64,
-    recipe: &Recipe,
+    recipe: &MemberTemplate,
     admission: Option<Admission>,
 ) -> EtcdMember {
     // Only an initial member restores from a backup. Later members get the data from their peers.

@@ -39,7 +39,7 @@ pub use reserved::{ignored, ignored_of_service};
 pub(crate) use restore::selection;
 pub use restore::{data_request, first_data, lineage, succeeds};
 pub use secret::{
-    Held, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,
+    SecretData, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,
     user_secret,
 };
 pub use service::{client_service, peer_service};
@@ -52,7 +52,7 @@ use quorate_backup::Encoding;
 
 /// The inputs for rendering that do not come from the custom resources' specs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Surroundings {
+pub struct RenderContext {
     /// The namespace of the cluster.
     pub namespace: String,
     /// The DNS domain of the Kubernetes cluster, such as `cluster.local`.

@@ -15,7 +15,7 @@ use quorate_plan::{
 use serde_json::{Value, json};
 
 use super::{
-    ImagePull, Surroundings,
+    ImagePull, RenderContext,
     in_place::{InPlaceFields, fixed_part},
     merge, meta,
     names::{
@@ -45,7 +45,7 @@ const USER: i64 = 65532;
 /// # Errors
 /// Fails if `podTemplate` is not a valid Pod template, or if a new member has an etcd version that never
 /// reports readiness or an invalid restore request.
-pub fn pod(member: &EtcdMember, started: bool, around: &Surroundings) -> Result<Pod, RenderError> {
+pub fn pod(member: &EtcdMember, started: bool, around: &RenderContext) -> Result<Pod, RenderError> {
     let object = format!("Pod {}", member.name_any());
     // A member that was started has data and votes even while unready, so it still gets a Pod.
     if let Some(why) = member.spec.version.never_ready().filter(|_| !started) {
@@ -117,7 +117,7 @@ fn base_pod(
     member: &EtcdMember,
     started: bool,
     selection: Option<Selection>,
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Result<Value, serde_json::Error> {
     let name = member.name_any();
     let cluster = &member.spec.cluster;
@@ -160,7 +160,7 @@ fn annotations(member: &EtcdMember) -> Value {
 }
 
 /// Renders the init container, which copies the guard binary to a volume shared with the main container.
-pub(super) fn guard(member: &EtcdMember, around: &Surroundings) -> Value {
+pub(super) fn guard(member: &EtcdMember, around: &RenderContext) -> Value {
     let template = member.spec.pod_template.as_ref();
     let template = template::container(template, "initContainers", labels::INIT_CONTAINER);
     // A ResourceQuota may require limits. There is no ephemeral storage limit, because the kubelet would
@@ -185,7 +185,7 @@ fn etcd(
     member: &EtcdMember,
     started: bool,
     selection: Option<Selection>,
-    around: &Surroundings,
+    around: &RenderContext,
 ) -> Result<Value, serde_json::Error> {
     let peers = peer_domain(&member.spec.cluster, &around.namespace, &around.cluster_domain);
     let Sides { peer: Channel { listen: peer, .. }, client: Channel { listen: client, .. } } =

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore, DataRequest, EtcdCluster, EtcdMember, added};
 use quorate_backup::{
     self as backup,
-    layout::Until,
+    layout::RecoveryTarget,
     pod,
     timeline::{Lineage, Selection, TimelineId},
 };
@@ -121,13 +121,13 @@ pub(super) fn source(member: &EtcdMember) -> Option<backup::Source> {
         url: source.store.address(pod::VOLUME),
         cluster: source.cluster.clone(),
         // `selection` refuses an invalid point. No backup has revision 0, whereas `None` would mean the latest data.
-        at: target(member, source).unwrap_or(Some(Until::Revision(0))),
+        at: target(member, source).unwrap_or(Some(RecoveryTarget::Revision(0))),
         seen: member.spec.seen_revision,
     })
 }
 
 /// Parses `at`. A relative time counts from the member's creation, so that every Pod restores the same point.
-fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<Until>, String> {
+fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<RecoveryTarget>, String> {
     let created = member.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
     source.at.as_deref().map_or(Ok(None), |at| backup::target::parse(at, created))
 }

@@ -12,21 +12,21 @@ use super::meta;
 use crate::labels;
 
 /// The contents of a Secret, by entry name.
-pub type Held = BTreeMap<String, String>;
+pub type SecretData = BTreeMap<String, String>;
 
 /// Renders the Secret with the peer or client CAs. The cluster owns it.
-pub fn authority_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
+pub fn authority_secret(cluster: &EtcdCluster, name: String, held: SecretData) -> Secret {
     secret(meta::of_cluster(name, cluster), "Opaque", held)
 }
 
 /// Renders the client Secret. The cluster owns it.
-pub fn client_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
+pub fn client_secret(cluster: &EtcdCluster, name: String, held: SecretData) -> Secret {
     secret(meta::of_cluster(name, cluster), "kubernetes.io/tls", held)
 }
 
 /// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
 /// the password outlive the cluster.
-pub fn login_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
+pub fn login_secret(cluster: &EtcdCluster, name: String, held: SecretData) -> Secret {
     secret(
         ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() },
         "kubernetes.io/basic-auth",
@@ -35,7 +35,7 @@ pub fn login_secret(cluster: &EtcdCluster, name: String, held: Held) -> Secret {
 }
 
 /// Renders a member's Secret. The EtcdMember owns it.
-pub fn member_secret(member: &EtcdMember, name: String, held: Held) -> Secret {
+pub fn member_secret(member: &EtcdMember, name: String, held: SecretData) -> Secret {
     let metadata = ObjectMeta {
         name: Some(name),
         namespace: member.namespace(),
@@ -47,7 +47,7 @@ pub fn member_secret(member: &EtcdMember, name: String, held: Held) -> Secret {
 }
 
 /// Renders a user's Secret. The EtcdUser with this name and UID owns it.
-pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), held: Held) -> Secret {
+pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), held: SecretData) -> Secret {
     let mut owner = meta::waits::<EtcdUser>(user.to_owned(), uid.to_owned());
     owner.block_owner_deletion = None;
     let metadata = ObjectMeta {
@@ -67,7 +67,7 @@ pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), hel
     )
 }
 
-fn secret(metadata: ObjectMeta, kind: &str, held: Held) -> Secret {
+fn secret(metadata: ObjectMeta, kind: &str, held: SecretData) -> Secret {
     let data = held.into_iter().map(|(name, text)| (name, ByteString(text.into_bytes()))).collect();
     Secret { metadata, type_: Some(kind.to_owned()), data: Some(data), ..Secret::default() }
 }

@@ -5,13 +5,13 @@
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
-use quorate_plan::{Admission, Desired, MemberName, Recipe, Transport, joining};
+use quorate_plan::{Admission, Desired, MemberName, MemberTemplate, Transport, joining};
 use serde_json::json;
 
 use crate::{
     api_server::{cluster::ClusterObjects, patch},
     cache::{
-        cached::{ClaimView, MemberView},
+        cached::{MemberView, PvcView},
         partial_types::PersistentVolumeClaim,
     },
     certificates::Secrets,
@@ -27,7 +27,7 @@ pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool
 }
 
 /// The settings for a member that is created on an orphaned volume.
-pub(crate) struct OverVolume<'d> {
+pub(crate) struct AdoptedVolume<'d> {
     /// The desired state of the adopting cluster.
     pub(crate) desired: &'d Desired,
     /// Whether this is the only remaining volume.
@@ -43,7 +43,7 @@ pub(crate) async fn adopt(
     secrets: &Secrets,
     cluster: &EtcdCluster,
     name: &MemberName,
-    over: OverVolume<'_>,
+    over: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
     let claim = objects.claim(&name.0);
     match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
@@ -73,8 +73,8 @@ pub(crate) async fn adopt(
 async fn create_on_claim(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
-    claim: &ClaimView,
-    OverVolume { desired, alone, transport }: OverVolume<'_>,
+    claim: &PvcView,
+    AdoptedVolume { desired, alone, transport }: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
     let name = MemberName(claim.identity.name.clone());
     let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
@@ -82,7 +82,7 @@ async fn create_on_claim(
     let members = objects.members();
     let options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
     // `serverOnly` stays off, because authentication may be disabled in the adopted data.
-    let recipe = Recipe { version, options, transport: transport.clone() };
+    let recipe = MemberTemplate { version, options, transport: transport.clone() };
     let mut member = render::member_spec(cluster, &name, serial, &recipe, Some(Admission::over_data()));
     if alone {
         member

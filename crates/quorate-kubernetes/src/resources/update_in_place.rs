@@ -17,7 +17,7 @@ use crate::{
     },
     error::KubernetesError,
     labels,
-    render::{self, InPlaceFields, Surroundings},
+    render::{self, InPlaceFields, RenderContext},
 };
 
 /// Updates running Pods in place, and remembers rejected updates by member name. A restarted operator tries
@@ -48,7 +48,7 @@ impl InPlaceUpdates {
         &self,
         objects: &ClusterObjects,
         cluster: &EtcdCluster,
-        surroundings: &Surroundings,
+        surroundings: &RenderContext,
         has_no_pod: impl Fn(&MemberView) -> bool,
     ) -> Result<(), KubernetesError> {
         let template = cluster.spec.pod_template.as_ref();
@@ -137,7 +137,7 @@ async fn update_member_template(
 async fn change_pod(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
-    surroundings: &Surroundings,
+    surroundings: &RenderContext,
     member: &MemberView,
     pod: &PodView,
     desired: &InPlaceFields,

@@ -5,7 +5,7 @@ use quorate_api::{
     EtcdBackup, EtcdCluster, EtcdMember,
     added::{self, Extended},
 };
-use quorate_plan::{Admission, ClusterState, MemberName, Recipe};
+use quorate_plan::{Admission, ClusterState, MemberName, MemberTemplate};
 
 use super::*;
 use crate::{
@@ -54,7 +54,7 @@ async fn a_new_member_gets_a_copy_of_the_added_fields() {
     let spec = json!({ "storage": { "testOnly": "storage" }, "bootstrap": { "from": from } });
     let cluster: Extended<EtcdCluster, added::Cluster> =
         serde_json::from_value(cluster_with(2, spec)).unwrap();
-    let recipe = Recipe {
+    let recipe = MemberTemplate {
         version: "3.6.16".parse().unwrap(),
         options: Default::default(),
         transport: Default::default(),

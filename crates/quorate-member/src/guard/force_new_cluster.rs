@@ -12,7 +12,7 @@ use super::{
     run::{FIRST_START_POLL_INTERVAL, Guard, GuardError, Ready},
     start_check::Owner,
 };
-use crate::Word;
+use crate::EtcdReadiness;
 
 impl Guard {
     /// Returns whether a new cluster must still be forced, which is the case while the volume marker has the
@@ -33,7 +33,7 @@ impl Guard {
             .map_err(|source| self.not_run(source))?;
         self.state.set_phase(Phase::Running, None);
         let serves = async {
-            while self.readiness.query().await != Word::Serves {
+            while self.readiness.query().await != EtcdReadiness::Serves {
                 tokio::time::sleep(FIRST_START_POLL_INTERVAL).await;
             }
         };

@@ -8,7 +8,7 @@ use std::{
 use quorate_etcd::http::Http;
 use tokio::time::Instant;
 
-use crate::Word;
+use crate::EtcdReadiness;
 
 /// How long a probe is held open while etcd is not ready for the first time. The kubelet's timeout is 3 s.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,29 +43,29 @@ impl Readiness {
     }
 
     /// Queries etcd's readiness once, with the startup timeout.
-    pub(super) async fn query(&self) -> Word {
+    pub(super) async fn query(&self) -> EtcdReadiness {
         self.query_within(STARTING_TIMEOUT).await
     }
 
-    async fn query_within(&self, within: Duration) -> Word {
-        Word::asked(&self.http, &self.url, within).await
+    async fn query_within(&self, within: Duration) -> EtcdReadiness {
+        EtcdReadiness::asked(&self.http, &self.url, within).await
     }
 
     /// Returns whether etcd is serving clients. Until the first success, this waits for up to
     /// [`HOLD_TIMEOUT`], so that the kubelet learns of the readiness without waiting for its next probe.
     pub(super) async fn probe(&self) -> bool {
         if self.served.load(Ordering::Relaxed) {
-            return self.query_within(SERVING_TIMEOUT).await == Word::Serves;
+            return self.query_within(SERVING_TIMEOUT).await == EtcdReadiness::Serves;
         }
         let (began, mut pause) = (Instant::now(), POLL_INTERVAL);
         while began.elapsed() < HOLD_TIMEOUT {
             match self.query().await {
-                Word::Serves if self.open.load(Ordering::Relaxed) => {
+                EtcdReadiness::Serves if self.open.load(Ordering::Relaxed) => {
                     self.served.store(true, Ordering::Relaxed);
                     return true;
                 }
-                Word::No | Word::Learns => pause = LONGEST_POLL_INTERVAL.min(2 * pause),
-                Word::Serves | Word::Silent => {}
+                EtcdReadiness::No | EtcdReadiness::Learns => pause = LONGEST_POLL_INTERVAL.min(2 * pause),
+                EtcdReadiness::Serves | EtcdReadiness::Silent => {}
             }
             tokio::time::sleep(pause).await;
         }

@@ -6,7 +6,7 @@
 use std::{env, error::Error, fs, time::Duration};
 
 use quorate_backup::{
-    KeyError, Origin, Programs, RestoreError, Restored, Seed, SelectError, Source, SourceError, pod,
+    EtcdBinaries, KeyError, Origin, RestoreError, Restored, Seed, SelectError, Source, SourceError, pod,
     progress_text,
     store::StoreError,
     timeline::{Lineage, Refusal, Selection},
@@ -68,7 +68,7 @@ impl Guard {
         let origin = origin.unlock(pod::identities()?).await.map_err(RestoreError::from)?;
         let dir = state.markers.restoring();
         files::make_empty(&dir)?;
-        let programs = Programs::beside(&self.etcd)?;
+        let programs = EtcdBinaries::beside(&self.etcd)?;
         let admission = state.admission();
         let mut peers = admission.iter().flat_map(|admission| &admission.initial_cluster);
         let own = peers.find(|peer| peer.name == assignment.name.0);

@@ -1,19 +1,19 @@
 //! The initial cluster configuration of a joining member.
 
 use crate::{
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Admission, ClusterState, Incarnation, Listed, Peer},
 };
 
 /// Returns whether a learner's initial member list is missing or out of date. etcd refuses to start with a
 /// stale list, and the new member would have to be discarded.
-pub fn needs_admission(view: &View<'_>, seat: &Seat<'_>) -> bool {
+pub fn needs_admission(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
     seat.listed.learner && seat.incarnation.is_some_and(|member| admission_due(view, seat, member).is_some())
 }
 
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
 /// first start.
-pub fn admission_due(view: &View<'_>, seat: &Seat<'_>, member: &Incarnation) -> Option<Admission> {
+pub fn admission_due(view: &View<'_>, seat: &ListedMember<'_>, member: &Incarnation) -> Option<Admission> {
     let mut initial_cluster: Vec<Peer> = view.seats().flat_map(entries).collect();
     initial_cluster.sort();
     let told = member.admission.as_ref();
@@ -30,7 +30,7 @@ pub fn admission_due(view: &View<'_>, seat: &Seat<'_>, member: &Incarnation) -> 
 
 /// Returns the `--initial-cluster` entries of a member, one for each peer URL. etcd compares only the URLs
 /// with its member list, and accepts any unique name.
-fn entries(seat: &Seat<'_>) -> Vec<Peer> {
+fn entries(seat: &ListedMember<'_>) -> Vec<Peer> {
     let Listed { id, name, peer_urls, .. } = seat.listed;
     let name = seat.incarnation.map_or(name, |member| &member.name.0);
     let name = if name.is_empty() || seat.old.is_some() { id.to_string() } else { name.clone() };

@@ -7,7 +7,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
     name::MemberName,
     step::Step,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, Process, waited},
 };
 
@@ -26,7 +26,7 @@ pub enum Purpose {
 }
 
 /// Returns the next step of taking `seat` down. The quorum check ([`View::may_lose`]) always comes first.
-pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
+pub fn decide(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose, why: &str) -> Decision {
     let operation = || operation(view, seat, purpose);
     let wait_for = |time: Duration, reason: String| Decision::Wait {
         operation: Some(operation()),
@@ -89,7 +89,7 @@ pub fn decide(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> 
 
 /// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
 /// compared once. A previous operator process may have found a divergence that this one does not know about.
-pub fn once_compared(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
+pub fn once_compared(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose, why: &str) -> Decision {
     let decision = decide(view, seat, purpose, why);
     let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
     if removes && view.world.divergence.is_none() {
@@ -125,7 +125,12 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
 }
 
 /// Transfers leadership to the oldest healthy voter, which is the last to be taken down itself.
-pub fn transfer_leadership(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, why: &str) -> Decision {
+pub fn transfer_leadership(
+    view: &View<'_>,
+    seat: &ListedMember<'_>,
+    purpose: Purpose,
+    why: &str,
+) -> Decision {
     let candidate = view
         .healthy()
         .filter(|other| other.listed.id != seat.listed.id)
@@ -149,7 +154,7 @@ pub fn transfer_leadership(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose, w
     }
 }
 
-fn operation(view: &View<'_>, seat: &Seat<'_>, purpose: Purpose) -> Operation {
+fn operation(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose) -> Operation {
     let kind = match purpose {
         Purpose::ScaleIn => OperationKind::ScaleIn,
         Purpose::Replace => OperationKind::Replace,

@@ -5,7 +5,7 @@ use crate::{
     name::MemberName,
     step::Step,
     transport::{Listen, PeerDomain, Scheme},
-    world::{Admission, ClusterState, Peer, Recipe, World},
+    world::{Admission, ClusterState, MemberTemplate, Peer, World},
 };
 
 /// Returns the number of initial members.
@@ -46,7 +46,7 @@ pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Opti
 
 /// Returns the template of an initial member. It follows the spec, except that its heartbeat interval and
 /// election timeout must be compatible with those of members that already exist.
-fn recipe(world: &World) -> Box<Recipe> {
+fn recipe(world: &World) -> Box<MemberTemplate> {
     let others = world.incarnations.iter().map(|member| &member.options);
     let options = timing::joining(others, &world.desired.options);
     // If the certificates disappeared after the first member was reserved, copy that member's transport.
@@ -54,7 +54,7 @@ fn recipe(world: &World) -> Box<Recipe> {
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
     // `serverOnly` stays off, because authentication may be disabled in restored data.
-    Box::new(Recipe::new(world.desired.version, options, transport, false))
+    Box::new(MemberTemplate::new(world.desired.version, options, transport, false))
 }
 
 /// Returns a cluster token that is unique to this bootstrap attempt. etcd derives IDs from the token, so a

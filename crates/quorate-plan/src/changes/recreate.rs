@@ -8,7 +8,7 @@ use super::template::{self, changes, difference};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
-    world::{Incarnation, Process, Recipe, World, waited},
+    world::{Incarnation, MemberTemplate, Process, World, waited},
 };
 
 /// How long to wait before recreating a stopped member that the platform restarts on its own. Its image may
@@ -24,7 +24,7 @@ pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
     let renewed = |member: &Incarnation| {
         let wanted = template::next(world, member)?;
         let recipe = match member.is_adopted() {
-            true => Recipe { version: member.version, transport: member.transport.clone(), ..wanted },
+            true => MemberTemplate { version: member.version, transport: member.transport.clone(), ..wanted },
             false => wanted,
         };
         changes(&recipe, member).then(|| step(member, recipe))
@@ -36,7 +36,7 @@ pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
 }
 
 /// Returns the step that recreates a member from `recipe`.
-pub fn step(member: &Incarnation, recipe: Recipe) -> Step {
+pub fn step(member: &Incarnation, recipe: MemberTemplate) -> Step {
     Step::Recreate { name: member.name.clone(), recipe: Box::new(recipe) }
 }
 

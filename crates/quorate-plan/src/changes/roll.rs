@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     decision::Operation,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::Incarnation,
 };
 
@@ -24,7 +24,7 @@ pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
 }
 
 /// Returns the operation that the status shows for the update of a member.
-pub fn operation(view: &View<'_>, seat: &Seat<'_>) -> Operation {
+pub fn operation(view: &View<'_>, seat: &ListedMember<'_>) -> Operation {
     Operation::on_draining(template::kind(view.world, seat.incarnation), seat.incarnation)
 }
 
@@ -36,14 +36,14 @@ pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
 }
 
 /// Returns whether `seat` may be updated next, because no other updated voter is still unhealthy.
-pub fn may_update_next(view: &View<'_>, seat: &Seat<'_>) -> bool {
-    let out = |other: &&Seat<'_>| {
+pub fn may_update_next(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
+    let out = |other: &&ListedMember<'_>| {
         let touched = other.incarnation.is_some_and(|member| touched(view.world, member));
         !other.healthy(view.world) && other.data_fault().is_none() && touched
     };
     // A voter that was only drained, for some other reason, sorts after voters that are up to date or
     // failing.
-    let order = |other: &&Seat<'_>| {
+    let order = |other: &&ListedMember<'_>| {
         let member = other.incarnation;
         (member.is_some_and(|member| difference(view.world, member).is_some()), !member.is_some_and(fails))
     };

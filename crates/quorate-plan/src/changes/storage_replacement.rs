@@ -8,7 +8,7 @@ use super::{
 use crate::{
     decision::{Decision, Operation, OperationKind},
     evidence, hosts,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, World},
 };
 
@@ -40,7 +40,8 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
         return None;
     }
     let leader = view.leader();
-    let wrong = |seat: &&Seat<'_>| seat.incarnation.is_some_and(|member| due(view.world, member).is_some());
+    let wrong =
+        |seat: &&ListedMember<'_>| seat.incarnation.is_some_and(|member| due(view.world, member).is_some());
     let seat = view.voters.iter().filter(wrong).min_by_key(|seat| {
         (!seat.is_drained(), leader == Some(seat.listed.id), seat.incarnation.map(|member| member.created))
     })?;
@@ -52,7 +53,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     replace(view, seat)
 }
 
-fn replace(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
+fn replace(view: &View<'_>, seat: &ListedMember<'_>) -> Option<Decision> {
     let why = due(view.world, seat.incarnation?)?;
     let why = format!("replacing {} because {why} ({})", seat.label(), progress(view.world));
     // If the replacement cannot run on the same host, it needs a spare host.

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 
 use super::storage_replacement;
 use crate::{
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::Incarnation,
 };
 
 /// Returns the surplus voters, in the order of their removal.
-pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
+pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
     let mut staying: Vec<_> = view.own_voters().collect();
     let mut going = Vec::new();
     while staying.len() > view.world.wanted() {
@@ -22,7 +22,7 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v Seat<'a>> {
 
 /// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, already
 /// drained, closed to clients, due for replacement, in the most crowded zone, on the most crowded node, or the youngest.
-fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v Seat<'a>]) -> Option<&'v Seat<'a>> {
+fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> Option<&'v ListedMember<'a>> {
     let zone = |member: &Incarnation| view.world.host_of(member).map(|host| host.zone.as_str());
     let members = || voters.iter().filter_map(|seat| seat.incarnation);
     let next = voters.iter().min_by_key(|seat| {

@@ -7,7 +7,7 @@ use crate::{
     decision::OperationKind,
     options,
     version::{self, EtcdVersion, TransitionError},
-    world::{Incarnation, Recipe, World},
+    world::{Incarnation, MemberTemplate, World},
 };
 
 /// Returns the etcd version to update members to.
@@ -47,19 +47,20 @@ fn version_of(world: &World, member: &Incarnation) -> EtcdVersion {
 
 /// Returns the next template for a member. Returns `None` if the member is up to date, if it must wait for
 /// other members to be updated, or if etcd is known not to start with the spec.
-pub fn next(world: &World, member: &Incarnation) -> Option<Recipe> {
+pub fn next(world: &World, member: &Incarnation) -> Option<MemberTemplate> {
     difference(world, member).filter(|_| world.desired.unfit.is_empty())?;
     // Include members that are only reserved, because they will start with the options they were created
     // with.
     let others = world.incarnations.iter().filter(|other| other.name != member.name);
     let options = timing::next(&member.options, others.map(|other| &other.options), &world.desired.options);
     let transport = tls_migration::next(world, member);
-    let recipe = Recipe::new(version_of(world, member), options, transport, world.desired.server_only);
+    let recipe =
+        MemberTemplate::new(version_of(world, member), options, transport, world.desired.server_only);
     changes(&recipe, member).then_some(recipe)
 }
 
 /// Returns whether recreating the member from `recipe` would change it.
-pub fn changes(recipe: &Recipe, member: &Incarnation) -> bool {
+pub fn changes(recipe: &MemberTemplate, member: &Incarnation) -> bool {
     *recipe != member.recipe() || member.drift.is_some()
 }
 

@@ -166,7 +166,7 @@ mod tests {
     #[derive(Debug, Clone)]
     enum Event {
         /// The spec is edited.
-        Want(Box<EtcdOptions>),
+        Edit(Box<EtcdOptions>),
         /// The rolling update advances by one member.
         Roll,
         /// A member joins.
@@ -183,7 +183,7 @@ mod tests {
 
     fn event() -> impl Strategy<Value = Event> {
         prop_oneof![
-            2 => times().prop_map(|times| Event::Want(Box::new(times))),
+            2 => times().prop_map(|times| Event::Edit(Box::new(times))),
             6 => Just(Event::Roll),
             2 => Just(Event::Join),
             1 => any::<Index>().prop_map(Event::Leave),
@@ -197,7 +197,7 @@ mod tests {
             let mut wanted = first;
             for event in events {
                 match event {
-                    Event::Want(options) => wanted = *options,
+                    Event::Edit(options) => wanted = *options,
                     Event::Roll => {
                         step(&mut members, &wanted);
                     }

@@ -14,7 +14,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
     version::{EtcdVersion, Minor},
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, Process, Report, SnapshotState, World, elapsed, waited},
 };
 
@@ -46,7 +46,7 @@ pub fn needs_preparation(world: &World, member: &Incarnation, to: EtcdVersion) -
 }
 
 /// Returns what must happen before the member moves to version `to`, or `None` if it can proceed.
-pub fn prepare(view: &View<'_>, seat: &Seat<'_>, to: EtcdVersion) -> Option<Decision> {
+pub fn prepare(view: &View<'_>, seat: &ListedMember<'_>, to: EtcdVersion) -> Option<Decision> {
     let member = seat.incarnation?;
     if !needs_preparation(view.world, member, to) {
         return None;
@@ -90,7 +90,7 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
     })
 }
 
-fn report<'a>(seat: &Seat<'a>) -> Option<&'a Report> {
+fn report<'a>(seat: &ListedMember<'a>) -> Option<&'a Report> {
     seat.incarnation?.report.as_ref()
 }
 
@@ -124,7 +124,7 @@ impl Stage<'_, '_> {
         let age = |at: &Timestamp| waited(*at, self.view.now);
         // A snapshot that predates a member's process may belong to an earlier change, even to the same
         // version.
-        let started = |seat: &Seat<'_>| match seat.incarnation?.process {
+        let started = |seat: &ListedMember<'_>| match seat.incarnation?.process {
             Process::Running { since } => Some(since),
             _ => None,
         };
@@ -149,10 +149,10 @@ impl Stage<'_, '_> {
         // Prefer a member that already has the desired volume, for its space, and then a follower, which is
         // less busy.
         let leader = self.view.leader();
-        let misplaced = |seat: &Seat<'_>| {
+        let misplaced = |seat: &ListedMember<'_>| {
             seat.incarnation.is_some_and(|member| storage_replacement::due(self.view.world, member).is_some())
         };
-        let order = |seat: &&Seat<'_>| (misplaced(seat), leader == Some(seat.listed.id));
+        let order = |seat: &&ListedMember<'_>| (misplaced(seat), leader == Some(seat.listed.id));
         let seat = self.view.healthy().min_by_key(order)?;
         let name = seat.incarnation?.name.clone();
         let reason = format!("taking a snapshot before the change to etcd {to}");
@@ -177,7 +177,8 @@ impl Stage<'_, '_> {
         if self.reports().any(|report| report.raft_snapshots.is_none()) {
             return Some(self.wait("waiting for all members to report their raft snapshot count".into()));
         }
-        let none = |seat: &&Seat<'_>| report(seat).and_then(|report| report.raft_snapshots) == Some(0);
+        let none =
+            |seat: &&ListedMember<'_>| report(seat).and_then(|report| report.raft_snapshots) == Some(0);
         let missing = self.view.voters.iter().find(none)?.label();
         let is_near = |member: &Incarnation| {
             member.options.snapshot_count.is_none_or(|count| count <= MAX_PADDING_ENTRIES)

@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{
-    Admission, Blocker, Data, Draining, Drift, DriftCause, EtcdOptions, EtcdVersion, MemberName, Process,
-    Recipe, Report, Scheme, Transport,
+    Admission, Blocker, Data, Draining, Drift, DriftCause, EtcdOptions, EtcdVersion, MemberName,
+    MemberTemplate, Process, Report, Scheme, Transport,
 };
 
 crate::released! {
@@ -80,12 +80,18 @@ pub fn blocker(message: &str) -> Option<Blocker> {
 
 impl Incarnation {
     /// Creates a member with all remaining fields empty.
-    pub fn new(name: MemberName, recipe: Recipe, created: Timestamp, process: Process, data: Data) -> Self {
+    pub fn new(
+        name: MemberName,
+        recipe: MemberTemplate,
+        created: Timestamp,
+        process: Process,
+        data: Data,
+    ) -> Self {
         Self::from(&crate::Incarnation::new(name, recipe, created, process, data))
     }
 
     /// Returns the member's template.
-    pub fn recipe(&self) -> Recipe {
+    pub fn recipe(&self) -> MemberTemplate {
         crate::Incarnation::from(self).recipe()
     }
 

@@ -3,7 +3,7 @@
 //! Released operators, guards and agents store and exchange the setting as an entry in a member template's
 //! `extraArgs`. They would ignore another field, and require client certificates again.
 
-use crate::{EtcdOptions, EtcdVersion, Recipe, Transport};
+use crate::{EtcdOptions, EtcdVersion, MemberTemplate, Transport};
 
 /// A spec cannot set this flag.
 const CLIENT_CERT_AUTH: &str = "client-cert-auth";
@@ -36,7 +36,7 @@ impl EtcdOptions {
     }
 }
 
-impl Recipe {
+impl MemberTemplate {
     pub(crate) fn new(
         version: EtcdVersion,
         options: EtcdOptions,

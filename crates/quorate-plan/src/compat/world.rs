@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::{Desired, Incarnation};
 use crate::{
     ClusterId, EtcdVersion, MemberName, Membership, MissingRole, OldMember, PeerDomain, PlatformKind, Policy,
-    Presence, Record, Sides, Silence, Snapshot,
+    Presence, ProbeError, Record, Sides, Snapshot,
     auth::AuthStore,
     backups::Backups,
     certificates::Certificates,
@@ -29,7 +29,7 @@ crate::released! {
         cluster: String,
         uid: String,
         old: Vec<OldMember>,
-        silent: BTreeMap<MemberName, Silence>,
+        silent: BTreeMap<MemberName, ProbeError>,
         missing_role: Option<MissingRole>,
         orphaned_volumes: Vec<MemberName>,
         backups: Option<Backups>,

@@ -16,7 +16,7 @@ pub struct EtcdOption {
     /// is written as `feature-gates=Name`.
     pub flag: &'static [(Minor, &'static str)],
     /// The values that Quorate accepts.
-    pub takes: Takes,
+    pub takes: AllowedValues,
     /// A description of the accepted values and etcd's default, worded to follow "use" in an error message.
     pub hint: &'static str,
     /// Whether the flag is also allowed in `extraArgs` while the field is unset. This must be true for every
@@ -28,7 +28,7 @@ pub struct EtcdOption {
 
 /// The values that an option accepts.
 #[derive(Debug, Clone, Copy)]
-pub enum Takes {
+pub enum AllowedValues {
     /// Integers in an inclusive range, plus a list of special values.
     Numbers(i64, i64, &'static [i64]),
     /// One of a list of keywords.
@@ -80,13 +80,13 @@ impl EtcdOption {
     pub fn said(&self, options: &EtcdOptions) -> String {
         match ((self.value)(options), self.takes) {
             (Some(value), _) => value.to_string(),
-            (None, Takes::Switch(absent)) => absent.to_string(),
+            (None, AllowedValues::Switch(absent)) => absent.to_string(),
             (None, _) => "etcd's default".to_owned(),
         }
     }
 }
 
-impl Takes {
+impl AllowedValues {
     /// Returns whether `value` is accepted.
     pub fn allows(self, value: Value<'_>) -> bool {
         match (self, value) {

@@ -54,7 +54,7 @@ fn every_hint_names_the_bounds() {
                 ends.filter(|end| ![1, i64::MAX].contains(end)).map(i64::to_string).collect()
             }
             Words(words) => words.iter().map(ToString::to_string).collect(),
-            Takes::Durations(from, to) => vec![from.to_string(), to.to_string()],
+            AllowedValues::Durations(from, to) => vec![from.to_string(), to.to_string()],
             Text | Switch(_) => Vec::new(),
         };
         assert!(bounds.iter().all(|bound| hint.contains(bound)), "{field}: {bounds:?} in {hint}");
@@ -69,7 +69,7 @@ fn a_value_is_allowed_from_bound_to_bound() {
     {
         assert_eq!(quota.allows(Value::Number(number)), allowed, "{number}");
     }
-    let interval = Takes::Durations("100ms", "10m");
+    let interval = AllowedValues::Durations("100ms", "10m");
     for allowed in ["100ms", "1s", "60s", "10m", "600s", "600000ms"] {
         assert!(interval.allows(Value::Text(allowed)), "{allowed}");
     }

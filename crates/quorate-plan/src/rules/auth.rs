@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use crate::{
     auth::{
-        ADMIN, AuthChange, AuthStore, CLIENT, May, OWN, Permission, REVOKED, ROOT, UserState, Users,
+        ADMIN, AccessLevel, AuthChange, AuthStore, CLIENT, OWN, Permission, REVOKED, ROOT, UserState, Users,
         password_marks, role_of,
     },
     certificates::Source,
@@ -231,7 +231,7 @@ fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {
         let stays =
             |permission| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(permission)));
         held.iter().any(|permission| {
-            permission.may != May::Write && !permission.is_password_mark() && !stays(permission)
+            permission.may != AccessLevel::Write && !permission.is_password_mark() && !stays(permission)
         })
     })
 }

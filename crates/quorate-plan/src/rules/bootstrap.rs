@@ -18,7 +18,7 @@ use crate::{
     },
     decision::{Decision, Operation, OperationKind},
     name::{ClusterId, MemberName},
-    probe_errors::Silence,
+    probe_errors::ProbeError,
     step::Step,
     transport::Side,
     world::{Admission, ClusterState, Incarnation, Peer, Process, World, elapsed},
@@ -272,7 +272,7 @@ fn unreached(world: &World) -> Option<String> {
     let failed = |member: &Incarnation| {
         !member.supervised
             || member.report.as_ref().is_some_and(|report| !report.ready)
-            || world.silent.get(&member.name) == Some(&Silence::NoLeader)
+            || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
     };
     if world.incarnations.iter().any(failed) {
         return None;
@@ -280,8 +280,8 @@ fn unreached(world: &World) -> Option<String> {
     let unheard = world.incarnations.iter().filter(|member| member.report.is_none());
     let names: Vec<_> = unheard.map(|member| member.name.0.as_str()).collect();
     let why = world.silent.values().find_map(|silence| match silence {
-        Silence::Unheard(why) => Some(format!(" ({why})")),
-        Silence::NoLeader => None,
+        ProbeError::Unheard(why) => Some(format!(" ({why})")),
+        ProbeError::NoLeader => None,
     });
     Some(format!(
         "cannot reach {}{}; the members are running, and are kept unless etcd reports a failure; check that \

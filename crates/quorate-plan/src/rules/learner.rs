@@ -6,7 +6,7 @@ use crate::{
     changes::{admission::admission_due, start},
     decision::{Decision, Operation, OperationKind},
     step::Step,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, Process, Report, World, elapsed},
 };
 
@@ -67,18 +67,18 @@ fn fault(world: &World, member: &Incarnation) -> Option<String> {
 
 /// Returns how long a learner may take to catch up. The limit grows with the database size.
 fn limit(view: &View<'_>) -> Duration {
-    let sizes = view.voters.iter().filter_map(Seat::report).map(|r| r.db_size);
+    let sizes = view.voters.iter().filter_map(ListedMember::report).map(|r| r.db_size);
     let bytes = sizes.max().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
     view.world.policy.learner + Duration::from_secs(bytes / MIN_TRANSFER_RATE)
 }
 
 /// Promotes the learner if its own report from this pass shows that it has caught up. etcd's check alone
 /// would also promote a stopped learner.
-fn promote(view: &View<'_>, seat: &Seat<'_>, member: &Incarnation) -> Decision {
+fn promote(view: &View<'_>, seat: &ListedMember<'_>, member: &Incarnation) -> Decision {
     // Include voters that lost their data directory: they still report the raft index, and may be the only
     // voters that responded in time.
     let serving = view.voters.iter().filter(|voter| voter.serving(view.world));
-    let newest = serving.filter_map(Seat::report).map(|r| r.raft_index).max();
+    let newest = serving.filter_map(ListedMember::report).map(|r| r.raft_index).max();
     match (&member.report, newest) {
         (Some(Report { applied_index, id, .. }), Some(newest))
             if *id == seat.listed.id && member.data.present =>
@@ -140,7 +140,7 @@ fn wait(member: &Incarnation, reason: String) -> Decision {
 }
 
 /// Removes the learner. It has no vote, so no quorum check is needed.
-fn remove_learner(seat: &Seat<'_>, member: Option<&Incarnation>, reason: String) -> Decision {
+fn remove_learner(seat: &ListedMember<'_>, member: Option<&Incarnation>, reason: String) -> Decision {
     let operation = Operation {
         kind: OperationKind::ScaleIn,
         member: member.map(|member| member.name.clone()),

@@ -12,7 +12,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind},
     defragmentation::{free, is_fragmented, is_near_quota, may_make_space},
     step::Step,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, Report, waited},
 };
 
@@ -47,7 +47,7 @@ pub fn make_space(view: &View<'_>) -> Option<Decision> {
     let expendable = world.findings.expendable(&world.desired.options, newest, view.now);
     if let Some((revision, compacted)) = expendable.zip(world.findings.compacted)
         && revision > compacted.max(0)
-        && !view.voters.iter().any(Seat::is_drained)
+        && !view.voters.iter().any(ListedMember::is_drained)
     {
         let reason = format!(
             "the database is full; compacting to revision {revision}, as the retention in the spec allows"
@@ -106,6 +106,8 @@ fn next(view: &View<'_>, due: impl Fn(&Incarnation, &Report) -> bool) -> Option<
     Some(departure::decide(view, seat, Purpose::Defragment, &why))
 }
 
-fn members<'v>(view: &'v View<'v>) -> impl Iterator<Item = (&'v Seat<'v>, &'v Incarnation, &'v Report)> {
+fn members<'v>(
+    view: &'v View<'v>,
+) -> impl Iterator<Item = (&'v ListedMember<'v>, &'v Incarnation, &'v Report)> {
     view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?, seat.incarnation?.report.as_ref()?)))
 }

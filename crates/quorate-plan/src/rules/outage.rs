@@ -11,7 +11,7 @@ use crate::{
     presence::Presence,
     quorum::quorum,
     restore,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, Listed, Membership, World},
 };
 
@@ -192,7 +192,7 @@ pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
     if !view.majority_data_lost() {
         return None;
     }
-    let fault = |seat: &Seat<'_>| Some(format!("{} ({})", seat.label(), seat.data_fault()?));
+    let fault = |seat: &ListedMember<'_>| Some(format!("{} ({})", seat.label(), seat.data_fault()?));
     let lost: Vec<_> = view.voters.iter().filter_map(fault).collect();
     Some(format!(
         "{}. The cluster is available only while their processes keep running: do not stop them, and take a \

@@ -13,7 +13,7 @@ use crate::{
     },
     decision::{Decision, Operation},
     view::View,
-    world::{Incarnation, Process, Recipe, World, elapsed},
+    world::{Incarnation, MemberTemplate, Process, World, elapsed},
 };
 
 /// How long a process must run before it no longer counts as crash looping.
@@ -76,7 +76,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
 
 /// Returns `recipe` with the member's current version, to fix a failing member whose minor version must not
 /// change yet. Returns `None` if the member is not failing or nothing else would change.
-fn within_minor(recipe: Recipe, member: &Incarnation) -> Option<Recipe> {
-    let recipe = Recipe { version: member.version, ..recipe };
+fn within_minor(recipe: MemberTemplate, member: &Incarnation) -> Option<MemberTemplate> {
+    let recipe = MemberTemplate { version: member.version, ..recipe };
     (fails(member) && changes(&recipe, member)).then_some(recipe)
 }

@@ -9,7 +9,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind},
     divergence::{self, Outcome},
     quorum::quorum,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{ClusterState, Incarnation, waited},
 };
 
@@ -43,9 +43,10 @@ pub fn replace_requested_healthy(view: &View<'_>) -> Option<Decision> {
     replace_requested(view, |seat| seat.healthy(view.world))
 }
 
-fn replace_requested(view: &View<'_>, which: impl Fn(&Seat<'_>) -> bool) -> Option<Decision> {
-    let asked =
-        |seat: &&Seat<'_>| seat.incarnation.is_some_and(|member| member.replace_requested) && which(seat);
+fn replace_requested(view: &View<'_>, which: impl Fn(&ListedMember<'_>) -> bool) -> Option<Decision> {
+    let asked = |seat: &&ListedMember<'_>| {
+        seat.incarnation.is_some_and(|member| member.replace_requested) && which(seat)
+    };
     let seat = view.voters.iter().filter(asked).min_by_key(|seat| !seat.is_drained())?;
     let why = format!("replacing {} on request", seat.label());
     Some(departure::decide(view, seat, Purpose::Replace, &why))
@@ -75,9 +76,10 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     if !view.world.may_outvote() {
         return None;
     }
-    let hash_of = |seat: &Seat<'_>| hashes.iter().find(|(name, _)| seat.is(name)).map(|(_, hash)| *hash);
+    let hash_of =
+        |seat: &ListedMember<'_>| hashes.iter().find(|(name, _)| seat.is(name)).map(|(_, hash)| *hash);
     let holders = |hash| view.voters.iter().filter(move |seat| hash_of(seat) == Some(hash));
-    let outvoted = |odd: &&Seat<'_>| {
+    let outvoted = |odd: &&ListedMember<'_>| {
         let mut others = hashes.iter().filter(|(_, hash)| hash_of(odd).is_some_and(|own| own != *hash));
         others.any(|(_, hash)| outvote(view, holders(*hash), odd))
     };
@@ -89,7 +91,7 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
 
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
 pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
-    let (odd, others): (Vec<&Seat<'_>>, Vec<_>) =
+    let (odd, others): (Vec<&ListedMember<'_>>, Vec<_>) =
         view.voters.iter().partition(|seat| seat.awaits_verdict(view.world));
     let (seat, compared) = (odd.first()?, view.world.divergence.as_ref()?);
     let agree = compared.outcome == Outcome::Agree
@@ -103,7 +105,11 @@ pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
 /// Returns whether the `agreeing` voters form a quorum of independent copies against `odd`. A joining member
 /// copies the leader's data, correct or not, so it counts against an older member only if the hashes of all
 /// voters have matched since it joined.
-fn outvote<'s>(view: &View<'_>, agreeing: impl Iterator<Item = &'s Seat<'s>>, odd: &Seat<'_>) -> bool {
+fn outvote<'s>(
+    view: &View<'_>,
+    agreeing: impl Iterator<Item = &'s ListedMember<'s>>,
+    odd: &ListedMember<'_>,
+) -> bool {
     let until = view.world.findings.agreed.max(odd.incarnation.map(|member| member.created));
     let founded =
         |member: &Incarnation| member.admission.as_ref().is_some_and(|told| told.state == ClusterState::New);

@@ -14,8 +14,8 @@ use crate::{
     quorum::ClusterSize,
     reason::Reason,
     step::Step,
-    view::{Seat, View},
-    world::{Incarnation, Process, Recipe, World, elapsed},
+    view::{ListedMember, View},
+    world::{Incarnation, MemberTemplate, Process, World, elapsed},
 };
 
 /// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
@@ -44,7 +44,7 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
 /// Scales in without waiting if a voter is unhealthy or closed to clients, and removes that voter first. Does
 /// nothing while the members' data diverges, because that voter may hold the correct copy.
 pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let open = |seat: &Seat<'_>| seat.incarnation.is_none_or(|member| member.closed.is_none());
+    let open = |seat: &ListedMember<'_>| seat.incarnation.is_none_or(|member| member.closed.is_none());
     let all_healthy = view.voters.iter().all(|seat| seat.healthy(view.world) && open(seat));
     if all_healthy || view.data_differs() { None } else { shrink(view) }
 }
@@ -172,7 +172,7 @@ fn provisioning_delay(member: &Incarnation) -> Option<&str> {
 /// The member gets the version that the cluster runs, because versions change only through a rolling upgrade.
 /// If the desired options are for another version or would keep etcd from starting, it copies the options of
 /// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
-fn recipe(world: &World) -> Recipe {
+fn recipe(world: &World) -> MemberTemplate {
     let oldest = world.incarnations.iter().min_by_key(|member| (member.version, member.created));
     let version = oldest.map_or(world.desired.version, |member| member.version);
     let fit = version == world.desired.version && world.desired.unfit.is_empty();
@@ -181,7 +181,7 @@ fn recipe(world: &World) -> Recipe {
         None => (&world.desired.options, world.desired.server_only),
     };
     let others = world.incarnations.iter().map(|member| &member.options);
-    Recipe::new(version, timing::joining(others, options), tls_migration::joining(world), server_only)
+    MemberTemplate::new(version, timing::joining(others, options), tls_migration::joining(world), server_only)
 }
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.

@@ -16,7 +16,7 @@ use crate::{
     },
     decision::{Decision, Operation},
     evidence,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::{Incarnation, Process, elapsed},
 };
 
@@ -27,7 +27,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Updates a running but unhealthy voter before any healthy voter, because the update may fix it.
 pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
     let runs = |member: &Incarnation| member.running() && view.world.silence(member).is_none();
-    let unhealthy = |seat: &&Seat<'_>| seat.incarnation.is_some_and(runs) && !seat.healthy(view.world);
+    let unhealthy =
+        |seat: &&ListedMember<'_>| seat.incarnation.is_some_and(runs) && !seat.healthy(view.world);
     let seat =
         view.voters.iter().filter(unhealthy).find(|seat| due(view, seat) && may_update_next(view, seat))?;
     change(view, seat)
@@ -99,7 +100,7 @@ fn differing(view: &View<'_>) -> bool {
 
 /// Returns the updated voter that holds up the rolling update by not serving clients. The last member of an
 /// update counts too, and is recognized by still being drained.
-fn held_up_by<'v, 'a>(view: &'v View<'a>) -> Option<&'v Seat<'a>> {
+fn held_up_by<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
     let others = differing(view);
     view.voters.iter().find(|seat| {
         let Some(member) = seat.incarnation.filter(|member| difference(view.world, member).is_none()) else {
@@ -134,12 +135,12 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Returns whether a voter has a pending restart, or an update that it can receive.
-fn due(view: &View<'_>, seat: &Seat<'_>) -> bool {
+fn due(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
     seat.incarnation
         .is_some_and(|member| member.restart_due(view.now) || template::next(view.world, member).is_some())
 }
 
-fn change(view: &View<'_>, seat: &Seat<'_>) -> Option<Decision> {
+fn change(view: &View<'_>, seat: &ListedMember<'_>) -> Option<Decision> {
     let member = seat.incarnation?;
     let wanted = template::next(view.world, member);
     let why = match &wanted {

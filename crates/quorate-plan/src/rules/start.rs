@@ -5,13 +5,13 @@ use jiff::Timestamp;
 use crate::{
     changes::{admission, start},
     decision::Decision,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::World,
 };
 
 /// Starts the stopped members that are in etcd's member list.
 pub fn listed(view: &View<'_>) -> Option<Decision> {
-    let needs_admission = |seat: &&Seat<'_>| admission::needs_admission(view, seat);
+    let needs_admission = |seat: &&ListedMember<'_>| admission::needs_admission(view, seat);
     let listed: Vec<_> =
         view.seats().filter(|seat| !needs_admission(seat)).filter_map(|seat| seat.incarnation).collect();
     start::decide(view.world, &listed, view.now)

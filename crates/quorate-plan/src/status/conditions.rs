@@ -31,7 +31,7 @@ use crate::{
         peer_urls, resize, rollout,
     },
     version::EtcdVersion,
-    view::{Seat, View},
+    view::{ListedMember, View},
     world::CLOCKS_DIFFER,
 };
 
@@ -224,7 +224,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     let others = view.unlisted().filter(|member| if formed { nobody_listed } else { !is_new(member, now) });
     let troubles: Vec<_> = listed.chain(others.filter_map(|member| trouble(view.world, member))).collect();
     let unmanaged: Vec<_> =
-        view.unmanaged().filter(|seat| seat.old.is_none()).map(Seat::unmanaged_message).collect();
+        view.unmanaged().filter(|seat| seat.old.is_none()).map(ListedMember::unmanaged_message).collect();
     let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
@@ -251,7 +251,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
 }
 
 /// Describes the problem of a listed member, if it has one.
-fn trouble_in(view: &View<'_>, seat: &Seat<'_>) -> Option<String> {
+fn trouble_in(view: &View<'_>, seat: &ListedMember<'_>) -> Option<String> {
     match seat.incarnation {
         None if seat.unmanaged && view.world.record.open_join().is_some() => {
             (!seat.serving(view.world)).then(|| format!("source member {} is not serving", seat.label()))

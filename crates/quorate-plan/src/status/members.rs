@@ -5,7 +5,7 @@ use crate::{
     Incarnation, Membership, Process, Report, World,
     changes::start,
     join::JoinPhase,
-    view::{Seat, View},
+    view::{ListedMember, View},
 };
 
 /// Describes the listed and the unlisted members, sorted by name.
@@ -35,7 +35,7 @@ fn remembered(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberS
     MemberStatus { id: member.id.clone().or_else(|| before?.id.clone()), role: role.to_string(), ..member }
 }
 
-fn listed(world: &World, seat: &Seat<'_>, confirmed: bool, leads: bool) -> MemberStatus {
+fn listed(world: &World, seat: &ListedMember<'_>, confirmed: bool, leads: bool) -> MemberStatus {
     let join = world.record.open_join();
     let base = match seat.incarnation {
         Some(member) => existing(world, member),

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use super::builder::*;
 use crate::{
     MemberName, Step, World,
-    auth::{AuthChange, AuthStore, May, Permission, UserState},
+    auth::{AccessLevel, AuthChange, AuthStore, Permission, UserState},
     auth_changes,
 };
 
-fn wanting(world: World, users: &[(&str, &str, May)]) -> World {
+fn wanting(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
     let users = users
         .iter()
         .map(|&(user, to, may)| (user.to_owned(), vec![Permission { from: "a".into(), to: to.into(), may }]));
@@ -30,7 +30,7 @@ fn settle(world: &mut World) -> String {
 fn enabled() -> World {
     let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
     store.apply(&AuthChange::UserAdd("peoples".into()));
-    let mut world = wanting(cluster(3, 3), &[("billing", "m", May::Read)]);
+    let mut world = wanting(cluster(3, 3), &[("billing", "m", AccessLevel::Read)]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
     let first = "RoleAdd UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd \
                  RoleGrantPermission UserAdd UserGrantRole AuthEnable";
@@ -41,12 +41,16 @@ fn enabled() -> World {
 #[test]
 fn members_are_restarted_only_when_a_user_loses_read_access() {
     for (users, calls, then) in [
-        (&[("billing", "m", May::Read)][..], "", "settled"),
-        (&[("billing", "m", May::ReadWrite)], "RoleGrantPermission", "settled"),
-        (&[("billing", "z", May::Read)], "RoleGrantPermission RoleRevokePermission", "settled"),
-        (&[("billing", "m", May::Write)], "RoleAdd RoleGrantPermission RoleAdd RoleDelete", "Drain 2"),
+        (&[("billing", "m", AccessLevel::Read)][..], "", "settled"),
+        (&[("billing", "m", AccessLevel::ReadWrite)], "RoleGrantPermission", "settled"),
+        (&[("billing", "z", AccessLevel::Read)], "RoleGrantPermission RoleRevokePermission", "settled"),
         (
-            &[("billing", "c", May::Read)],
+            &[("billing", "m", AccessLevel::Write)],
+            "RoleAdd RoleGrantPermission RoleAdd RoleDelete",
+            "Drain 2",
+        ),
+        (
+            &[("billing", "c", AccessLevel::Read)],
             "RoleAdd RoleGrantPermission RoleRevokePermission RoleAdd RoleDelete",
             "Drain 2",
         ),
@@ -71,7 +75,8 @@ fn revocation_does_not_wait_for_other_operations() {
 
 #[test]
 fn unknown_and_unmanaged_state_is_left_unchanged() {
-    let mut taken = wanting(enabled(), &[("billing", "m", May::Read), ("peoples", "m", May::Read)]);
+    let mut taken =
+        wanting(enabled(), &[("billing", "m", AccessLevel::Read), ("peoples", "m", AccessLevel::Read)]);
     assert_eq!((&*settle(&mut taken), &*taken.condition("AuthReady").reason), ("", "NameTaken"));
     check([
         ("no list of users", enabled().with(|world| world.desired.users = None), "settled"),
@@ -103,7 +108,7 @@ fn an_unmanaged_user_named_client_does_not_become_root() {
 
 /// Returns the world with this mark added to the permissions of `billing`.
 fn with_mark(world: World, mark: Option<Permission>) -> World {
-    wanting(world, &[("billing", "m", May::Read)])
+    wanting(world, &[("billing", "m", AccessLevel::Read)])
         .with(|world| world.desired.users.as_mut().unwrap().get_mut("billing").unwrap().extend(mark.clone()))
 }
 

@@ -9,7 +9,7 @@ use super::{builder::*, replacing, trust::*};
 use crate::{
     ClusterSize, Decision, Listed, MemberId, MissingRole, OldMember, PlatformKind, RULES, Report, Rule,
     Sides, World, apply_rules,
-    auth::{AuthStore, May, Permission, REVOKED, role_of},
+    auth::{AccessLevel, AuthStore, Permission, REVOKED, role_of},
     auth_changes,
     divergence::Outcome,
     hosts::Host,
@@ -166,7 +166,7 @@ fn migrating(world: World, phase: JoinPhase, request: JoinRequest) -> World {
 }
 
 fn permission() -> Permission {
-    Permission { from: "a".into(), to: "b".into(), may: May::Read }
+    Permission { from: "a".into(), to: "b".into(), may: AccessLevel::Read }
 }
 
 /// Enables authentication, applies all pending changes, and then adds a role.

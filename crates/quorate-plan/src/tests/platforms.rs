@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    Admission, ClusterState, Data, Decision, Incarnation, Policy, Process, Record, Silence, Step, World,
+    Admission, ClusterState, Data, Decision, Incarnation, Policy, ProbeError, Process, Record, Step, World,
 };
 
 fn supervised(mut world: World) -> World {
@@ -314,12 +314,12 @@ fn unreachable_initial_members_are_not_discarded() {
     let unreached = || {
         let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(900) };
         (1..=3).fold(founders(&[]), |world, serial| world.change(serial, running)).with(|world| {
-            let why = Silence::Unheard("http://10.0.0.1:2379: no answer".into());
+            let why = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
             world.silent = (1..=3).map(|serial| (name(serial), why.clone())).collect();
         })
     };
     let says =
-        |serial: u64, silence: Silence| unreached().with(|w| drop(w.silent.insert(name(serial), silence)));
+        |serial: u64, silence: ProbeError| unreached().with(|w| drop(w.silent.insert(name(serial), silence)));
     let serves = |serial: u64| {
         move |world: &mut World| {
             world.silent.remove(&name(serial));
@@ -329,7 +329,11 @@ fn unreachable_initial_members_are_not_discarded() {
     check([
         ("nobody is heard", unreached(), "wait"),
         ("two serve, and the third is not heard", unreached().with(serves(1)).with(serves(2)), "wait"),
-        ("one says that there is no leader", says(2, Silence::NoLeader), "Discard 1, Discard 2, Discard 3"),
+        (
+            "one says that there is no leader",
+            says(2, ProbeError::NoLeader),
+            "Discard 1, Discard 2, Discard 3",
+        ),
     ]);
     unreached().waits_for(&format!("cannot reach {}, {}", name(1), name(2)));
     unreached().waits_for("http://10.0.0.1:2379: no answer");

@@ -68,9 +68,9 @@ fn certificates() -> impl Strategy<Value = Certificates> {
         })
 }
 
-type Secrecy = (Source, Certificates);
+type TlsState = (Source, Certificates);
 
-fn secrecy() -> impl Strategy<Value = (Secrecy, Secrecy, Option<i64>)> {
+fn secrecy() -> impl Strategy<Value = (TlsState, TlsState, Option<i64>)> {
     let side = || (prop::sample::select(vec![Source::None, Source::Managed, Source::Given]), certificates());
     (side(), side(), option::weighted(0.3, -9..900i64))
 }

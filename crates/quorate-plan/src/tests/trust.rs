@@ -2,7 +2,7 @@
 
 use super::builder::*;
 use crate::{
-    Decision, Draining, Incarnation, Recipe, Scheme, Side, Step, Transport, World,
+    Decision, Draining, Incarnation, MemberTemplate, Scheme, Side, Step, Transport, World,
     certificates::{Authority, Certificates, Leaf, Source},
     transport::{AuthorityId, Channel, Listen},
 };
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Returns the member template in the next step.
-    pub fn recipe(&self) -> Recipe {
+    pub fn recipe(&self) -> MemberTemplate {
         match self.decide().steps() {
             [Step::Recreate { recipe, .. } | Step::Reserve { recipe, .. }, ..] => (**recipe).clone(),
             other => panic!("{other:?}"),

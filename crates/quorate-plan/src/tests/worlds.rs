@@ -5,8 +5,8 @@ use jiff::Timestamp;
 
 use crate::{
     Admission, ClusterId, ClusterSize, ClusterState, Data, Desired, EtcdOptions, EtcdVersion, Incarnation,
-    Listed, MemberId, MemberName, Membership, Peer, PlatformKind, Policy, Process, Recipe, Record, Report,
-    Sides, Transport, World,
+    Listed, MemberId, MemberName, MemberTemplate, Membership, Peer, PlatformKind, Policy, Process, Record,
+    Report, Sides, Transport, World,
     divergence::{Divergence, Outcome},
     version::Minor,
 };
@@ -59,8 +59,11 @@ pub fn report(serial: u64, leader: Option<u64>) -> Report {
 
 /// Returns a member that is reserved but not admitted.
 pub fn place(serial: u64) -> Incarnation {
-    let recipe =
-        Recipe { version: version(), options: EtcdOptions::default(), transport: Transport::default() };
+    let recipe = MemberTemplate {
+        version: version(),
+        options: EtcdOptions::default(),
+        transport: Transport::default(),
+    };
     let created = ago(1000 - serial.cast_signed());
     let data = Data { started: false, present: false };
     Incarnation {

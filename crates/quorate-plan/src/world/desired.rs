@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::Recipe;
+use super::MemberTemplate;
 use crate::{
     auth::{Users, password_marks},
     certificates::Source,
@@ -70,8 +70,8 @@ pub struct Desired {
 
 impl Desired {
     /// Returns the template of a member that matches the spec and has this transport.
-    pub fn recipe(&self, transport: Transport) -> Recipe {
-        Recipe::new(self.version, self.options.clone(), transport, self.server_only)
+    pub fn recipe(&self, transport: Transport) -> MemberTemplate {
+        MemberTemplate::new(self.version, self.options.clone(), transport, self.server_only)
     }
 
     /// Defers the changes that the source members of a migration could not follow, or that would remain after

@@ -177,7 +177,7 @@ pub struct Data {
 /// A member template: the settings that etcd is started with. A member keeps its template until a rolling
 /// update replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recipe {
+pub struct MemberTemplate {
     /// The etcd version.
     pub version: EtcdVersion,
     /// The etcd options.
@@ -205,8 +205,14 @@ impl Draining {
 
 impl Incarnation {
     /// Creates a member with all remaining fields empty.
-    pub fn new(name: MemberName, recipe: Recipe, created: Timestamp, process: Process, data: Data) -> Self {
-        let Recipe { version, options, transport } = recipe;
+    pub fn new(
+        name: MemberName,
+        recipe: MemberTemplate,
+        created: Timestamp,
+        process: Process,
+        data: Data,
+    ) -> Self {
+        let MemberTemplate { version, options, transport } = recipe;
         let (options, server_only) = options.split_server_only();
         Self {
             name,
@@ -240,8 +246,8 @@ impl Incarnation {
     }
 
     /// Returns the member's template.
-    pub fn recipe(&self) -> Recipe {
-        Recipe::new(self.version, self.options.clone(), self.transport.clone(), self.server_only)
+    pub fn recipe(&self) -> MemberTemplate {
+        MemberTemplate::new(self.version, self.options.clone(), self.transport.clone(), self.server_only)
     }
 
     /// Returns when the member was drained, if it is drained.

@@ -23,7 +23,7 @@ pub(super) use self::time::waited;
 pub use self::{
     desired::Desired,
     facts::{Blocker, Drift, DriftCause, PlatformKind},
-    incarnation::{Admission, ClusterState, Data, Draining, Incarnation, Peer, Process, Recipe},
+    incarnation::{Admission, ClusterState, Data, Draining, Incarnation, MemberTemplate, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
     time::{CLOCKS_DIFFER, elapsed},
@@ -38,7 +38,7 @@ use super::{
     maintenance::{Findings, NOSPACE},
     name::MemberName,
     policy::Policy,
-    probe_errors::{MissingRole, Silence},
+    probe_errors::{MissingRole, ProbeError},
     transport::{AuthorityId, PeerDomain, Sides},
     version::Minor,
 };
@@ -61,7 +61,7 @@ pub struct World {
     /// The source members, during a migration.
     pub old: Vec<OldMember>,
     /// The running members that did not report their status in this pass.
-    pub silent: BTreeMap<MemberName, Silence>,
+    pub silent: BTreeMap<MemberName, ProbeError>,
     /// Set if etcd authentication is enabled and the operator lacks the `root` role.
     pub missing_role: Option<MissingRole>,
     /// The members of a previous cluster with this name whose volumes still exist. After the cluster has formed,

@@ -5,22 +5,22 @@
 
 use quorate_plan::{
     Scheme, Side, Transport,
-    certificates::{Authority, BACKDATED, Kept, LeafFacts, Source, WantedLeaf, leaf_due, made},
+    certificates::{Authority, BACKDATED, DesiredLeaf, LeafFacts, Source, StoredCertificate, leaf_due, made},
     transport::{AuthorityId, Listen},
 };
 
 use crate::{
-    effects::Answer,
+    effects::StepResult,
     etcd::Etcd,
-    model::{Model, Place, at},
+    model::{Model, SimMember, at},
 };
 
 /// Returns whether `from` can connect to `to` at the URL in the member list. `holds` reports whether a
 /// member's certificate is still valid.
-fn dials(etcd: &Etcd, from: &Place, to: &Place, holds: &impl Fn(&Place) -> bool) -> bool {
+fn dials(etcd: &Etcd, from: &SimMember, to: &SimMember, holds: &impl Fn(&SimMember) -> bool) -> bool {
     let Some(entry) = etcd.entry(to.uid) else { return true };
     let (own, other) = (&from.started_with.peer, &to.started_with.peer);
-    let trusts = |one: &Place, other: &Place| {
+    let trusts = |one: &SimMember, other: &SimMember| {
         let issuer = other.leaf.peer.as_ref().map(|leaf| &leaf.issuer);
         issuer.is_some_and(|issuer| one.started_with.peer.trust.contains(issuer))
     };
@@ -39,16 +39,21 @@ fn dials(etcd: &Etcd, from: &Place, to: &Place, holds: &impl Fn(&Place) -> bool)
 
 /// Returns whether two processes can exchange messages, given their schemes, trusted CAs and certificate
 /// expiry.
-pub fn talk(etcd: &Etcd, one: &Place, other: &Place) -> bool {
+pub fn talk(etcd: &Etcd, one: &SimMember, other: &SimMember) -> bool {
     talk_while(etcd, one, other, |place| place.ends.leaf.min(place.ends.authority) > etcd.now)
 }
 
 /// Like [`talk`], with a custom check for whether a member's certificate is still valid.
-pub fn talk_while(etcd: &Etcd, one: &Place, other: &Place, holds: impl Fn(&Place) -> bool) -> bool {
+pub fn talk_while(
+    etcd: &Etcd,
+    one: &SimMember,
+    other: &SimMember,
+    holds: impl Fn(&SimMember) -> bool,
+) -> bool {
     one.uid == other.uid || (dials(etcd, one, other, &holds) && dials(etcd, other, one, &holds))
 }
 
-impl Place {
+impl SimMember {
     /// Returns the peer URL for a scheme, whether or not the member listens on it.
     pub fn url(&self, scheme: Scheme) -> String {
         match scheme {
@@ -81,8 +86,8 @@ impl Model {
             }
         }
         for side in Side::ALL {
-            let none = Kept::Missing;
-            let kept = self.client_leaf.get(side).clone().map_or(none, Kept::Leaf);
+            let none = StoredCertificate::Missing;
+            let kept = self.client_leaf.get(side).clone().map_or(none, StoredCertificate::Leaf);
             if side == Side::Client
                 && *self.desired.tls.get(side) == Source::Managed
                 && let Some(leaf) = self.due(side, &kept)
@@ -98,11 +103,15 @@ impl Model {
             if self.places[index].transport.get(side).listen == Listen::Plain {
                 continue;
             }
-            let kept = self.places[index].leaf.get(side).clone().map_or(Kept::Missing, Kept::Leaf);
+            let kept = self.places[index]
+                .leaf
+                .get(side)
+                .clone()
+                .map_or(StoredCertificate::Missing, StoredCertificate::Leaf);
             if let Some(leaf) = self.due(side, &kept) {
                 *self.places[index].leaf.get_mut(side) = Some(leaf);
                 self.note_ends(index);
-                if kept != Kept::Missing {
+                if kept != StoredCertificate::Missing {
                     self.cover.hit("certificate made anew");
                 }
             }
@@ -110,13 +119,13 @@ impl Model {
     }
 
     /// Returns a replacement for `kept`, if it is due for reissue.
-    fn due(&self, side: Side, kept: &Kept) -> Option<LeafFacts> {
+    fn due(&self, side: Side, kept: &StoredCertificate) -> Option<LeafFacts> {
         let issuer = self.certificates.get(side).issuer.clone()?;
         if self.certificates.get(side).problem.is_some() {
             return None;
         }
         let now = at(self.now);
-        let wanted = WantedLeaf { issuer, names: [String::from("localhost")].into() };
+        let wanted = DesiredLeaf { issuer, names: [String::from("localhost")].into() };
         leaf_due(kept, &wanted, now)?;
         Some(LeafFacts {
             issuer: wanted.issuer,
@@ -139,14 +148,14 @@ impl Model {
     pub fn shown_certificates(&self) -> quorate_plan::Sides<quorate_plan::certificates::Certificates> {
         let mut shown = self.certificates.clone();
         for side in Side::ALL {
-            let of = |place: &Place| Some(place.leaf.get(side).as_ref()?.leaf(&place.name.0));
+            let of = |place: &SimMember| Some(place.leaf.get(side).as_ref()?.leaf(&place.name.0));
             let client = self.client_leaf.get(side).iter().map(|leaf| leaf.leaf("client"));
             shown.get_mut(side).leaves = self.places.iter().filter_map(of).chain(client).collect();
         }
         shown
     }
 
-    pub fn add_authority(&mut self, side: Side) -> Answer {
+    pub fn add_authority(&mut self, side: Side) -> StepResult {
         let now = at(self.now);
         let id = AuthorityId(format!("{side}-{}", self.now));
         let until = now.checked_add(self.policy.authority_life).unwrap();
@@ -162,13 +171,13 @@ impl Model {
         self.lost("authority: answer lost")
     }
 
-    pub fn use_authority(&mut self, side: Side, id: &AuthorityId) -> Answer {
+    pub fn use_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
         self.certificates.get_mut(side).issuer = Some(id.clone());
         self.cover.hit("authority signs");
         self.lost("authority: answer lost")
     }
 
-    pub fn drop_authority(&mut self, side: Side, id: &AuthorityId) -> Answer {
+    pub fn drop_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
         self.certificates.get_mut(side).authorities.retain(|one| one.id != *id);
         self.cover.hit("authority dropped");
         self.lost("authority: answer lost")
@@ -189,7 +198,7 @@ impl Model {
         }
     }
 
-    pub fn lost(&mut self, what: &'static str) -> Answer {
+    pub fn lost(&mut self, what: &'static str) -> StepResult {
         if self.faulty && self.rng.per_mille(50) {
             self.cover.hit(what);
             return Err("the response was lost");

@@ -2,22 +2,22 @@
 
 use std::cmp::Ordering;
 
-use quorate_plan::{ClusterState, MemberName, Recipe, Sides, Step, Transport};
+use quorate_plan::{ClusterState, MemberName, MemberTemplate, Sides, Step, Transport};
 
 use crate::{
     etcd::{Change, Etcd, Pending},
-    expiry::Ends,
+    expiry::Expiry,
     invariants::Violation,
     log::Log,
-    model::{Model, Place, State, id_of},
-    versions::Form,
+    model::{Model, SimMember, State, id_of},
+    versions::VersionState,
 };
 
 /// The result that the reconciler sees. An error does not reveal whether the step took effect.
-pub type Answer = Result<(), &'static str>;
+pub type StepResult = Result<(), &'static str>;
 
 impl Model {
-    pub fn carry_out(&mut self, step: &Step) -> Result<Answer, Violation> {
+    pub fn carry_out(&mut self, step: &Step) -> Result<StepResult, Violation> {
         if self.faulty && self.rng.per_mille(8) {
             self.cover.hit("platform call failed");
             return Ok(Err("the call failed and had no effect"));
@@ -135,13 +135,13 @@ impl Model {
         }
     }
 
-    fn reserve(&mut self, name: &MemberName, recipe: &Recipe) {
+    fn reserve(&mut self, name: &MemberName, recipe: &MemberTemplate) {
         let uid = self.next_uid;
         self.next_uid += 1;
         self.names.insert(name.clone());
         let node = self.schedule();
         let pod = self.make_pod(true);
-        self.places.push(Place {
+        self.places.push(SimMember {
             uid,
             name: name.clone(),
             created: self.now,
@@ -151,7 +151,7 @@ impl Model {
             transport: recipe.transport.clone(),
             started_with: Transport::default(),
             leaf: Sides::default(),
-            ends: Ends::default(),
+            ends: Expiry::default(),
             node,
             pod,
             admission: None,
@@ -174,18 +174,18 @@ impl Model {
             slow: self.faulty && self.rng.per_mille(100),
             log: Log::default(),
             commit: 0,
-            form: Form::default(),
+            form: VersionState::default(),
             healthy_at: 0,
             said: None,
         });
     }
 
-    fn start(&mut self, name: &MemberName) -> Answer {
+    fn start(&mut self, name: &MemberName) -> StepResult {
         self.index(name).map_or(Err("no such member"), |index| self.begin(index))
     }
 
     /// Starts a member's process, for either the operator or the platform.
-    pub fn begin(&mut self, index: usize) -> Answer {
+    pub fn begin(&mut self, index: usize) -> StepResult {
         if self.machines.is_off(&self.places[index]) {
             return Err("its machine is off");
         }
@@ -230,7 +230,7 @@ impl Model {
         Ok(())
     }
 
-    fn set_draining(&mut self, name: &MemberName, since: Option<i64>) -> Answer {
+    fn set_draining(&mut self, name: &MemberName, since: Option<i64>) -> StepResult {
         let Some(index) = self.index(name) else { return Err("no such member") };
         let now = self.now;
         let place = &mut self.places[index];
@@ -246,7 +246,7 @@ impl Model {
         change: Change,
         done: &'static str,
         lost: &'static str,
-    ) -> Result<Answer, Violation> {
+    ) -> Result<StepResult, Violation> {
         let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
         let answer = self.propose(&mut etcd, change, done, lost);
         self.etcd = Some(etcd);
@@ -257,7 +257,13 @@ impl Model {
         Ok(answer)
     }
 
-    fn propose(&mut self, etcd: &mut Etcd, change: Change, done: &'static str, lost: &'static str) -> Answer {
+    fn propose(
+        &mut self,
+        etcd: &mut Etcd,
+        change: Change,
+        done: &'static str,
+        lost: &'static str,
+    ) -> StepResult {
         // A leader that has just lost its quorum still accepts requests.
         let known = etcd.leader.and_then(|leader| self.place(leader)).filter(|leader| leader.joined);
         let Some(leader) = known else { return Err("request timed out") };
@@ -308,11 +314,11 @@ impl Model {
         Ok(())
     }
 
-    fn move_leader(&mut self, from: u64, to: u64) -> Result<Answer, Violation> {
+    fn move_leader(&mut self, from: u64, to: u64) -> Result<StepResult, Violation> {
         let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
         let leader = etcd.leading(&self.places).filter(|leader| id_of(leader.uid).0 == from);
         let reached = leader.and_then(|leader| {
-            let target = |place: &&Place| place.joined && id_of(place.uid).0 == to;
+            let target = |place: &&SimMember| place.joined && id_of(place.uid).0 == to;
             let target = self.places.iter().find(target).filter(|place| etcd.linked(leader, place))?;
             Some((target.uid, leader.log.clone()))
         });

@@ -14,7 +14,7 @@ use quorate_plan::{ClusterId, ClusterState, MemberId, Report, quorum, version::M
 use crate::{
     certificates::talk,
     invariants::Violation,
-    model::{Model, Place, id_of, is_bad},
+    model::{Model, SimMember, id_of, is_bad},
     versions::{OLD_ENTRIES, Versions},
 };
 
@@ -64,7 +64,7 @@ pub struct Etcd {
 
 impl Etcd {
     /// Returns the cluster that members with the state `new` form.
-    pub fn of(admission: &quorate_plan::Admission, places: &[Place], now: i64) -> Self {
+    pub fn of(admission: &quorate_plan::Admission, places: &[SimMember], now: i64) -> Self {
         let entries = admission
             .initial_cluster
             .iter()
@@ -113,43 +113,43 @@ impl Etcd {
         self.entries.len() - self.voters()
     }
 
-    fn up<'a>(&'a self, places: &'a [Place]) -> impl Iterator<Item = &'a Place> {
+    fn up<'a>(&'a self, places: &'a [SimMember]) -> impl Iterator<Item = &'a SimMember> {
         places.iter().filter(|place| place.joined && self.voter(place.uid))
     }
 
     /// Returns the leader, if it has a quorum.
-    pub fn leading<'a>(&self, places: &'a [Place]) -> Option<&'a Place> {
+    pub fn leading<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
         let leader = places.iter().find(|place| Some(place.uid) == self.leader && place.joined)?;
         let reached = self.up(places).filter(|place| self.linked(leader, place)).count();
         (reached >= quorum(self.voters())).then_some(leader)
     }
 
     /// Returns the leader, if it can serve linearizable reads.
-    pub fn serving<'a>(&self, places: &'a [Place]) -> Option<&'a Place> {
+    pub fn serving<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
         self.leading(places).filter(|leader| leader.commit >= self.term_start)
     }
 
     /// Returns the result of a voter's `/readyz` check.
-    pub fn ready(&self, place: &Place, places: &[Place]) -> bool {
+    pub fn ready(&self, place: &SimMember, places: &[SimMember]) -> bool {
         self.serving(places).is_some_and(|leader| self.follows(place, leader))
     }
 
-    fn follows(&self, place: &Place, leader: &Place) -> bool {
+    fn follows(&self, place: &SimMember, leader: &SimMember) -> bool {
         let votes = place.joined && self.voter(place.uid) && place.commit >= self.term_start;
         votes && self.linked(leader, place)
     }
 
     /// Returns whether a voter is serving and has its data.
-    pub fn healthy(&self, place: &Place, places: &[Place]) -> bool {
+    pub fn healthy(&self, place: &SimMember, places: &[SimMember]) -> bool {
         !place.lost() && self.ready(place, places)
     }
 
     /// Returns each member's response to Status. Unlisted members return none, because a leftover process of
     /// another attempt would report another cluster.
-    pub fn reports(&self, places: &[Place]) -> Vec<Option<Report>> {
+    pub fn reports(&self, places: &[SimMember]) -> Vec<Option<Report>> {
         // Find the leader only once. Finding it for each member would dominate the cost of a pass.
         let leader = self.leading(places);
-        let listed = |place: &&Place| self.entry(place.uid).is_some();
+        let listed = |place: &&SimMember| self.entry(place.uid).is_some();
         places
             .iter()
             .map(|place| Some(place).filter(listed).and_then(|one| self.report(one, leader)))
@@ -157,7 +157,7 @@ impl Etcd {
     }
 
     /// Returns a member's response to Status, or `None` until it has seen a leader.
-    fn report(&self, place: &Place, leader: Option<&Place>) -> Option<Report> {
+    fn report(&self, place: &SimMember, leader: Option<&SimMember>) -> Option<Report> {
         let serving = leader.filter(|leader| leader.commit >= self.term_start);
         let leader = leader.filter(|leader| self.linked(leader, place));
         let newer = place.minor() >= Minor::V3_6;
@@ -183,7 +183,7 @@ impl Etcd {
     }
 
     /// Returns whether two processes can exchange messages.
-    pub fn linked(&self, one: &Place, other: &Place) -> bool {
+    pub fn linked(&self, one: &SimMember, other: &SimMember) -> bool {
         one.group == other.group && talk(self, one, other)
     }
 
@@ -282,7 +282,7 @@ impl Model {
         let place = &self.places[index];
         let Some(etcd) = &self.etcd else { return false };
         let peer =
-            |other: &Place| other.joined && etcd.linked(place, other) && etcd.entry(other.uid).is_some();
+            |other: &SimMember| other.joined && etcd.linked(place, other) && etcd.entry(other.uid).is_some();
         told.len() == etcd.entries.len()
             && etcd.entries.iter().all(|entry| told.iter().any(|peer| peer.url == entry.url))
             && self.places.iter().any(peer)
@@ -454,7 +454,7 @@ impl Model {
     pub fn record_health(&mut self, etcd: &Etcd) {
         // Find the leader only once. This function dominates the run time of a seed.
         let leader = etcd.serving(&self.places);
-        let ready = |place: &Place| leader.is_some_and(|leader| etcd.follows(place, leader));
+        let ready = |place: &SimMember| leader.is_some_and(|leader| etcd.follows(place, leader));
         let healthy: Vec<bool> = self.places.iter().map(|place| !place.lost() && ready(place)).collect();
         for (place, healthy) in self.places.iter_mut().zip(healthy) {
             if healthy {

@@ -8,12 +8,12 @@ use quorate_plan::{
 
 use crate::{
     etcd::Etcd,
-    model::{Model, Place},
+    model::{Model, SimMember},
 };
 
 /// The expiry times of a member's peer certificate and its CA.
 #[derive(Clone, Copy, Default)]
-pub struct Ends {
+pub struct Expiry {
     pub leaf: i64,
     /// The expiry time of the issuing CA.
     pub authority: i64,
@@ -21,17 +21,17 @@ pub struct Ends {
 
 /// When the renewal of certificates and of CAs was last blocked.
 #[derive(Clone, Copy, Default)]
-pub struct Hindered {
+pub struct RenewalBlocked {
     pub leaves: i64,
     pub authorities: i64,
 }
 
 /// How long before expiry a renewal must have been unblocked for the expiry to count as a bug, in ms.
-const FREE: Hindered = Hindered { leaves: 10_000, authorities: 20_000 };
+const FREE: RenewalBlocked = RenewalBlocked { leaves: 10_000, authorities: 20_000 };
 
-impl Hindered {
+impl RenewalBlocked {
     /// Returns whether a member's peer certificate is valid, or expired only because of an injected fault.
-    pub fn excuses(self, place: &Place, now: i64) -> bool {
+    pub fn excuses(self, place: &SimMember, now: i64) -> bool {
         let excused = |end: i64, last: i64, free: i64| end > now || last + free > end;
         excused(place.ends.leaf, self.leaves, FREE.leaves)
             && excused(place.ends.authority, self.authorities, FREE.authorities)
@@ -49,7 +49,7 @@ impl Model {
         let Some(leaf) = &self.places[index].leaf.peer else { return };
         let signer = self.certificates.peer.authorities.iter().find(|one| one.id == leaf.issuer);
         let authority = signer.map_or(0, |one| one.until.as_millisecond());
-        self.places[index].ends = Ends { leaf: leaf.not_after.as_millisecond(), authority };
+        self.places[index].ends = Expiry { leaf: leaf.not_after.as_millisecond(), authority };
     }
 
     /// Records whether renewals are currently blocked. A CA lasts years in production but only seconds here,
@@ -58,11 +58,12 @@ impl Model {
         let now = self.now;
         let peer = &self.certificates.peer;
         if peer.problem.is_some() || now < self.away_until {
-            self.hindered = Hindered { leaves: now, authorities: now };
+            self.hindered = RenewalBlocked { leaves: now, authorities: now };
         }
-        let ill = |place: &Place| etcd.entry(place.uid).is_some() && place.healthy_at < now;
-        let shows = |place: &Place| place.leaf.peer.is_some() && place.transport.peer.listen != Listen::Plain;
-        let ended = |place: &Place| shows(place) && place.ends.leaf.min(place.ends.authority) <= now;
+        let ill = |place: &SimMember| etcd.entry(place.uid).is_some() && place.healthy_at < now;
+        let shows =
+            |place: &SimMember| place.leaf.peer.is_some() && place.transport.peer.listen != Listen::Plain;
+        let ended = |place: &SimMember| shows(place) && place.ends.leaf.min(place.ends.authority) <= now;
         if self.desired.paused
             || self.desired.tls.peer != Source::Managed
             || self.held(etcd)

@@ -9,7 +9,7 @@ use crate::{
     etcd::{BY_HAND, Entry, Etcd},
     invariants,
     model::{
-        Model, Place, State, at, bad_options, edited_version, good_options, id_of, random_size,
+        Model, SimMember, State, at, bad_options, edited_version, good_options, id_of, random_size,
         random_source, version,
     },
     versions::OLD_ENTRIES,
@@ -171,7 +171,7 @@ impl Model {
     /// Reverts the spec, as an administrator would, if 3.7 crashes on 3.5 entries that were written after the
     /// raft snapshots.
     pub fn put_back(&mut self) {
-        let ended = |place: &Place| matches!(place.process, State::Exited { log_line: OLD_ENTRIES, .. });
+        let ended = |place: &SimMember| matches!(place.process, State::Exited { log_line: OLD_ENTRIES, .. });
         if self.desired.version.minor() == Minor::V3_7 && self.places.iter().any(ended) {
             self.desired.version = version("3.6.16");
             self.trace_event(|| "edit: version 3.6.16, since 3.7 does not start".into());

@@ -2,14 +2,14 @@
 //! planner.
 
 use quorate_plan::{
-    Admission, ClusterState, Data, Decision, Incarnation, Listed, Membership, Scheme, Side, Silence, Step,
+    Admission, ClusterState, Data, Decision, Incarnation, Listed, Membership, ProbeError, Scheme, Side, Step,
     World, certificates::Source, quorum, transport::Listen,
 };
 
 use crate::{
     etcd::BY_HAND,
     minors,
-    model::{Model, Place, State, go_together, is_bad},
+    model::{Model, SimMember, State, go_together, is_bad},
     trust,
 };
 
@@ -55,7 +55,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     hold(changes <= 1, "one membership change", all)?;
     hold(!world.desired.paused || steps.is_empty(), "paused", all)?;
     let says_so = |one: &Incarnation| {
-        !one.supervised || one.report.is_some() || world.silent.get(&one.name) == Some(&Silence::NoLeader)
+        !one.supervised || one.report.is_some() || world.silent.get(&one.name) == Some(&ProbeError::NoLeader)
     };
     let given_up = decision.reason().contains("did not form within");
     hold(!given_up || world.incarnations.iter().any(says_so), "no cluster is given up unheard", all)?;
@@ -156,8 +156,8 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
 }
 
 /// Returns the members that are in etcd's member list.
-pub fn members(model: &Model) -> impl Iterator<Item = &Place> {
-    let listed = |place: &&Place| model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some());
+pub fn members(model: &Model) -> impl Iterator<Item = &SimMember> {
+    let listed = |place: &&SimMember| model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some());
     model.places.iter().filter(listed)
 }
 
@@ -227,7 +227,7 @@ fn taken_down(model: &Model, from: i64, url: &str, all: impl Fn() -> String) -> 
 
 /// Checks the invariants of the state itself, after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
-    let ends = |place: &Place| {
+    let ends = |place: &SimMember| {
         is_bad(&place.options) || place.pod.never_ready() || (!place.joined && model.unfit(place).is_some())
     };
     let bad = |uid: u32| model.place(uid).is_some_and(|place| !place.lost() && ends(place));
@@ -304,7 +304,7 @@ pub fn converged(model: &Model) -> Result<(), String> {
 /// Returns whether every voter that has its data is running.
 pub fn intact_run(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return true };
-    let idle = |place: &crate::model::Place| !place.lost() && !place.running();
+    let idle = |place: &crate::model::SimMember| !place.lost() && !place.running();
     !etcd.entries.iter().filter(|entry| !entry.learner).filter_map(|e| model.place(e.uid)).any(idle)
 }
 

@@ -9,7 +9,7 @@ use quorate_plan::{
     hosts::{self, Host},
 };
 
-use crate::model::{Model, Place, at};
+use crate::model::{Model, SimMember, at};
 
 /// How long Kubernetes takes to mark a silent node as not ready, in ms.
 const GRACE: i64 = 20_000;
@@ -53,11 +53,11 @@ impl Machines {
         });
     }
 
-    pub fn of(&self, place: &Place) -> Option<&Machine> {
+    pub fn of(&self, place: &SimMember) -> Option<&Machine> {
         self.all.iter().find(|machine| machine.name == place.node)
     }
 
-    pub fn is_off(&self, place: &Place) -> bool {
+    pub fn is_off(&self, place: &SimMember) -> bool {
         self.of(place).and_then(|machine| machine.silence).is_some_and(|silence| silence.off)
     }
 
@@ -106,7 +106,7 @@ impl Model {
     }
 
     /// Changes a member's true state to what the platform knows of it.
-    pub fn through_machine(&self, place: &Place, mut member: Incarnation) -> Incarnation {
+    pub fn through_machine(&self, place: &SimMember, mut member: Incarnation) -> Incarnation {
         let machine = self.machines.of(place);
         let silence = machine.and_then(|machine| machine.silence);
         // On Kubernetes, the guard responds as long as the network reaches it.

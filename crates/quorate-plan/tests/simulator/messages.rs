@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use jiff::Timestamp;
-use quorate_plan::{Membership, Process, Silence, SnapshotState, World, apply_rules, restore, status};
+use quorate_plan::{Membership, ProbeError, Process, SnapshotState, World, apply_rules, restore, status};
 
 use crate::invariants::Violation;
 
@@ -60,7 +60,7 @@ fn messages(world: &mut World) -> Vec<&mut String> {
         }
     }
     for silence in world.silent.values_mut() {
-        if let Silence::Unheard(why) = silence {
+        if let ProbeError::Unheard(why) = silence {
             all.push(why);
         }
     }

@@ -7,11 +7,11 @@ use quorate_plan::{
 
 use crate::{
     invariants::{Violation, hold, members},
-    model::{Model, Place},
+    model::{Model, SimMember},
 };
 
 /// Checks a member's version change just before it is executed.
-pub fn renewed(model: &Model, place: &Place, to: EtcdVersion) -> Result<(), Violation> {
+pub fn renewed(model: &Model, place: &SimMember, to: EtcdVersion) -> Result<(), Violation> {
     let (from, minor) = (place.version, to.minor());
     if model.formed.is_none() || from == to {
         return Ok(());
@@ -49,7 +49,7 @@ pub fn renewed(model: &Model, place: &Place, to: EtcdVersion) -> Result<(), Viol
 
 /// Checks the members' versions after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
-    let minors = || members(model).filter(|place| place.admission.is_some()).map(Place::minor);
+    let minors = || members(model).filter(|place| place.admission.is_some()).map(SimMember::minor);
     let ends = minors().min().zip(minors().max());
     hold(ends != Some((Minor::V3_5, Minor::V3_7)), "minor versions are neighbours", || {
         "some members run 3.5, some 3.7".into()

@@ -13,17 +13,17 @@ use crate::{
     comparisons::Comparisons,
     coverage::Coverage,
     etcd::Etcd,
-    expiry::{Ends, Hindered},
+    expiry::{Expiry, RenewalBlocked},
     log::Log,
     machines::Machines,
     pods::Pod,
     rng::Rng,
-    snapshots::Kept,
-    versions::Form,
+    snapshots::SavedSnapshot,
+    versions::VersionState,
 };
 
 /// A member on the platform, with its etcd process.
-pub struct Place {
+pub struct SimMember {
     pub uid: u32,
     pub name: MemberName,
     pub created: i64,
@@ -35,7 +35,7 @@ pub struct Place {
     /// The transport that the process was started with. It never loads CAs afterward.
     pub started_with: Transport,
     pub leaf: Sides<Option<LeafFacts>>,
-    pub ends: Ends,
+    pub ends: Expiry,
     pub node: String,
     pub pod: Pod,
     pub admission: Option<Admission>,
@@ -69,7 +69,7 @@ pub struct Place {
     pub slow: bool,
     pub log: Log,
     pub commit: u64,
-    pub form: Form,
+    pub form: VersionState,
     /// When the member was last a healthy voter in the true state.
     pub healthy_at: i64,
     /// The last report, which a stale probe returns again.
@@ -87,7 +87,7 @@ pub enum State {
 pub struct Model {
     pub now: i64,
     pub rng: Rng,
-    pub places: Vec<Place>,
+    pub places: Vec<SimMember>,
     pub machines: Machines,
     pub etcd: Option<Etcd>,
     pub record: Record,
@@ -108,14 +108,14 @@ pub struct Model {
     /// The CAs. Leaf certificates are stored with their holders.
     pub certificates: Sides<Certificates>,
     pub client_leaf: Sides<Option<LeafFacts>>,
-    pub snapshots: Vec<Kept>,
+    pub snapshots: Vec<SavedSnapshot>,
     /// Whether snapshots are stored on the volume of the member that took them.
     pub snapshots_on_volumes: bool,
     /// Whether the write load is very low.
     pub quiet: bool,
     /// Whether certificates are renewed before they expire, as on the real platforms.
     pub renews: bool,
-    pub hindered: Hindered,
+    pub hindered: RenewalBlocked,
     /// Every member name that was ever used.
     pub names: HashSet<MemberName>,
     /// Whether etcd is kept from starting on an emptied data directory, as on the real platforms.
@@ -203,7 +203,7 @@ impl Model {
             snapshots_on_volumes,
             quiet,
             renews: true,
-            hindered: Hindered::default(),
+            hindered: RenewalBlocked::default(),
             names: HashSet::new(),
             guard: true,
             faulty: true,
@@ -234,12 +234,12 @@ impl Model {
         self.places.iter().position(|place| place.name == *name)
     }
 
-    pub fn place(&self, uid: u32) -> Option<&Place> {
+    pub fn place(&self, uid: u32) -> Option<&SimMember> {
         self.places.iter().find(|place| place.uid == uid)
     }
 
     /// Returns a member as the platform reports it.
-    pub fn incarnation(&self, place: &Place, report: Option<Report>) -> Incarnation {
+    pub fn incarnation(&self, place: &SimMember, report: Option<Report>) -> Incarnation {
         let (peer_url, second_peer_url) = place.urls();
         Incarnation {
             name: place.name.clone(),
@@ -292,7 +292,7 @@ impl Model {
     }
 }
 
-impl Place {
+impl SimMember {
     pub fn running(&self) -> bool {
         matches!(self.process, State::Running { .. })
     }
@@ -313,7 +313,7 @@ impl Place {
     pub fn forget(&mut self) {
         self.log = Log::default();
         self.commit = 0;
-        self.form = Form::default();
+        self.form = VersionState::default();
     }
 
     /// Makes the process crash or be killed.

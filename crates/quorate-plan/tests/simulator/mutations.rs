@@ -5,8 +5,8 @@ mod versions;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    ClusterState, Decision, Incarnation, Listed, Membership, OperationKind, Process, Recipe, Report, Scheme,
-    Side, Sides, Silence, Step, Transport, World, certificates::Source, divergence::Outcome,
+    ClusterState, Decision, Incarnation, Listed, MemberTemplate, Membership, OperationKind, ProbeError,
+    Process, Report, Scheme, Side, Sides, Step, Transport, World, certificates::Source, divergence::Outcome,
     transport::Listen,
 };
 
@@ -251,7 +251,7 @@ impl Mutation {
                 }
             }
             Mutation::UnheardTakenForFailed => {
-                world.silent.values_mut().for_each(|silence| *silence = Silence::NoLeader);
+                world.silent.values_mut().for_each(|silence| *silence = ProbeError::NoLeader);
             }
             Mutation::LastReportBelieved => {
                 world.incarnations.iter_mut().for_each(|one| one.supervisor_responded = true);
@@ -380,8 +380,8 @@ fn pretend_plain_while_joining(world: &mut World) {
 }
 
 /// Returns the member template for the current spec.
-fn recipe(world: &World, transport: &Transport) -> Recipe {
-    Recipe {
+fn recipe(world: &World, transport: &Transport) -> MemberTemplate {
+    MemberTemplate {
         version: world.desired.version,
         options: world.desired.options.clone(),
         transport: transport.clone(),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    self as plan, Decision, Incarnation, Listed, Membership, PlatformKind, Report, Ruling, Silence, Step,
+    self as plan, Decision, Incarnation, Listed, Membership, PlatformKind, ProbeError, Report, Ruling, Step,
     World, status, version,
 };
 
@@ -140,7 +140,8 @@ impl Model {
             let place = &self.places[index];
             if report.is_none() && (place.running() || cut_off) {
                 let leaderless = place.joined && !place.served && !cut_off;
-                let silence = if leaderless { Silence::NoLeader } else { Silence::Unheard(String::new()) };
+                let silence =
+                    if leaderless { ProbeError::NoLeader } else { ProbeError::Unheard(String::new()) };
                 silent.insert(place.name.clone(), silence);
             }
             incarnations.push(self.through_machine(place, self.incarnation(place, report)));

@@ -5,7 +5,7 @@ use quorate_plan::{Drift, DriftCause, World, status};
 
 use crate::{
     etcd::Etcd,
-    model::{Model, Place, State},
+    model::{Model, SimMember, State},
 };
 
 /// The Pod that a member's process runs in.
@@ -57,7 +57,7 @@ impl Model {
     }
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
-    pub fn unready(&self, place: &Place) -> Option<i64> {
+    pub fn unready(&self, place: &SimMember) -> Option<i64> {
         (self.supervised && !place.running() && !place.pod.ready(self.now)).then_some(place.pod.made)
     }
 
@@ -74,14 +74,14 @@ impl Model {
     }
 
     /// Returns how a member's Pod differs from the current spec.
-    pub fn drift(&self, place: &Place) -> Option<Drift> {
+    pub fn drift(&self, place: &SimMember) -> Option<Drift> {
         let cause = || DriftCause::Pod(format!("{:?}", place.pod.template));
         (self.supervised && place.pod.template != self.template).then(|| Drift::new(cause(), "podTemplate"))
     }
 
     /// Returns whether the operator is waiting for a reserved member, a Pod or the record.
     pub fn waits_for_pods(&self, etcd: &Etcd) -> bool {
-        let waits = |place: &Place| place.pod.closed() || etcd.entry(place.uid).is_none();
+        let waits = |place: &SimMember| place.pod.closed() || etcd.entry(place.uid).is_none();
         self.supervised && (self.record.cluster_id.is_none() || self.places.iter().any(waits))
     }
 
@@ -130,7 +130,7 @@ impl Model {
 
     /// Deletes the cluster ID from the record, after the cluster has served clients.
     pub fn damage_record(&mut self) {
-        let had_clients = |place: &Place| place.admission.is_none() || place.pod.opened.is_some();
+        let had_clients = |place: &SimMember| place.admission.is_none() || place.pod.opened.is_some();
         if self.formed.is_some() && self.places.iter().all(had_clients) {
             self.record.cluster_id = None;
             self.cover.hit("fault: record spoilt");
@@ -145,8 +145,9 @@ impl Model {
             self.edit_template();
         }
         self.record.cluster_id = self.formed;
-        let intact =
-            |place: &&Place| !place.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(place.uid));
+        let intact = |place: &&SimMember| {
+            !place.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(place.uid))
+        };
         let surplus = self.places.iter().filter(intact).count() > self.desired.size.get();
         self.places.iter_mut().for_each(|place| place.pod.sidecar &= surplus);
     }

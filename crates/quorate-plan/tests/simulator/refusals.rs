@@ -2,11 +2,11 @@
 
 use crate::{
     etcd::{Change, Entry, Etcd},
-    model::Place,
+    model::SimMember,
 };
 
 impl Etcd {
-    fn connected(&self, from: &Place, to: &Place, now: i64) -> bool {
+    fn connected(&self, from: &SimMember, to: &SimMember, now: i64) -> bool {
         from.uid == to.uid || (to.joined && self.linked(from, to) && now - from.linked.max(to.linked) >= 5000)
     }
 
@@ -14,8 +14,8 @@ impl Etcd {
     pub fn refuses(
         &self,
         change: &Change,
-        leader: &Place,
-        places: &[Place],
+        leader: &SimMember,
+        places: &[SimMember],
         now: i64,
     ) -> Option<&'static str> {
         let standing = |uid: u32| places.iter().find(|place| place.uid == uid);

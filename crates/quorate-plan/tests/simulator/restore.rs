@@ -4,8 +4,8 @@
 //! hosts. A run ends when the new member has taken over, since the cluster then grows by an ordinary scale-out.
 
 use quorate_plan::{
-    self as plan, Admission, ClusterId, Data, Incarnation, MemberId, MemberName, Membership, PeerDomain,
-    PlatformKind, Process, Recipe, Report, Step, Successor, World,
+    self as plan, Admission, ClusterId, Data, Incarnation, MemberId, MemberName, MemberTemplate, Membership,
+    PeerDomain, PlatformKind, Process, Report, Step, Successor, World,
     restore::{self, Next},
 };
 
@@ -50,7 +50,7 @@ struct Request {
 
 struct NewMember {
     name: MemberName,
-    recipe: Recipe,
+    recipe: MemberTemplate,
     admission: Option<Admission>,
     started: bool,
     loaded: bool,

@@ -4,31 +4,31 @@
 use quorate_plan::{MemberName, Snapshot, SnapshotState, version::Minor};
 
 use crate::{
-    effects::Answer,
+    effects::StepResult,
     model::{Model, at},
 };
 
-pub struct Kept {
+pub struct SavedSnapshot {
     to: Minor,
     /// The member that takes the snapshot.
     by: u32,
-    state: Keep,
+    state: SaveState,
 }
 
-enum Keep {
+enum SaveState {
     Running { until: i64, fails: bool },
     Taken { at: i64 },
     Failed { at: i64 },
 }
 
 impl Model {
-    pub fn begin_snapshot(&mut self, name: &MemberName, to: Minor) -> Answer {
+    pub fn begin_snapshot(&mut self, name: &MemberName, to: Minor) -> StepResult {
         let Some(by) = self.index(name).map(|index| self.places[index].uid) else {
             return Err("no such member");
         };
         let on_volumes = self.snapshots_on_volumes;
-        let same = |one: &Kept| one.to == to && (!on_volumes || one.by == by);
-        let runs = |one: &Kept| matches!(one.state, Keep::Running { .. });
+        let same = |one: &SavedSnapshot| one.to == to && (!on_volumes || one.by == by);
+        let runs = |one: &SavedSnapshot| matches!(one.state, SaveState::Running { .. });
         if self.snapshots.iter().any(|one| same(one) && runs(one)) {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl Model {
         let until = self.now + self.rng.between(100, 4000);
         let narrow = self.places.iter().any(|place| place.uid == by && place.storage != self.storage);
         let fails = (self.faulty && self.rng.per_mille(150)) || (self.full && on_volumes && narrow);
-        self.snapshots.push(Kept { to, by, state: Keep::Running { until, fails } });
+        self.snapshots.push(SavedSnapshot { to, by, state: SaveState::Running { until, fails } });
         self.cover.hit("snapshot: begun");
         self.lost("snapshot: answer lost")
     }
@@ -45,7 +45,8 @@ impl Model {
     pub fn keep_snapshots(&mut self) {
         let (now, places) = (self.now, &self.places);
         if self.snapshots_on_volumes {
-            let there = |one: &Kept| places.iter().any(|place| place.uid == one.by && place.has_data);
+            let there =
+                |one: &SavedSnapshot| places.iter().any(|place| place.uid == one.by && place.has_data);
             let before = self.snapshots.len();
             self.snapshots.retain(there);
             if self.snapshots.len() < before {
@@ -53,13 +54,13 @@ impl Model {
             }
         }
         for one in &mut self.snapshots {
-            let Keep::Running { until, fails } = one.state else { continue };
+            let SaveState::Running { until, fails } = one.state else { continue };
             let serves = places.iter().any(|place| place.uid == one.by && place.joined);
             if !serves || (fails && now >= until) {
-                one.state = Keep::Failed { at: now };
+                one.state = SaveState::Failed { at: now };
                 self.cover.hit("snapshot: failed");
             } else if now >= until {
-                one.state = Keep::Taken { at: now };
+                one.state = SaveState::Taken { at: now };
                 self.cover.hit("snapshot: taken");
             }
         }
@@ -71,7 +72,7 @@ impl Model {
         self.comparisons.end_operator();
         if !self.snapshots_on_volumes {
             let before = self.snapshots.len();
-            self.snapshots.retain(|one| matches!(one.state, Keep::Taken { .. }));
+            self.snapshots.retain(|one| matches!(one.state, SaveState::Taken { .. }));
             if self.snapshots.len() < before {
                 self.cover.hit("snapshot: lost with the operator");
             }
@@ -81,7 +82,7 @@ impl Model {
     /// Ages the snapshots by a day, as if an upgrade were resumed the next day.
     pub fn age_snapshots(&mut self) {
         for one in &mut self.snapshots {
-            if let Keep::Taken { at } = &mut one.state {
+            if let SaveState::Taken { at } = &mut one.state {
                 *at -= 24 * 3_600_000;
                 self.cover.hit("snapshot: grew old");
             }
@@ -90,15 +91,17 @@ impl Model {
 
     /// Returns the snapshots that the planner observes: one for each version, preferring a complete snapshot.
     pub fn shown_snapshots(&self) -> Vec<Snapshot> {
-        let rank = |one: &&Kept| match one.state {
-            Keep::Taken { at } => (0, -at),
-            Keep::Running { .. } => (1, 0),
-            Keep::Failed { at } => (2, -at),
+        let rank = |one: &&SavedSnapshot| match one.state {
+            SaveState::Taken { at } => (0, -at),
+            SaveState::Running { .. } => (1, 0),
+            SaveState::Failed { at } => (2, -at),
         };
-        let shown = |one: &Kept| match one.state {
-            Keep::Taken { at: when } => SnapshotState::Taken { at: at(when) },
-            Keep::Running { .. } => SnapshotState::Running,
-            Keep::Failed { at: when } => SnapshotState::Failed { at: at(when), why: "it was cut off".into() },
+        let shown = |one: &SavedSnapshot| match one.state {
+            SaveState::Taken { at: when } => SnapshotState::Taken { at: at(when) },
+            SaveState::Running { .. } => SnapshotState::Running,
+            SaveState::Failed { at: when } => {
+                SnapshotState::Failed { at: at(when), why: "it was cut off".into() }
+            }
         };
         let best = |to| self.snapshots.iter().filter(|one| one.to == to).min_by_key(rank);
         Minor::ALL.into_iter().filter_map(|to| Some(Snapshot { to, state: shown(best(to)?) })).collect()
@@ -106,7 +109,8 @@ impl Model {
 
     /// Returns whether a complete snapshot from the last hour exists.
     pub fn snapshot_kept(&self, to: Minor) -> bool {
-        let fresh = |one: &Kept| matches!(one.state, Keep::Taken { at } if self.now - at < 3_600_000);
+        let fresh =
+            |one: &SavedSnapshot| matches!(one.state, SaveState::Taken { at } if self.now - at < 3_600_000);
         self.snapshots.iter().any(|one| one.to == to && fresh(one))
     }
 }

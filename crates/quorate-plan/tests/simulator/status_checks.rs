@@ -11,7 +11,7 @@ use quorate_plan::{
 
 use crate::{
     invariants::{Violation, hold, majority_lost},
-    model::{Model, Place},
+    model::{Model, SimMember},
 };
 
 pub const KNOWN: &str = "the status claims only what is known";
@@ -22,8 +22,9 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
     let Some(etcd) = model.etcd.as_ref().filter(|_| world.record.cluster_id.is_some()) else { return Ok(()) };
     let shown = || format!("{:#?}", status.conditions);
     let is_false = |kind| status.get(kind).unwrap().is_false();
-    let answered =
-        |place: &Place| world.incarnations.iter().any(|one| one.name == place.name && one.report.is_some());
+    let answered = |place: &SimMember| {
+        world.incarnations.iter().any(|one| one.name == place.name && one.report.is_some())
+    };
 
     let message = &status.get(QuorumLost).unwrap().message;
     let claimed = message
@@ -41,8 +42,8 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
         Membership::Known(list) => list.iter().filter(|one| !one.learner).count(),
         Membership::Unknown { .. } => 0,
     };
-    let dead = |place: &Place| etcd.voter(place.uid) && !place.running() && !answered(place);
-    let noticed = |place: &Place| {
+    let dead = |place: &SimMember| etcd.voter(place.uid) && !place.running() && !answered(place);
+    let noticed = |place: &SimMember| {
         model
             .machines
             .of(place)

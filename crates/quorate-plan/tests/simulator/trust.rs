@@ -12,7 +12,7 @@ use crate::{
     certificates::talk_while,
     etcd::{BY_HAND, Etcd},
     invariants::{Violation, hold, members},
-    model::{Model, Place, at},
+    model::{Model, SimMember, at},
 };
 
 /// Checks that no TLS switch or CA rotation cuts a member off from its peers or clients.
@@ -28,7 +28,7 @@ pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
         })?;
     }
     let up: Vec<_> = members(model).filter(|place| place.joined).collect();
-    let valid = |place: &Place| model.hindered.excuses(place, model.now);
+    let valid = |place: &SimMember| model.hindered.excuses(place, model.now);
     // Two invariants share this precondition, which is rarely true, so it is checked only once.
     if stranger(etcd, &up, valid).is_some() {
         let healthy: Vec<_> = up.iter().filter(|one| etcd.voter(one.uid) && !one.lost()).copied().collect();
@@ -51,9 +51,9 @@ pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
 /// Returns two members of `up` that cannot connect to each other.
 fn stranger<'p>(
     etcd: &Etcd,
-    up: &[&'p Place],
-    valid: impl Fn(&Place) -> bool,
-) -> Option<(&'p Place, &'p Place)> {
+    up: &[&'p SimMember],
+    valid: impl Fn(&SimMember) -> bool,
+) -> Option<(&'p SimMember, &'p SimMember)> {
     up.iter().enumerate().find_map(|(at, one)| {
         let other = up[at + 1..].iter().find(|other| !talk_while(etcd, one, other, &valid))?;
         Some((*one, *other))
@@ -61,10 +61,10 @@ fn stranger<'p>(
 }
 
 /// Returns the size of the largest group in `up` whose members all trust each other.
-fn trusting(etcd: &Etcd, up: &[&Place], valid: impl Fn(&Place) -> bool) -> usize {
+fn trusting(etcd: &Etcd, up: &[&SimMember], valid: impl Fn(&SimMember) -> bool) -> usize {
     // For each member, a bit mask of the members that it can connect to.
-    let ties = |one: &Place| {
-        let talks = |other: &Place| u32::from(talk_while(etcd, one, other, &valid));
+    let ties = |one: &SimMember| {
+        let talks = |other: &SimMember| u32::from(talk_while(etcd, one, other, &valid));
         up.iter().enumerate().fold(0, |ties, (at, other)| ties | talks(other) << at)
     };
     let ties: Vec<u32> = up.iter().map(|one| ties(one)).collect();

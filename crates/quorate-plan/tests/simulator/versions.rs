@@ -8,9 +8,9 @@
 use quorate_plan::version::Minor;
 
 use crate::{
-    effects::Answer,
+    effects::StepResult,
     etcd::Etcd,
-    model::{Model, Place},
+    model::{Model, SimMember},
 };
 
 /// The panic message of a 3.7 process that reads raft entries written by 3.5.
@@ -39,7 +39,7 @@ pub struct Versions {
 
 /// The version state of a member's data and process.
 #[derive(Clone, Default)]
-pub struct Form {
+pub struct VersionState {
     /// The cluster version that the member has applied.
     pub cluster: Option<Minor>,
     /// The storage version of the database.
@@ -56,7 +56,7 @@ pub struct Form {
     published: bool,
 }
 
-impl Form {
+impl VersionState {
     /// Resets the state of the process when it exits.
     pub fn end(&mut self) {
         self.snapshots = 0;
@@ -95,7 +95,7 @@ fn below(minor: Minor) -> Option<Minor> {
     Minor::ALL.into_iter().rev().find(|one| *one < minor)
 }
 
-impl Place {
+impl SimMember {
     pub fn minor(&self) -> Minor {
         self.version.minor()
     }
@@ -103,9 +103,9 @@ impl Place {
 
 impl Model {
     /// Returns the error with which a member's etcd version fails on its data, if any.
-    pub fn unfit(&self, place: &Place) -> Option<&'static str> {
+    pub fn unfit(&self, place: &SimMember) -> Option<&'static str> {
         let minor = place.minor();
-        let Form { cluster, storage, snapped, .. } = place.form;
+        let VersionState { cluster, storage, snapped, .. } = place.form;
         let fresh = !place.has_data;
         let agreed = self.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
         if fresh {
@@ -126,7 +126,7 @@ impl Model {
     pub fn follow_versions(&mut self, etcd: &mut Etcd) {
         let Some(at) = etcd.serving(&self.places).map(|leader| leader.uid) else { return };
         let Some(at) = self.places.iter().position(|place| place.uid == at) else { return };
-        let near = |place: &Place| {
+        let near = |place: &SimMember| {
             place.joined && etcd.linked(&self.places[at], place) && etcd.entry(place.uid).is_some()
         };
         let near: Vec<bool> = self.places.iter().map(near).collect();
@@ -200,7 +200,7 @@ impl Model {
         }
     }
 
-    pub fn advance_log(&mut self) -> Answer {
+    pub fn advance_log(&mut self) -> StepResult {
         let etcd = self.etcd.as_ref().ok_or("request timed out")?;
         let leader = etcd.serving(&self.places).ok_or("request timed out")?.uid;
         self.places.iter_mut().find(|place| place.uid == leader).unwrap().log.append(etcd.term, 500);
@@ -208,7 +208,7 @@ impl Model {
         Ok(())
     }
 
-    pub fn enable_downgrade(&mut self, to: Minor) -> Answer {
+    pub fn enable_downgrade(&mut self, to: Minor) -> StepResult {
         let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.places).is_some()) else {
             return Err("request timed out");
         };
@@ -226,7 +226,7 @@ impl Model {
         self.lost("downgrade: answer lost")
     }
 
-    pub fn cancel_downgrade(&mut self) -> Answer {
+    pub fn cancel_downgrade(&mut self) -> StepResult {
         let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.places).is_some()) else {
             return Err("request timed out");
         };

@@ -31,7 +31,7 @@ pub struct Flag {
 
 /// A parsed command line: the values of each flag in order, and the positional arguments.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Given {
+pub struct ParsedArgs {
     values: BTreeMap<&'static str, Vec<String>>,
     /// The positional arguments that follow the flags.
     pub arguments: Vec<String>,
@@ -52,9 +52,9 @@ pub enum FlagError {
 ///
 /// # Errors
 /// Returns an error if a flag is unknown, its value is missing or invalid, or help was requested.
-pub fn parse(known: &[Flag], arguments: &[String]) -> Result<Given, FlagError> {
+pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagError> {
     let wrong = |message: String| Err(FlagError::Wrong(message));
-    let mut given = Given::default();
+    let mut given = ParsedArgs::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let is_flag = argument.len() > 1 && argument.starts_with('-');
@@ -104,7 +104,7 @@ pub fn parse(known: &[Flag], arguments: &[String]) -> Result<Given, FlagError> {
     Ok(given)
 }
 
-impl Given {
+impl ParsedArgs {
     /// Returns the last value of a flag.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)

@@ -12,7 +12,7 @@ pub mod uri;
 use std::{fmt, time::Duration};
 
 use core::net::SocketAddr;
-use flags::{FlagError, Given};
+use flags::{FlagError, ParsedArgs};
 use quorate_telemetry::logs::LogFormat;
 
 use super::{
@@ -137,7 +137,7 @@ fn usage() -> String {
 
 /// The action that the command line requests.
 #[derive(Debug)]
-pub enum Asked {
+pub enum Invocation {
     /// Print the version.
     Version,
     /// Run the registrator.
@@ -155,9 +155,12 @@ const RESYNC: Duration = Duration::from_secs(60);
 /// # Errors
 /// Returns the exit code and the text to print for `-help` or an invalid command line. Errors that
 /// gliderlabs/registrator also reports have the same wording.
-pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>) -> Result<Asked, Refusal> {
+pub fn parse(
+    arguments: &[String],
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<Invocation, Refusal> {
     if matches!(arguments, [only] if only == "--version") {
-        return Ok(Asked::Version);
+        return Ok(Invocation::Version);
     }
     let given = flags::parse(table::FLAGS, arguments).map_err(|error| match error {
         FlagError::Help => Refusal::help(),
@@ -179,10 +182,14 @@ pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>)
             .map(|value| value.trim_end_matches('\r').to_owned())
             .filter(|value| !value.is_empty())
     };
-    settings(&given, uri, &set).map(|settings| Asked::Run(Box::new(settings)))
+    settings(&given, uri, &set).map(|settings| Invocation::Run(Box::new(settings)))
 }
 
-fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Refusal> {
+fn settings(
+    given: &ParsedArgs,
+    uri: &str,
+    set: &dyn Fn(&str) -> Option<String>,
+) -> Result<Settings, Refusal> {
     // Returns whether a flag has the second of its two allowed values. The first value is the default.
     let choice = |name: &str, [first, second]: [&str; 2]| match given.text(name).unwrap_or(first) {
         value if value == first => Ok(false),
@@ -245,7 +252,7 @@ fn settings(given: &Given, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> R
 }
 
 /// Returns the value of [`Rules::ip`], from `-ip` or `-ip-family`.
-fn ip(given: &Given) -> Result<Option<String>, Refusal> {
+fn ip(given: &ParsedArgs) -> Result<Option<String>, Refusal> {
     match (given.filled("ip"), given.filled("ip-family").as_deref()) {
         (Some(ip), _) if !is_ip_or_host_name(&ip) => {
             Err(Refusal::value(format!("-ip must be an IP address or a host name, got {}", quoted(&ip))))
@@ -261,7 +268,7 @@ fn ip(given: &Given) -> Result<Option<String>, Refusal> {
 }
 
 /// Returns the lease TTL and the renewal interval, from `-ttl`, `-ttl-refresh` and `-lease-ttl`.
-fn lease(given: &Given) -> Result<(Option<i64>, Duration), Refusal> {
+fn lease(given: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
     let ttl = given.integer("ttl").unwrap_or(0);
     let refresh = given.integer("ttl-refresh").unwrap_or(0);
     if (ttl == 0) != (refresh == 0) {
@@ -281,7 +288,7 @@ fn lease(given: &Given) -> Result<(Option<i64>, Duration), Refusal> {
     Ok((lease_ttl, Duration::from_millis(millis.unsigned_abs())))
 }
 
-fn outputs(given: &Given, registry: &uri::Registry) -> Result<Vec<(Format, Prefix)>, Refusal> {
+fn outputs(given: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, Prefix)>, Refusal> {
     let format = match given.filled("format") {
         Some(name) => name.parse().map_err(|error| Refusal::value(format!("-format: {error}")))?,
         None => registry.format,

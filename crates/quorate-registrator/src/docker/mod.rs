@@ -40,7 +40,7 @@ use super::{
 };
 use crate::cli::DockerAccess;
 use flavor::Flavor;
-pub use read::{Heard, Listed};
+pub use read::{ContainerEvent, Listed};
 use tags::Tags;
 
 /// A client of the container engine.
@@ -280,11 +280,11 @@ impl Events {
     ///
     /// # Errors
     /// Returns an error if the subscription fails or the stream breaks.
-    pub async fn next(&mut self) -> Result<Option<Heard>, EngineError> {
+    pub async fn next(&mut self) -> Result<Option<ContainerEvent>, EngineError> {
         self.read().await.map_err(|error| self.engine.failed("read the events", describe(&error)))
     }
 
-    async fn read(&mut self) -> Result<Option<Heard>, Error> {
+    async fn read(&mut self) -> Result<Option<ContainerEvent>, Error> {
         let stream = match self.stream.get_mut() {
             Some(stream) => stream,
             unset => unset.insert(subscribe(&self.engine.connection.streaming_client()?)),

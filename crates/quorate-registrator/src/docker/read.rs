@@ -51,7 +51,7 @@ impl From<ContainerSummary> for Listed {
 
 /// A container event. Each variant holds the ID of the container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Heard {
+pub enum ContainerEvent {
     /// The container may have changed.
     Container(String),
     /// The container started.
@@ -68,17 +68,17 @@ pub(super) fn event_filters() -> HashMap<&'static str, Vec<&'static str>> {
 }
 
 /// Converts a Docker event. Returns `None` if it does not concern a container.
-pub(super) fn heard(event: EventMessage) -> Option<Heard> {
+pub(super) fn heard(event: EventMessage) -> Option<ContainerEvent> {
     let actor = event.actor?;
     let mut attributes = actor.attributes.unwrap_or_default();
     if event.typ == Some(EventMessageTypeEnum::NETWORK) {
-        return attributes.remove("container").filter(|id| !id.is_empty()).map(Heard::Container);
+        return attributes.remove("container").filter(|id| !id.is_empty()).map(ContainerEvent::Container);
     }
     let id = actor.id.filter(|id| !id.is_empty())?;
     match event.action.as_deref() {
-        Some("start") => Some(Heard::Began(id)),
-        Some("kill") => Some(Heard::Signal(id, signal_number(attributes.get("signal")?)?)),
-        _ => Some(Heard::Container(id)),
+        Some("start") => Some(ContainerEvent::Began(id)),
+        Some("kill") => Some(ContainerEvent::Signal(id, signal_number(attributes.get("signal")?)?)),
+        _ => Some(ContainerEvent::Container(id)),
     }
 }
 

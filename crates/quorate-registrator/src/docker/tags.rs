@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     container::short,
-    template::{Answers, Template, TemplateError},
+    template::{HttpResponses, Template, TemplateError},
 };
 
 /// Limits on `httpGet` in one rendering, because the container is not registered until the rendering ends.
@@ -36,7 +36,7 @@ impl Tags {
     }
 
     async fn rendered(&self, found: &Value) -> Result<String, String> {
-        let mut answers = Answers::new();
+        let mut answers = HttpResponses::new();
         loop {
             match self.template.render(found, &answers) {
                 Ok(tags) => return Ok(tags),

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// A failed etcd call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {what} at {endpoint}: {message}{}", self.kind.advice())]
-pub struct Trouble {
+pub struct CallError {
     /// The failed action, worded to follow "cannot".
     pub what: &'static str,
     /// The endpoint that was called.
@@ -100,7 +100,7 @@ impl Kind {
     }
 }
 
-impl Trouble {
+impl CallError {
     pub(super) fn of(what: &'static str, endpoint: &str, error: &etcd_client::Error) -> Self {
         let endpoint = endpoint.to_owned();
         match error {

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use etcd_client::{Error, LeaseGrantOptions, LeaseTimeToLiveOptions};
 
 use super::{
-    error::{Kind, Trouble},
+    error::{CallError, Kind},
     store::Store,
 };
 use crate::layout::{Output, key::digest};
@@ -23,7 +23,7 @@ pub(super) fn lease_id(outputs: &[Output], host: &str) -> i64 {
 
 impl Store {
     /// Renews the lease if it exists, and grants it otherwise. Returns whether it already existed.
-    pub(super) async fn acquire_lease(&mut self, id: i64, ttl: i64) -> Result<bool, Trouble> {
+    pub(super) async fn acquire_lease(&mut self, id: i64, ttl: i64) -> Result<bool, CallError> {
         if self.keep_alive(id, ttl).await? {
             return Ok(true);
         }
@@ -42,7 +42,7 @@ impl Store {
     }
 
     /// Renews the lease. Returns `false` if the lease no longer exists, in which case its keys are gone too.
-    pub(super) async fn keep_alive(&mut self, id: i64, ttl: i64) -> Result<bool, Trouble> {
+    pub(super) async fn keep_alive(&mut self, id: i64, ttl: i64) -> Result<bool, CallError> {
         let alive = self
             .call("renew the lease", move |client| async move {
                 // Open a new stream for each renewal. A long-lived stream does not refresh its auth token,
@@ -63,7 +63,10 @@ impl Store {
 
     /// Returns the granted TTL of the lease and the keys attached to it, or `None` if the lease does not
     /// exist.
-    pub(super) async fn lease_keys(&mut self, id: i64) -> Result<Option<(i64, BTreeSet<Arc<str>>)>, Trouble> {
+    pub(super) async fn lease_keys(
+        &mut self,
+        id: i64,
+    ) -> Result<Option<(i64, BTreeSet<Arc<str>>)>, CallError> {
         let response = self
             .call("read the keys of the lease", move |client| async move {
                 let options = LeaseTimeToLiveOptions::new().with_keys();
@@ -82,7 +85,7 @@ impl Store {
     }
 
     /// Revokes the lease, which deletes all its keys atomically.
-    pub(super) async fn revoke(&mut self, id: i64) -> Result<(), Trouble> {
+    pub(super) async fn revoke(&mut self, id: i64) -> Result<(), CallError> {
         let revoked = self
             .call("revoke the lease", move |client| async move { client.lease_client().revoke(id).await })
             .await;

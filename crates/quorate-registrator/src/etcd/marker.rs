@@ -11,8 +11,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    error::{Kind, Trouble},
-    read::Found,
+    error::{CallError, Kind},
+    read::KeyState,
     store::Store,
     write::Outcome,
 };
@@ -54,7 +54,7 @@ impl Marker {
     /// # Errors
     /// Returns an error if a registrator that sees different containers is running, which shows when it
     /// writes its marker back.
-    pub(super) async fn claim(&mut self, store: &mut Store, lease: i64) -> Result<(), Trouble> {
+    pub(super) async fn claim(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
         if !self.write(store, lease).await?.is_some_and(|last| self.is_foreign(&last)) {
             return Ok(());
         }
@@ -67,7 +67,7 @@ impl Marker {
                 last.value,
                 self.text()
             );
-            Err(Trouble::other("register this host", store.endpoint(), message))
+            Err(CallError::other("register this host", store.endpoint(), message))
         })
     }
 
@@ -78,14 +78,18 @@ impl Marker {
         !self.text().starts_with(place)
     }
 
-    async fn read(&self, store: &mut Store) -> Result<Option<Found>, Trouble> {
+    async fn read(&self, store: &mut Store) -> Result<Option<KeyState>, CallError> {
         let found = store.get(std::slice::from_ref(&self.key)).await?;
         Ok(found.into_iter().find_map(|(_, found)| found))
     }
 
     /// Writes this process's marker unless it is in place, and logs an error if another registrator has
     /// overwritten it. Returns the other registrator's marker, if there was one.
-    pub(super) async fn write(&mut self, store: &mut Store, lease: i64) -> Result<Option<Arc<str>>, Trouble> {
+    pub(super) async fn write(
+        &mut self,
+        store: &mut Store,
+        lease: i64,
+    ) -> Result<Option<Arc<str>>, CallError> {
         if self.denied {
             return Ok(None);
         }
@@ -106,7 +110,7 @@ impl Marker {
         }
     }
 
-    async fn try_write(&mut self, store: &mut Store, lease: i64) -> Result<Option<Arc<str>>, Trouble> {
+    async fn try_write(&mut self, store: &mut Store, lease: i64) -> Result<Option<Arc<str>>, CallError> {
         let own = self.text();
         loop {
             let last = self.read(store).await?;

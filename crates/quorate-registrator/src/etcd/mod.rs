@@ -10,4 +10,4 @@ mod store;
 mod write;
 pub mod writer;
 
-pub use error::{Kind, Trouble};
+pub use error::{CallError, Kind};

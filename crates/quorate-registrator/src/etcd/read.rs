@@ -5,7 +5,7 @@ use std::sync::Arc;
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 
 use super::{
-    error::Trouble,
+    error::CallError,
     ownership::{Evidence, Ownership},
     store::Store,
 };
@@ -19,7 +19,7 @@ pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
 /// The state of a key in etcd.
 #[derive(Debug, Clone)]
-pub(super) struct Found {
+pub(super) struct KeyState {
     pub(super) value: Arc<str>,
     /// The modification revision.
     pub(super) revision: i64,
@@ -28,11 +28,15 @@ pub(super) struct Found {
 }
 
 /// The requested keys, each with its state, or `None` if the key does not exist.
-pub(super) type KeyStates = Vec<(Arc<str>, Option<Found>)>;
+pub(super) type KeyStates = Vec<(Arc<str>, Option<KeyState>)>;
 
 impl Store {
     /// Lists the keys under `prefix` that belong to this host, judging by their names and leases only.
-    pub(super) async fn keys(&mut self, ownership: &Ownership, prefix: &str) -> Result<Vec<String>, Trouble> {
+    pub(super) async fn keys(
+        &mut self,
+        ownership: &Ownership,
+        prefix: &str,
+    ) -> Result<Vec<String>, CallError> {
         let mut mine = Vec::new();
         let mut from = prefix.as_bytes().to_vec();
         let end = range_end(prefix);
@@ -62,7 +66,7 @@ impl Store {
     }
 
     /// Reads the current state of the given keys.
-    pub(super) async fn get(&mut self, keys: &[String]) -> Result<KeyStates, Trouble> {
+    pub(super) async fn get(&mut self, keys: &[String]) -> Result<KeyStates, CallError> {
         let mut found = Vec::new();
         for chunk in keys.chunks(MOST_OPERATIONS) {
             let gets: Vec<TxnOp> = chunk.iter().map(|key| TxnOp::get(key.as_str(), None)).collect();
@@ -83,7 +87,7 @@ pub(super) fn key_states<'a>(
     keys: impl Iterator<Item = &'a str>,
     responses: Vec<TxnOpResponse>,
 ) -> KeyStates {
-    let found = |kv: &KeyValue| Found {
+    let found = |kv: &KeyValue| KeyState {
         value: String::from_utf8_lossy(kv.value()).into(),
         revision: kv.mod_revision(),
         lease: kv.lease(),

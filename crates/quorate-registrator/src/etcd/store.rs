@@ -6,7 +6,7 @@ use etcd_client::{Client, Error};
 
 use super::{
     connect::{ConnectError, connect},
-    error::{Kind, Trouble},
+    error::{CallError, Kind},
 };
 use crate::{cli::Access, metrics::Metrics};
 
@@ -39,7 +39,7 @@ impl Store {
         &mut self,
         what: &'static str,
         work: impl FnOnce(Client) -> F,
-    ) -> Result<T, Trouble>
+    ) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -48,8 +48,8 @@ impl Store {
             Err(trouble) => Err(trouble),
             Ok(client) => match tokio::time::timeout(CALL_TIMEOUT, work(client)).await {
                 Ok(Ok(value)) => Ok(value),
-                Ok(Err(error)) => Err(Trouble::of(what, &endpoint, &error)),
-                Err(_) => Err(Trouble::timed_out(what, &endpoint, CALL_TIMEOUT)),
+                Ok(Err(error)) => Err(CallError::of(what, &endpoint, &error)),
+                Err(_) => Err(CallError::timed_out(what, &endpoint, CALL_TIMEOUT)),
             },
         };
         if let Err(trouble) = &result {
@@ -64,7 +64,7 @@ impl Store {
         result
     }
 
-    async fn client(&mut self) -> Result<Client, Trouble> {
+    async fn client(&mut self) -> Result<Client, CallError> {
         if let Some(client) = &self.client {
             return Ok(client.clone());
         }
@@ -72,12 +72,12 @@ impl Store {
         let endpoint = self.endpoint().to_owned();
         let client = match tokio::time::timeout(CALL_TIMEOUT, connect(&self.access, &endpoint)).await {
             Ok(Ok(client)) => client,
-            Ok(Err(ConnectError::Client(error))) => return Err(Trouble::of(WHAT, &endpoint, &error)),
+            Ok(Err(ConnectError::Client(error))) => return Err(CallError::of(WHAT, &endpoint, &error)),
             Ok(Err(error)) => {
                 let message = error.to_string();
-                return Err(Trouble { what: WHAT, endpoint, message, kind: Kind::Away });
+                return Err(CallError { what: WHAT, endpoint, message, kind: Kind::Away });
             }
-            Err(_) => return Err(Trouble::timed_out(WHAT, &endpoint, CALL_TIMEOUT)),
+            Err(_) => return Err(CallError::timed_out(WHAT, &endpoint, CALL_TIMEOUT)),
         };
         self.client = Some(client.clone());
         Ok(client)

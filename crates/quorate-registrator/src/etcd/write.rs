@@ -3,7 +3,7 @@
 use etcd_client::{Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp};
 
 use super::{
-    error::Trouble,
+    error::CallError,
     read::{KeyStates, MAX_RESPONSE_BYTES, key_states},
     store::Store,
 };
@@ -20,7 +20,7 @@ pub(super) enum Outcome {
 impl Store {
     /// Commits a batch atomically if all its guards hold. Attaches the written keys to `lease` unless it is
     /// 0.
-    pub(super) async fn commit(&mut self, lease: i64, batch: &[Operation]) -> Result<Outcome, Trouble> {
+    pub(super) async fn commit(&mut self, lease: i64, batch: &[Operation]) -> Result<Outcome, CallError> {
         let key = |operation: &Operation| operation.key.as_bytes().to_vec();
         let guards: Vec<Compare> =
             batch.iter().map(|op| Compare::mod_revision(key(op), CompareOp::Equal, op.expects)).collect();
@@ -51,7 +51,7 @@ impl Store {
     }
 
     /// Deletes a key unconditionally, and returns its previous value.
-    pub(super) async fn delete_key(&mut self, key: &str) -> Result<Option<String>, Trouble> {
+    pub(super) async fn delete_key(&mut self, key: &str) -> Result<Option<String>, CallError> {
         let key = key.to_owned();
         let response = self
             .call("delete a key", move |client| async move {

@@ -9,25 +9,26 @@ use std::{
     time::Duration,
 };
 
-use quorate_telemetry::last_error::Complaint;
+use quorate_telemetry::last_error::LastError;
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, sleep_until, timeout},
 };
 
 use super::{
-    error::{Kind, Trouble},
+    error::{CallError, Kind},
     lease::lease_id,
     marker::Marker,
     ownership::{Evidence, Ownership},
-    read::{Found, KeyStates},
+    read::{KeyState, KeyStates},
     store::Store,
     write::Outcome,
 };
 use crate::{
     cli::{LEASE_TTL, Settings},
     diff::{
-        Difference, Entries, Mirror, OnConflict, Operation, Owner, Seen, Wanted, applied, difference, holds,
+        DesiredKey, Difference, Entries, Mirror, ObservedKey, OnConflict, Operation, Owner, applied,
+        difference, holds,
     },
     host::points_elsewhere,
     layout::{address_in, key::digest},
@@ -36,7 +37,7 @@ use crate::{
 };
 
 /// Receives the latest desired keys. The value is `None` until the initial sync is complete.
-pub type Wishes = watch::Receiver<Option<Arc<Entries>>>;
+pub type DesiredKeysReceiver = watch::Receiver<Option<Arc<Entries>>>;
 
 /// Keeps this host's keys in etcd in sync with the desired keys.
 pub struct Writer {
@@ -54,8 +55,8 @@ pub struct Writer {
     /// The container and service of each written key, to log when the key is removed.
     labels: BTreeMap<Arc<str>, Arc<str>>,
     conflicts: BTreeSet<Arc<str>>,
-    trouble: Complaint,
-    short_lease: Complaint,
+    trouble: LastError,
+    short_lease: LastError,
     failures: u32,
     ticks: u64,
 }
@@ -87,8 +88,8 @@ impl Writer {
             mirror: Mirror::new(),
             labels: BTreeMap::new(),
             conflicts: BTreeSet::new(),
-            trouble: Complaint::default(),
-            short_lease: Complaint::default(),
+            trouble: LastError::default(),
+            short_lease: LastError::default(),
             failures: 0,
             ticks: 0,
         }
@@ -100,12 +101,12 @@ impl Writer {
     /// # Errors
     /// Returns an error if an etcd call fails, or if a registrator with different containers uses the same
     /// host name.
-    pub async fn begin(&mut self, place: String) -> Result<(), Trouble> {
+    pub async fn begin(&mut self, place: String) -> Result<(), CallError> {
         self.marker.place = place;
         self.prepare().await
     }
 
-    async fn prepare(&mut self) -> Result<(), Trouble> {
+    async fn prepare(&mut self) -> Result<(), CallError> {
         if let Some(ttl) = self.ttl
             && self.store.acquire_lease(self.ownership.lease, ttl).await?
         {
@@ -126,7 +127,7 @@ impl Writer {
         Ok(())
     }
 
-    async fn compare_ttl(&mut self, wanted: i64) -> Result<(), Trouble> {
+    async fn compare_ttl(&mut self, wanted: i64) -> Result<(), CallError> {
         let Some((granted, _)) = self.store.lease_keys(self.ownership.lease).await? else { return Ok(()) };
         self.marker.time = Duration::from_secs(granted.unsigned_abs());
         if granted < wanted {
@@ -144,7 +145,7 @@ impl Writer {
     }
 
     /// Syncs keys until `leave` resolves, then removes them if `-deregister-on-exit` is set.
-    pub async fn run(mut self, mut updates: Wishes, mut leave: oneshot::Receiver<()>) {
+    pub async fn run(mut self, mut updates: DesiredKeysReceiver, mut leave: oneshot::Receiver<()>) {
         let mut tick = Instant::now() + self.refresh;
         let mut failed = false;
         let mut closed = false;
@@ -189,7 +190,7 @@ impl Writer {
     }
 
     /// Records the result of an attempt. Returns the delay before the retry, or `None` after a success.
-    fn record_result(&mut self, result: Result<(), Trouble>) -> Option<Duration> {
+    fn record_result(&mut self, result: Result<(), CallError>) -> Option<Duration> {
         let trouble = match result {
             Ok(()) => {
                 if self.trouble.settle().is_some() {
@@ -226,7 +227,7 @@ impl Writer {
     }
 
     /// Renews the lease, and reads the keys that may have changed in etcd.
-    async fn tick(&mut self, desired: &Entries) -> Result<(), Trouble> {
+    async fn tick(&mut self, desired: &Entries) -> Result<(), CallError> {
         self.ticks += 1;
         if !self.ready {
             return Ok(());
@@ -260,14 +261,14 @@ impl Writer {
     /// Updates the mirror from keys that were read, and determines the owner of each.
     fn update_mirror(&mut self, states: KeyStates, desired: &Entries) {
         for (key, found) in states {
-            let Some(Found { value, revision, lease }) = found else {
+            let Some(KeyState { value, revision, lease }) = found else {
                 self.mirror.remove(&key);
                 continue;
             };
             let wanted = desired.get(&key);
             // A stale value from this host has this host's address. A value that replaced a mirrored one is
             // not stale: another live writer wrote it.
-            let is_old = |wanted: &Wanted| {
+            let is_old = |wanted: &DesiredKey| {
                 !self.mirror.contains_key(&key)
                     && address_in(&value).is_some_and(|address| address_in(&wanted.value) == Some(address))
             };
@@ -278,7 +279,7 @@ impl Writer {
             let evidence = Evidence { is_written, is_desired: wanted.is_some(), points_elsewhere };
             match self.ownership.of(&key, lease, evidence) {
                 Owner::Foreign if wanted.is_none() => _ = self.mirror.remove(&key),
-                owner => _ = self.mirror.insert(key, Seen { value, revision, owner }),
+                owner => _ = self.mirror.insert(key, ObservedKey { value, revision, owner }),
             }
         }
     }
@@ -289,7 +290,7 @@ impl Writer {
     }
 
     /// Writes the difference between the desired keys and the mirror.
-    async fn converge(&mut self, desired: &Entries) -> Result<(), Trouble> {
+    async fn converge(&mut self, desired: &Entries) -> Result<(), CallError> {
         if !self.ready {
             self.prepare().await?;
         }
@@ -322,10 +323,10 @@ impl Writer {
                 return Err(trouble);
             }
         }
-        Err(Trouble::other("write the keys", self.store.endpoint(), "another client keeps modifying them"))
+        Err(CallError::other("write the keys", self.store.endpoint(), "another client keeps modifying them"))
     }
 
-    async fn commit(&mut self, batch: &[Operation], desired: &Entries) -> Result<(), Trouble> {
+    async fn commit(&mut self, batch: &[Operation], desired: &Entries) -> Result<(), CallError> {
         match self.store.commit(self.ownership.lease, batch).await? {
             Outcome::Done(revision) => {
                 self.log_changes(batch, desired);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{
-    Answers, TemplateError,
+    HttpResponses, TemplateError,
     functions::{self, HTTP_GET, show, text_of, truth},
     tree::{Block, Keyword, Node, Operand, Pipeline},
 };
@@ -24,13 +24,13 @@ struct Run<'a> {
     variables: BTreeMap<String, Value>,
     output: String,
     steps: usize,
-    answers: &'a Answers,
+    answers: &'a HttpResponses,
     /// The URL whose missing `httpGet` response aborted the rendering.
     needs: Option<String>,
 }
 
 /// Renders a template.
-pub(super) fn render(nodes: &[Node], root: &Value, answers: &Answers) -> Result<String, TemplateError> {
+pub(super) fn render(nodes: &[Node], root: &Value, answers: &HttpResponses) -> Result<String, TemplateError> {
     let mut run =
         Run { root, variables: BTreeMap::new(), output: String::new(), steps: 0, answers, needs: None };
     match (run.nodes(nodes, root), run.needs) {

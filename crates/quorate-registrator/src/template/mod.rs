@@ -19,7 +19,7 @@ use serde_json::Value;
 
 /// The `httpGet` response bodies by URL. Rendering does no I/O: it reports a missing URL, and the caller
 /// fetches it and renders again.
-pub type Answers = BTreeMap<String, String>;
+pub type HttpResponses = BTreeMap<String, String>;
 
 /// A parsed template.
 #[derive(Debug, Clone, PartialEq)]
@@ -61,7 +61,7 @@ impl Template {
     /// # Errors
     /// Returns an error if a function gets invalid arguments or the template exceeds a limit. Returns
     /// [`TemplateError::Needs`] if the template fetches a URL that is not in `answers`.
-    pub fn render(&self, container: &Value, answers: &Answers) -> Result<String, TemplateError> {
+    pub fn render(&self, container: &Value, answers: &HttpResponses) -> Result<String, TemplateError> {
         evaluate::render(&self.nodes, container, answers)
     }
 }

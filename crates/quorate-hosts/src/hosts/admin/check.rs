@@ -11,10 +11,10 @@ use super::{Admin, POLL_INTERVAL, all, install::Installation};
 use crate::{
     hosts::{
         changes::added_fields,
-        client::Heard,
+        client::ReportResult,
         error::{HostsError, Result},
         protocol::{HostReport, Request},
-        stored_state::{HostEntry, Register, agent_port, ports},
+        stored_state::{HostEntry, StoredState, agent_port, ports},
     },
     process::network::Network,
 };
@@ -39,7 +39,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error if an agent does not respond, or if two hosts have the same agent ID.
-    pub async fn entries(&self, register: Option<&Register>) -> Result<Vec<HostEntry>> {
+    pub async fn entries(&self, register: Option<&StoredState>) -> Result<Vec<HostEntry>> {
         let entry = async |host: &HostSpec| {
             let known =
                 register.and_then(|all| all.hosts.iter().find(|other| other.spec.host() == host.host()));
@@ -89,7 +89,7 @@ impl Admin {
     /// cluster state that `feature` needs.
     pub(super) async fn check_upgraded(&self, hosts: &[&HostEntry], feature: &str) -> Result<()> {
         let heard = join_all(hosts.iter().map(|host| self.agents.hear(host, &Request::Report))).await;
-        let is_old = |heard: &Heard| heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
+        let is_old = |heard: &ReportResult| heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
         let Some((host, _)) = hosts.iter().zip(&heard).find(|(_, heard)| is_old(heard)) else {
             return Ok(());
         };
@@ -125,7 +125,7 @@ impl Admin {
     /// # Errors
     /// Returns an error that lists the unreachable ports, and the ports that are already in use on a new host
     /// without a member.
-    pub async fn check_ports(&self, register: &Register, new: &[HostEntry]) -> Result<()> {
+    pub async fn check_ports(&self, register: &StoredState, new: &[HostEntry]) -> Result<()> {
         let others =
             register.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();

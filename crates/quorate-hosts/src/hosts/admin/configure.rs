@@ -15,7 +15,7 @@ use crate::{
         error::{HostsError, Result},
         host_dir::AGENT,
         listen::ListenFile,
-        stored_state::{Register, Replica},
+        stored_state::{Replica, StoredState},
     },
     process::addresses,
 };
@@ -46,7 +46,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error if no host has a cluster state.
-    pub async fn cluster_state(&self) -> Result<(Register, bool)> {
+    pub async fn cluster_state(&self) -> Result<(StoredState, bool)> {
         let silence = match self.admin.survey().await {
             Ok(survey) => return Ok((survey.replica.register, survey.engine.is_ok())),
             Err(error) => error,
@@ -63,7 +63,7 @@ impl Installation {
 
     /// Returns the names under which the cluster knows these hosts. They are identified by their agent IDs,
     /// because a command may name a host by another of its addresses.
-    pub async fn names_in(&self, register: &Register) -> Vec<String> {
+    pub async fn names_in(&self, register: &StoredState) -> Vec<String> {
         let path = format!("{AGENT}/agent.yaml");
         let read = async |host: &HostSpec| shell(host, r#"cat "$1""#, &[&path]).await.ok();
         let files: String = join_all(self.named().map(read)).await.into_iter().flatten().collect();

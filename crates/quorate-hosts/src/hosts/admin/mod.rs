@@ -38,10 +38,10 @@ use quorate_util::files::{self, FileError};
 use super::{
     client::Agents,
     error::{HostsError, Result},
-    host_dir::HostFolder,
+    host_dir::HostDir,
     observe,
-    protocol::{Known, Order, Request},
-    stored_state::{HostEntry, Register, Replica},
+    protocol::{AgentView, Order, Request},
+    stored_state::{HostEntry, Replica, StoredState},
 };
 use crate::process::{
     restore::import_password,
@@ -57,7 +57,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct Admin {
     /// The directory that the client was opened from.
-    pub folder: HostFolder,
+    pub folder: HostDir,
     pem: SecretKey,
     agents: Agents,
     /// The hosts to query first.
@@ -78,12 +78,12 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read.
-    pub fn open(folder: HostFolder) -> Result<Self> {
+    pub fn open(folder: HostDir) -> Result<Self> {
         let pem = SecretKey::new(files::read(&folder.authority())?.unwrap_or_default());
         Self::with(folder, pem, &[])
     }
 
-    fn with(folder: HostFolder, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
+    fn with(folder: HostDir, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
         let known = folder
             .read_replica()?
             .into_iter()
@@ -99,8 +99,9 @@ impl Admin {
     /// # Errors
     /// Returns an error if no agent responds or no agent has a cluster.
     pub async fn survey(&self) -> Result<Survey> {
-        let ask =
-            |host: HostSpec| async move { (self.agents.ask::<Known>(&host, &Request::Known).await, host) };
+        let ask = |host: HostSpec| async move {
+            (self.agents.ask::<AgentView>(&host, &Request::Known).await, host)
+        };
         let mut hosts = self.hosts.clone();
         let mut asked: FuturesUnordered<_> = hosts.iter().cloned().map(ask).collect();
         let (mut newest, mut engine, mut unelected, mut silent) =
@@ -158,7 +159,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read.
-    pub fn remembered(&self) -> Result<Option<Register>> {
+    pub fn remembered(&self) -> Result<Option<StoredState>> {
         Ok(self.folder.read_replica()?.map(|replica| replica.register))
     }
 
@@ -275,7 +276,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error that lists the hosts on which the request failed.
-    pub async fn down(&self, register: &Register, down: bool) -> Result<()> {
+    pub async fn down(&self, register: &StoredState, down: bool) -> Result<()> {
         self.request_all(register, &Request::Down(down)).await
     }
 
@@ -283,7 +284,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error that lists the hosts on which the request failed.
-    pub async fn wipe(&self, register: &Register) -> Result<()> {
+    pub async fn wipe(&self, register: &StoredState) -> Result<()> {
         self.request_all(register, &Request::Wipe).await?;
         self.forget_cluster()
     }
@@ -299,7 +300,7 @@ impl Admin {
             .try_for_each(|path| files::remove(path))?)
     }
 
-    async fn request_all(&self, register: &Register, request: &Request) -> Result<()> {
+    async fn request_all(&self, register: &StoredState, request: &Request) -> Result<()> {
         all(join_all(register.hosts.iter().map(|host| self.agents.ask::<()>(&host.spec, request))).await)
             .map(drop)
     }

@@ -6,7 +6,7 @@ use super::Admin;
 use crate::hosts::{
     error::{HostsError, Result},
     protocol::Request,
-    stored_state::Register,
+    stored_state::StoredState,
 };
 
 impl Admin {
@@ -15,7 +15,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if an agent is too old, if a removed host could learn the new password, or if no agent leads
     /// before the timeout.
-    pub async fn rotate_password(&self) -> Result<Register> {
+    pub async fn rotate_password(&self) -> Result<StoredState> {
         let replica = self.survey_patiently().await?.replica;
         // As the leader, an older agent would forget the former passwords.
         for (host, heard) in replica.register.hosts.iter().zip(self.agents.reports(&replica.register).await) {

@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     hosts::{
-        change_request::Wish,
+        change_request::ChangeRequest,
         error::{HostsError, Result},
         extras::Amendment,
         protocol::{Order, Request},
-        stored_state::{HostEntry, Register, Replica},
+        stored_state::{HostEntry, Replica, StoredState},
     },
     process::logins::Logins,
 };
@@ -27,15 +27,15 @@ use crate::{
 const LEADERLESS_AFTER: Duration = Duration::from_secs(8);
 
 /// Applies a request to the cluster state on this machine.
-type Edit<'e> = &'e dyn Fn(&mut Register) -> Result<()>;
+type Edit<'e> = &'e dyn Fn(&mut StoredState) -> Result<()>;
 
 impl Admin {
     /// Asks the leading agent to apply a request to the cluster state, and returns the updated state.
     ///
     /// # Errors
     /// Returns an error if the request is rejected, or if no agent leads before the timeout.
-    pub async fn wish(&self, wish: Wish) -> Result<Register> {
-        if let Wish::Apply(Some(spec), added) = &wish
+    pub async fn wish(&self, wish: ChangeRequest) -> Result<StoredState> {
+        if let ChangeRequest::Apply(Some(spec), added) = &wish
             && let Some(feature) = newer_feature(spec)
         {
             let register = self.survey_patiently().await?.replica.register;
@@ -50,14 +50,14 @@ impl Admin {
     /// Returns an error if the request is rejected, if an agent is too old, or if no agent leads before the timeout.
     pub async fn apply_spec(
         &self,
-        register: &Register,
+        register: &StoredState,
         spec: EtcdClusterSpec,
         added: added::Manifest,
         hosts: Vec<HostEntry>,
-    ) -> Result<Register> {
+    ) -> Result<StoredState> {
         // An agent up to 08effe3 knows only this request.
         if added == *register.added_fields() {
-            return self.wish(Wish::Apply(Some(Box::new(spec)), hosts)).await;
+            return self.wish(ChangeRequest::Apply(Some(Box::new(spec)), hosts)).await;
         }
         let all = Vec::from_iter(register.hosts.iter().chain(&hosts));
         self.check_added_fields(&all, &added).await?;
@@ -72,24 +72,24 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the addresses are rejected, or if no agent responds.
-    pub async fn move_hosts(&self, hosts: Vec<HostEntry>) -> Result<Register> {
-        self.wish_in_outage(Wish::Apply(None, hosts)).await
+    pub async fn move_hosts(&self, hosts: Vec<HostEntry>) -> Result<StoredState> {
+        self.wish_in_outage(ChangeRequest::Apply(None, hosts)).await
     }
 
     /// Removes `spec.paused`, which may be what keeps a majority of the members stopped.
     ///
     /// # Errors
     /// Returns an error if no agent responds.
-    pub async fn resume(&self, register: &Register) -> Result<Register> {
+    pub async fn resume(&self, register: &StoredState) -> Result<StoredState> {
         let spec = EtcdClusterSpec { paused: false, ..register.cluster.spec.clone() };
-        self.wish_in_outage(Wish::Apply(Some(Box::new(spec)), Vec::new())).await
+        self.wish_in_outage(ChangeRequest::Apply(Some(Box::new(spec)), Vec::new())).await
     }
 
     /// Requests that a host's member be stopped safely and kept stopped.
     ///
     /// # Errors
     /// Returns an error if the host is unreachable, if the cluster would lose quorum, or if an agent is too old.
-    pub async fn drain(&self, register: &Register, host: &HostEntry) -> Result<Register> {
+    pub async fn drain(&self, register: &StoredState, host: &HostEntry) -> Result<StoredState> {
         self.agents.hear(host, &Request::Report).await?;
         self.check_upgraded(&Vec::from_iter(&register.hosts), "drains").await?;
         self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None).await
@@ -106,9 +106,9 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the host does not exist, or if no agent responds.
-    pub async fn undrain(&self, host: &str) -> Result<Register> {
+    pub async fn undrain(&self, host: &str) -> Result<StoredState> {
         let amendment = Amendment::Undrain(host.to_owned());
-        let edit = |register: &mut Register| amendment.clone().apply(register, None);
+        let edit = |register: &mut StoredState| amendment.clone().apply(register, None);
         self.submit(Request::Amend(amendment.clone()), Some(&edit)).await
     }
 
@@ -117,7 +117,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
-    pub async fn apply_settings(&self, register: &Register, settings: &HostSettings) -> Result<()> {
+    pub async fn apply_settings(&self, register: &StoredState, settings: &HostSettings) -> Result<()> {
         let mut wanted = register.clone();
         wanted.apply_settings(settings)?;
         if wanted == *register {
@@ -143,7 +143,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
-    pub async fn apply_logins(&self, register: &Register, logins: Logins) -> Result<()> {
+    pub async fn apply_logins(&self, register: &StoredState, logins: Logins) -> Result<()> {
         if logins == *register.logins() {
             return Ok(());
         }
@@ -166,8 +166,8 @@ impl Admin {
         }
     }
 
-    async fn wish_in_outage(&self, wish: Wish) -> Result<Register> {
-        let edit = |register: &mut Register| wish.clone().apply(register, Timestamp::now());
+    async fn wish_in_outage(&self, wish: ChangeRequest) -> Result<StoredState> {
+        let edit = |register: &mut StoredState| wish.clone().apply(register, Timestamp::now());
         self.submit(Request::Wish(wish.clone()), Some(&edit)).await
     }
 
@@ -175,7 +175,7 @@ impl Admin {
         &self,
         request: Request,
         without_leader: Option<Edit<'_>>,
-    ) -> Result<Register> {
+    ) -> Result<StoredState> {
         let began = Instant::now();
         loop {
             let Survey { replica, engine } = self.survey().await?;
@@ -200,7 +200,7 @@ impl Admin {
 
     /// Sends a changed cluster state to all agents under the term of the last leader, so that any later leader
     /// supersedes it. An agent that misses the change fetches it from the others.
-    async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<Register> {
+    async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<StoredState> {
         edit(&mut replica.register)?;
         replica.register.stamp.number += 1;
         let answers = self.agents.order_all(&replica, Order::Keep).await;

@@ -13,8 +13,8 @@ use quorate_backup::{
     timeline::{Branch, Lineage},
 };
 use quorate_plan::{
-    Admission, ClusterState, Desired, DriftCause, Incarnation, MemberName, Peer, Recipe, Side, Transport,
-    World, quorum,
+    Admission, ClusterState, Desired, DriftCause, Incarnation, MemberName, MemberTemplate, Peer, Side,
+    Transport, World, quorum,
     restore::{self, Losses, Refusal},
     server_only,
     transport::{Channel, Listen},
@@ -229,7 +229,7 @@ impl Admin {
 
 /// Returns the template of the seed member, which matches the spec from the start. The cluster keeps its CAs,
 /// so client certificates stay valid.
-fn first_recipe(replica: &mut Replica) -> Result<Recipe> {
+fn first_recipe(replica: &mut Replica) -> Result<MemberTemplate> {
     let desired = desired(&replica.register, &[])?;
     let mut transport = Transport::default();
     for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use futures::future::{join_all, try_join_all};
 use jiff::Timestamp;
 use quorate_api::{
-    Kept,
+    PinnedDefaults,
     manifest::{Manifest, hosts::HostSpec},
     validate,
 };
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
-    Admission, EtcdVersion, Listed, MemberName, Recipe, Report, Scheme, Side, Transport,
+    Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
     maintenance::DEFAULT_QUOTA,
     status::amount,
     transport::{Channel, Listen},
@@ -26,18 +26,18 @@ use super::{Admin, exposure, urls};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        stored_state::{HostEntry, MemberEntry, Register, Replica},
+        stored_state::{HostEntry, MemberEntry, Replica, StoredState},
     },
     process::{state::RecordFile, tls::ensure_password},
 };
 
 /// A running, manually started cluster that can be adopted.
 #[derive(Debug)]
-pub struct ByHand {
+pub struct UnmanagedCluster {
     /// The cluster record. Unless the manifest specifies otherwise, the cluster keeps its etcd version and
     /// automatic compaction is off.
     pub cluster: RecordFile,
-    recipe: Recipe,
+    recipe: MemberTemplate,
     /// The members, each with the name of its host.
     members: Vec<(Listed, String)>,
     old: Inspection,
@@ -55,7 +55,7 @@ struct Running<'h> {
 ///
 /// # Errors
 /// Returns the reason why the cluster cannot be adopted.
-pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> {
+pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<UnmanagedCluster> {
     take_in_with(manifest, hosts, &Access::default()).await
 }
 
@@ -63,13 +63,17 @@ pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<ByHand> 
 ///
 /// # Errors
 /// Returns the reason why the cluster cannot be adopted.
-pub async fn take_in_with(manifest: &Manifest, hosts: &[HostSpec], access: &Access) -> Result<ByHand> {
+pub async fn take_in_with(
+    manifest: &Manifest,
+    hosts: &[HostSpec],
+    access: &Access,
+) -> Result<UnmanagedCluster> {
     let credentials = access.credentials()?;
     let running = find_members(hosts, &Http::with(credentials.clone())).await?;
     let endpoints: Vec<_> = running.iter().map(|one| one.client.endpoint().client_url.clone()).collect();
     let old = Inspection::of(&endpoints, access).await.map_err(|error| refused(error.0))?;
     let version = running.first().map(|first| first.report.version.clone()).unwrap_or_default();
-    let mut cluster = RecordFile::new(manifest, Kept { version, compaction: None });
+    let mut cluster = RecordFile::new(manifest, PinnedDefaults { version, compaction: None });
     cluster.record.cluster_id = Some(old.cluster_id);
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
@@ -104,7 +108,7 @@ pub async fn take_in_with(manifest: &Manifest, hosts: &[HostSpec], access: &Acce
             old.obstacles.join("; ")
         )));
     }
-    Ok(ByHand { cluster, recipe, members, old, server_names })
+    Ok(UnmanagedCluster { cluster, recipe, members, old, server_names })
 }
 
 /// Returns the members that respond on the hosts' client ports, with TLS or without.
@@ -168,7 +172,7 @@ fn refused(why: String) -> HostsError {
 
 /// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
 /// sentence that begins with "etcd on HOST".
-fn unfit(report: &Report, recipe: &Recipe) -> Option<String> {
+fn unfit(report: &Report, recipe: &MemberTemplate) -> Option<String> {
     let quota = recipe.options.quota_backend_bytes.filter(|quota| *quota != 0).unwrap_or(DEFAULT_QUOTA);
     if !report.version.parse::<EtcdVersion>().is_ok_and(|runs| runs.minor() == recipe.version.minor()) {
         Some(format!(
@@ -187,7 +191,7 @@ fn unfit(report: &Report, recipe: &Recipe) -> Option<String> {
     }
 }
 
-impl ByHand {
+impl UnmanagedCluster {
     /// Returns `hosts` with the listen addresses of the running members wherever the manifest sets none, so that
     /// the adoption does not expose the cluster more widely. Needs SSH.
     ///
@@ -223,7 +227,7 @@ impl ByHand {
                     "cannot read the listen URLs of etcd on {name}; check that clients use only {own}"
                 ));
             }
-            for urls::Lost { url, serves_clients } in urls::lost(&settings, host, self.old.tls) {
+            for urls::UnservedUrl { url, serves_clients } in urls::lost(&settings, host, self.old.tls) {
                 if serves_clients && given.listen.is_empty() {
                     return Err(refused(format!(
                         "etcd on {name} serves clients at {url}, which a new member cannot do: move these clients to \
@@ -243,7 +247,7 @@ impl ByHand {
     ///
     /// # Errors
     /// Returns an error if `hosts` lacks a host on which [`take_in`] found a member.
-    pub fn register(self, hosts: Vec<HostEntry>) -> Result<Register> {
+    pub fn register(self, hosts: Vec<HostEntry>) -> Result<StoredState> {
         Ok(self.replica(hosts, &Access::default())?.register)
     }
 
@@ -252,7 +256,7 @@ impl ByHand {
     /// # Errors
     /// Returns an error if a CA is unusable, or if `hosts` lacks a host on which a member was found.
     pub fn replica(&self, hosts: Vec<HostEntry>, access: &Access) -> Result<Replica> {
-        let mut replica = Replica::from(Register::new(self.cluster.clone(), hosts));
+        let mut replica = Replica::from(StoredState::new(self.cluster.clone(), hosts));
         replica.import_cas(access, Timestamp::now())?;
         let mut recipe = self.recipe.clone();
         for side in Side::ALL.into_iter().filter(|side| *self.old.tls.get(*side)) {

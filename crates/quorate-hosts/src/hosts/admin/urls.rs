@@ -16,7 +16,7 @@ const SCRIPT: &str = include_str!("listen_urls.sh");
 
 /// A URL that the replacement of a member does not listen on.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(super) struct UnservedUrl {
     pub url: String,
     /// Whether clients use the URL, as opposed to peers or monitoring.
     pub serves_clients: bool,
@@ -28,7 +28,7 @@ pub(super) async fn read(host: &HostSpec) -> Result<String> {
 }
 
 /// Returns the URLs in `settings` that a new member on `host` does not listen on.
-pub(super) fn lost(settings: &str, host: &HostSpec, tls: Sides<bool>) -> Vec<Lost> {
+pub(super) fn lost(settings: &str, host: &HostSpec, tls: Sides<bool>) -> Vec<UnservedUrl> {
     let (client, peer) = (host.listens_on(Side::Client), host.listens_on(Side::Peer));
     let mut lost = Vec::new();
     for (flag, urls) in settings.lines().filter_map(|line| line.split_once('=')) {
@@ -46,7 +46,7 @@ pub(super) fn lost(settings: &str, host: &HostSpec, tls: Sides<bool>) -> Vec<Los
         // A configuration file may have a comment after the value.
         let urls = urls.split(" #").next().unwrap_or_default().split(',').map(str::trim);
         let missing = urls.filter(|url| !url.is_empty() && !is_kept(url));
-        lost.extend(missing.map(|url| Lost { url: url.to_owned(), serves_clients: offset == 0 }));
+        lost.extend(missing.map(|url| UnservedUrl { url: url.to_owned(), serves_clients: offset == 0 }));
     }
     lost
 }
@@ -90,7 +90,7 @@ mod tests {
             ("listen-metrics-urls=https://127.0.0.1:2381", false, false),
         ] {
             let url = setting.split_once('=').unwrap().1.to_owned();
-            let expected = Vec::from_iter((!kept).then_some(Lost { url, serves_clients }));
+            let expected = Vec::from_iter((!kept).then_some(UnservedUrl { url, serves_clients }));
             assert_eq!(lost(setting, &host, Sides { peer: false, client: true }), expected, "{setting}");
         }
     }

@@ -11,7 +11,7 @@ use tracing::error;
 use super::Agent;
 use crate::{
     hosts::{
-        Wish,
+        ChangeRequest,
         access::ClusterAccess,
         admin::Admin,
         backups::{BackupAccess, policy::Backups, secrets},
@@ -38,7 +38,7 @@ impl Agent {
             let Some(platform) = self.leading.borrow().clone() else { return };
             match Admin::open(self.folder.clone()) {
                 Ok(admin) => {
-                    let cluster = Leading { platform, admin };
+                    let cluster = LeaderAccess { platform, admin };
                     Backups::new(&cluster, &self.folder, recording, &cluster.platform.check)
                         .follow(generation)
                         .await;
@@ -51,18 +51,18 @@ impl Agent {
 }
 
 /// The leading agent's access to its cluster. It reads and changes the cluster state directly.
-struct Leading {
+struct LeaderAccess {
     platform: Rc<HostsPlatform>,
     admin: Admin,
 }
 
-impl BackupAccess for Leading {
+impl BackupAccess for LeaderAccess {
     async fn protection(&self) -> Result<Protection> {
         secrets::of_replica(&self.platform.replica())
     }
 }
 
-impl ClusterAccess for Leading {
+impl ClusterAccess for LeaderAccess {
     async fn read_record(&self) -> Result<RecordFile> {
         Ok(self.platform.replica().register.cluster.clone())
     }
@@ -88,7 +88,7 @@ impl ClusterAccess for Leading {
         edit(&mut backups);
         let deadline = Instant::now() + SAVE_TIMEOUT;
         loop {
-            match self.platform.wish(Wish::Backups(backups.clone())).await {
+            match self.platform.wish(ChangeRequest::Backups(backups.clone())).await {
                 Err(HostsError::Failed(_)) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
                 result => return result.map(drop),
             }

@@ -11,7 +11,7 @@ use crate::{
     hosts::{
         error::{HostsError, Result},
         listen::ListenFile,
-        protocol::{HostReport, Known, Order, Report, Request},
+        protocol::{AgentView, HostReport, Order, Report, Request},
         stored_state::Replica,
     },
     process::{binaries::Binaries, network::Network, requests},
@@ -22,7 +22,7 @@ impl Agent {
         let leading = self.leading.borrow().clone().filter(|platform| platform.leads());
         Ok(match request {
             Request::Report => to_value(self.report()),
-            Request::Known => to_value(Known {
+            Request::Known => to_value(AgentView {
                 replica: leading
                     .as_ref()
                     .map(|platform| platform.replica())

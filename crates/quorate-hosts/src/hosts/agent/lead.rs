@@ -14,7 +14,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{Agent, Beside};
+use super::{Agent, BackgroundTask};
 use crate::hosts::{
     backups::policy,
     client::Agents,
@@ -23,7 +23,7 @@ use crate::hosts::{
     observe,
     platform::HostsPlatform,
     protocol::Request,
-    stored_state::{HostEntry, Register, Replica},
+    stored_state::{HostEntry, Replica, StoredState},
 };
 
 /// How often an agent tries to acquire the leader key while it receives no orders from a leading agent.
@@ -39,7 +39,11 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Agent {
-    pub(super) async fn campaign_loop(&self, agents: &Rc<Agents>, beside: &impl Beside) -> Infallible {
+    pub(super) async fn campaign_loop(
+        &self,
+        agents: &Rc<Agents>,
+        beside: &impl BackgroundTask,
+    ) -> Infallible {
         let credentials = OperatorCredentials::default();
         loop {
             let mut failure = None;
@@ -63,7 +67,7 @@ impl Agent {
 
     /// Returns whether this agent may lead. The agent of a host that is leaving, drained or down never leads.
     /// Until the cluster has formed, only the agent of the first host leads.
-    fn may_lead(&self, register: &Register, elected: bool) -> bool {
+    fn may_lead(&self, register: &StoredState, elected: bool) -> bool {
         let stays = |host: &&HostEntry| !host.leaving && !register.is_drained(&host.spec.name);
         let candidates = register.hosts.iter().take(if elected { usize::MAX } else { 1 });
         elected == register.cluster.record.cluster_id.is_some()
@@ -126,7 +130,7 @@ impl Agent {
 
     /// Runs the reconciler until leadership is lost. Stopping in the middle of a pass is equivalent to a
     /// crash between two steps: the next leading agent continues.
-    async fn lead(&self, platform: HostsPlatform, beside: &impl Beside) -> Result<()> {
+    async fn lead(&self, platform: HostsPlatform, beside: &impl BackgroundTask) -> Result<()> {
         let platform = Rc::new(platform);
         let (serves, mut generation) = watch::channel(None);
         let work = async {

@@ -7,7 +7,7 @@
 use std::{convert::Infallible, fs, time::Duration};
 
 use jiff::Timestamp;
-use quorate_plan::{Data, MemberName, Policy, Process, Recipe, elapsed};
+use quorate_plan::{Data, MemberName, MemberTemplate, Policy, Process, elapsed};
 use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
@@ -18,7 +18,7 @@ use crate::{
         error::{HostsError, Result},
         extras::drain_notice,
         protocol::MemberReport,
-        stored_state::{MemberEntry, Register},
+        stored_state::{MemberEntry, StoredState},
     },
     process::{ProcessError, network::Site, ports},
 };
@@ -193,10 +193,10 @@ impl Agent {
 
     /// Stops the member so that it is started again. If `recipe` is given, also applies that template and the
     /// host's current address and network settings.
-    pub(super) async fn restart(&self, name: &MemberName, recipe: Option<&Recipe>) -> Result<()> {
+    pub(super) async fn restart(&self, name: &MemberName, recipe: Option<&MemberTemplate>) -> Result<()> {
         let working = self.working.lock().await;
         self.members.stop_process(self.own(name)?).await?;
-        let site = |register: &Register| Some(register.site(&register.host_of(&self.id())?.spec));
+        let site = |register: &StoredState| Some(register.site(&register.host_of(&self.id())?.spec));
         if let (Some(recipe), Some(site)) =
             (recipe, self.replica().and_then(|replica| site(&replica.register)))
         {

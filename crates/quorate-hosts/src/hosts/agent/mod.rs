@@ -23,7 +23,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_pki::SecretKey;
 use quorate_plan::{MemberName, Side, backups::Recording};
-use quorate_telemetry::{last_error::Complaint, metrics::Metrics};
+use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 use quorate_util::files;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -36,7 +36,7 @@ use self::sockets::Sockets;
 use super::{
     client::Agents,
     error::{HostsError, Result},
-    host_dir::HostFolder,
+    host_dir::HostDir,
     platform::HostsPlatform,
     stored_state::{AgentId, Replica},
 };
@@ -45,7 +45,7 @@ use crate::process::{
     binaries::Binaries,
     lock::{Lock, LockError},
     tls::{mirror_authorities, store_password},
-    work_dir::Work,
+    work_dir::WorkDir,
 };
 
 /// How often the agent CA and the listen addresses are reread. `up` installs the first CA, and `quorate host rekey` replaces it.
@@ -55,8 +55,8 @@ const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A task that runs alongside the reconciler and stops with it. It receives the generation of the spec while
 /// the cluster is available.
-pub trait Beside: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>) {}
-impl<F: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>)> Beside for F {}
+pub trait BackgroundTask: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>) {}
+impl<F: AsyncFn(watch::Receiver<Option<i64>>, &Mutex<Option<Recording>>)> BackgroundTask for F {}
 
 /// The contents of `agent.yaml`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ struct AgentFile {
 /// The agent of this host.
 #[derive(Debug)]
 pub struct Agent {
-    folder: HostFolder,
+    folder: HostDir,
     programs: PathBuf,
     members: Members,
     _lock: Lock,
@@ -110,7 +110,7 @@ impl Agent {
     ///
     /// # Errors
     /// Returns an error if the directory is unusable or locked by another agent.
-    pub fn open(folder: HostFolder, programs: PathBuf) -> Result<Self> {
+    pub fn open(folder: HostDir, programs: PathBuf) -> Result<Self> {
         if folder.record().exists() {
             return Err(HostsError::Refused(format!(
                 "{} is the directory of a local cluster: choose another directory with --dir",
@@ -124,7 +124,7 @@ impl Agent {
             other => other.into(),
         })?;
         // The previous agent may have been killed while it verified a backup.
-        Work::clear_if_abandoned(folder.scratch());
+        WorkDir::clear_if_abandoned(folder.scratch());
         let file = match files::read_yaml(&folder.agent())? {
             Some(file) => file,
             None => new_identity(&folder)?,
@@ -168,7 +168,7 @@ impl Agent {
     ///
     /// # Errors
     /// Returns an error if the agent's port cannot be bound.
-    pub async fn run(&self, beside: impl Beside) -> Result<Infallible> {
+    pub async fn run(&self, beside: impl BackgroundTask) -> Result<Infallible> {
         let sockets = Sockets::default();
         sockets.follow(&self.folder)?;
         let member = async {
@@ -187,7 +187,7 @@ impl Agent {
     }
 
     /// Serves requests and campaigns for leadership. Restarts both whenever the agent CA changes.
-    async fn serve_and_campaign(&self, sockets: &Sockets, beside: impl Beside) -> Infallible {
+    async fn serve_and_campaign(&self, sockets: &Sockets, beside: impl BackgroundTask) -> Infallible {
         loop {
             let pem = self.authority();
             let work = async {
@@ -204,7 +204,7 @@ impl Agent {
                 }
             };
             let changed = async {
-                let mut complaint = Complaint::default();
+                let mut complaint = LastError::default();
                 while self.authority() == pem {
                     sleep(AUTHORITY_INTERVAL).await;
                     let failure = sockets.follow(&self.folder).err().map(|error| error.to_string());
@@ -295,7 +295,7 @@ impl Agent {
     }
 }
 
-fn new_identity(folder: &HostFolder) -> Result<AgentFile> {
+fn new_identity(folder: &HostDir) -> Result<AgentFile> {
     let file = AgentFile { id: AgentId(uuid::Uuid::new_v4().to_string()), member: None };
     files::write_yaml(&folder.agent(), &file)?;
     Ok(file)

@@ -3,7 +3,7 @@
 
 use std::{io::SeekFrom, path::PathBuf};
 
-use quorate_backup::{self as backup, Programs, Restored, Seed};
+use quorate_backup::{self as backup, EtcdBinaries, Restored, Seed};
 use quorate_plan::{EtcdVersion, MemberName};
 use quorate_util::files::{self, FileError};
 use tokio::{
@@ -17,7 +17,7 @@ use crate::{
         error::{HostsError, Result},
         protocol::SeedOrder,
     },
-    process::{binaries::Binaries, work_dir::Work},
+    process::{binaries::Binaries, work_dir::WorkDir},
 };
 
 impl Agent {
@@ -25,9 +25,9 @@ impl Agent {
         self.folder.seeds().join("snapshot.db")
     }
 
-    fn programs(&self, version: EtcdVersion) -> Result<Programs> {
+    fn programs(&self, version: EtcdVersion) -> Result<EtcdBinaries> {
         let binaries = Binaries::installed(&self.programs);
-        Ok(Programs::beside(
+        Ok(EtcdBinaries::beside(
             binaries.compatible(version).ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
         )?)
     }
@@ -36,7 +36,7 @@ impl Agent {
     /// writes do not queue behind a large flush.
     pub(super) async fn receive(&self, offset: u64, part: &[u8]) -> Result<()> {
         if offset == 0 {
-            Work::begin(self.folder.seeds())?.keep();
+            WorkDir::begin(self.folder.seeds())?.keep();
         }
         let path = self.snapshot();
         let written = async {
@@ -56,7 +56,7 @@ impl Agent {
     pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
         let _working = self.working.lock().await;
         let (folder, file) = self.members.member(self.own(name)?)?;
-        let (programs, work) = (self.programs(file.version)?, Work::begin(self.folder.seeds())?);
+        let (programs, work) = (self.programs(file.version)?, WorkDir::begin(self.folder.seeds())?);
         self.members.stop_process(name).await?;
         let saved = backup::salvage(&programs, &folder.data(), work.folder(), &|_, _, _| {}).await?;
         files::rename(&saved.file, &self.snapshot())?;
@@ -67,7 +67,7 @@ impl Agent {
     pub(super) async fn seed(&self, order: &SeedOrder) -> Result<Restored> {
         let SeedOrder { name, version, peer_url, token, seen } = order;
         backup::check(&self.snapshot()).await?;
-        let work = Work::begin(self.folder.seeds().join(&name.0))?;
+        let work = WorkDir::begin(self.folder.seeds().join(&name.0))?;
         let seed = Seed { name, peer_url, token, folder: work.folder() };
         let restored = backup::restore(&self.programs(*version)?, &self.snapshot(), &seed, *seen).await;
         files::remove(&self.snapshot())?;

@@ -6,7 +6,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::hosts::{
     error::{HostsError, Result},
-    host_dir::HostFolder,
+    host_dir::HostDir,
     listen::ListenFile,
     stored_state::agent_port,
 };
@@ -20,7 +20,7 @@ impl Sockets {
     /// # Errors
     /// Returns an error if the file is unreadable or no socket is open. One missing address is tolerated, so that
     /// the agent can report why its member does not start.
-    pub fn follow(&self, folder: &HostFolder) -> Result<()> {
+    pub fn follow(&self, folder: &HostDir) -> Result<()> {
         let file = ListenFile::read(folder)?;
         let port = agent_port(file.port);
         let wanted = file.sockets(port);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_api::{BackupStore, EtcdBackupSpec};
 use quorate_backup::{
-    Job, OnProgress, Outcome, Programs, check_store,
+    EtcdBinaries, Job, OnProgress, Outcome, check_store,
     layout::Owner,
     store::{Store, environment},
 };
@@ -19,7 +19,7 @@ use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
 pub use self::secrets::BackupAccess;
 use crate::{
     hosts::{HostsError, access::ClusterAccess},
-    process::work_dir::Work,
+    process::work_dir::WorkDir,
 };
 
 /// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
@@ -34,7 +34,7 @@ pub async fn back_up(
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
-    let work = Work::begin_in_turn(cluster.scratch()).await?;
+    let work = WorkDir::begin_in_turn(cluster.scratch()).await?;
     let outcome = async {
         let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let (member, client) = source(cluster, false).await?;
@@ -116,8 +116,8 @@ async fn source(
 }
 
 /// Returns the etcd and etcdutl binaries of the exact version that `member` runs.
-fn programs(cluster: &impl ClusterAccess, member: &Incarnation) -> Result<Programs, HostsError> {
-    Programs::beside(&cluster.etcd(member)?).map_err(|error| {
+fn programs(cluster: &impl ClusterAccess, member: &Incarnation) -> Result<EtcdBinaries, HostsError> {
+    EtcdBinaries::beside(&cluster.etcd(member)?).map_err(|error| {
         HostsError::Failed(format!("{error}, or skip verification with --skip-verification"))
     })
 }

@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     hosts::HostsError,
-    process::{cluster_dir::Folder, state::RecordFile},
+    process::{cluster_dir::ClusterDir, state::RecordFile},
 };
 
 /// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
@@ -52,15 +52,15 @@ pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
 
 /// The part of a spec that the backups depend on.
 #[derive(Debug, PartialEq)]
-struct Wanted {
+struct BackupSettings {
     name: String,
     policy: BackupPolicy,
-    halted: Option<Halt>,
+    halted: Option<SuspendReason>,
 }
 
 /// Why nothing is written to the store.
 #[derive(Debug, PartialEq, thiserror::Error)]
-enum Halt {
+enum SuspendReason {
     #[error("no changes are recorded and no backups are taken while spec.paused is true")]
     Paused,
     #[error("the cluster is asleep, so there are no changes to record")]
@@ -86,7 +86,7 @@ pub struct Backups<'b, C> {
 impl<'b, C: BackupAccess> Backups<'b, C> {
     pub fn new(
         cluster: &'b C,
-        folder: &Folder,
+        folder: &ClusterDir,
         recording: &'b Mutex<Option<Recording>>,
         check: &'b Mutex<Option<StoreCheck>>,
     ) -> Self {
@@ -112,12 +112,15 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 let next = self.next(wanted.as_ref(), &mut generation).await;
                 let flusher = self.flusher.lock().take();
                 // With other keys, the next recorder reads the buffered changes again and encrypts them.
-                let keys =
-                    |wanted: &Option<Wanted>| wanted.as_ref()?.policy.recipients().map(<[String]>::to_vec);
+                let keys = |wanted: &Option<BackupSettings>| {
+                    wanted.as_ref()?.policy.recipients().map(<[String]>::to_vec)
+                };
                 let rekeyed =
                     next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&wanted));
-                let is_unprotected =
-                    matches!(next, Ok(Some(Wanted { halted: Some(Halt::Unprotected(_)), .. })));
+                let is_unprotected = matches!(
+                    next,
+                    Ok(Some(BackupSettings { halted: Some(SuspendReason::Unprotected(_)), .. }))
+                );
                 if let Some(flusher) = flusher.filter(|_| !rekeyed && !is_unprotected) {
                     flusher.flush().await;
                 }
@@ -129,7 +132,8 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             };
             *self.recording.lock() = None;
             let Ok(next) = next else { return };
-            let store = |wanted: &Option<Wanted>| wanted.as_ref().map(|wanted| wanted.policy.store.clone());
+            let store =
+                |wanted: &Option<BackupSettings>| wanted.as_ref().map(|wanted| wanted.policy.store.clone());
             if store(&wanted) != store(&next) {
                 *self.check.lock() = None;
             }
@@ -152,9 +156,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     /// Waits until the backup settings change, and returns the new ones.
     async fn next(
         &self,
-        current: Option<&Wanted>,
+        current: Option<&BackupSettings>,
         generation: &mut watch::Receiver<Option<i64>>,
-    ) -> Result<Option<Wanted>, watch::error::RecvError> {
+    ) -> Result<Option<BackupSettings>, watch::error::RecvError> {
         loop {
             generation.changed().await?;
             // The reconcile pass already reports an unreadable cluster record.
@@ -166,22 +170,22 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             };
             let halted = match (spec.paused, spec.asleep) {
                 _ if spec.backup.is_none() => None,
-                (true, _) => Some(Halt::Paused),
-                (_, true) => Some(Halt::Asleep),
+                (true, _) => Some(SuspendReason::Paused),
+                (_, true) => Some(SuspendReason::Asleep),
                 _ => match self.cluster.protection().await {
-                    Err(HostsError::Refused(why)) => Some(Halt::Unprotected(why)),
+                    Err(HostsError::Refused(why)) => Some(SuspendReason::Unprotected(why)),
                     _ => None,
                 },
             };
-            let wanted = spec.backup.map(|policy| Wanted { name, policy, halted });
+            let wanted = spec.backup.map(|policy| BackupSettings { name, policy, halted });
             if wanted.as_ref() != current {
                 return Ok(wanted);
             }
         }
     }
 
-    async fn run(&self, wanted: Option<&Wanted>) -> Infallible {
-        let Some(Wanted { name, policy, halted }) = wanted else { return pending().await };
+    async fn run(&self, wanted: Option<&BackupSettings>) -> Infallible {
+        let Some(BackupSettings { name, policy, halted }) = wanted else { return pending().await };
         let attempt = Attempt::begin(self.attempts.clone());
         if let Some(why) = attempt.suspension() {
             self.suspend(policy, why).await;

@@ -5,7 +5,7 @@ use quorate_plan::{Side, Sides};
 
 use crate::{
     hosts::{HostsError, access::ClusterAccess, admin::Admin, stored_state::Replica},
-    process::{cluster_dir::Folder, manifest, state::RecordFile, tls::read_password},
+    process::{cluster_dir::ClusterDir, manifest, state::RecordFile, tls::read_password},
 };
 
 /// Access to a cluster for writing its backups.
@@ -14,7 +14,7 @@ pub trait BackupAccess: ClusterAccess {
     fn protection(&self) -> impl Future<Output = Result<Protection, HostsError>>;
 }
 
-impl BackupAccess for Folder {
+impl BackupAccess for ClusterDir {
     async fn protection(&self) -> Result<Protection, HostsError> {
         let record =
             manifest::for_backups(self, self.read_stored_record().await?).map_err(HostsError::Refused)?;

@@ -3,7 +3,7 @@
 use quorate_pki::Password;
 use quorate_plan::transport::AuthorityId;
 
-use super::{HostsError, Replica, Timestamp, Wish, register};
+use super::{ChangeRequest, HostsError, Replica, Timestamp, register};
 
 fn ca(name: &str) -> AuthorityId {
     AuthorityId(name.into())
@@ -58,7 +58,7 @@ fn a_repeated_request_rotates_once_and_the_original_password_is_kept() {
 fn a_removed_host_must_be_locked_out_first() {
     let mut replica = original();
     let refusal = |replica: &Replica, agent_ca| rotate(replica, "1", agent_ca).unwrap_err().to_string();
-    Wish::ForgetHost("c".into()).apply(&mut replica.register, Timestamp::now()).unwrap();
+    ChangeRequest::ForgetHost("c".into()).apply(&mut replica.register, Timestamp::now()).unwrap();
     assert!(refusal(&replica, "old").contains("host c would receive it"));
 
     let before = replica.register.clone();

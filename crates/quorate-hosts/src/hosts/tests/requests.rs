@@ -11,11 +11,11 @@ use super::*;
 use crate::hosts::{
     admin::unmanaged,
     changes,
-    client::{CallError, Heard},
+    client::{CallError, ReportResult},
     extras::Amendment,
 };
 
-fn heard(agent: &str, versions: &[&str]) -> Heard {
+fn heard(agent: &str, versions: &[&str]) -> ReportResult {
     let host = HostReport {
         agent: AgentId(agent.into()),
         now: Timestamp::now(),
@@ -57,14 +57,14 @@ fn a_cluster_without_a_leading_agent_is_never_green() {
 #[test]
 fn a_change_to_a_host_makes_the_status_outdated() {
     let mut register = register();
-    let mut raises = |change: &dyn Fn(&mut Register)| {
+    let mut raises = |change: &dyn Fn(&mut StoredState)| {
         let before = register.cluster.generation;
         change(&mut register);
         register.cluster.generation > before
     };
     let put = |host: HostEntry| {
-        move |register: &mut Register| {
-            Wish::Apply(None, vec![host.clone()]).apply(register, Timestamp::now()).unwrap();
+        move |register: &mut StoredState| {
+            ChangeRequest::Apply(None, vec![host.clone()]).apply(register, Timestamp::now()).unwrap();
         }
     };
     for changed in [host("b=10.0.0.9", "b"), host("d=10.0.0.4", "d")] {
@@ -72,7 +72,7 @@ fn a_change_to_a_host_makes_the_status_outdated() {
         assert!(!raises(&put(changed)), "the same host again");
     }
     for amendment in [Amendment::Drain("d".into()), Amendment::Undrain("d".into())] {
-        let amend = |register: &mut Register| amendment.clone().apply(register, None).unwrap();
+        let amend = |register: &mut StoredState| amendment.clone().apply(register, None).unwrap();
         assert!(raises(&amend));
         assert!(!raises(&amend), "the same request again");
     }
@@ -89,7 +89,7 @@ fn a_drain_never_costs_the_quorum() {
         };
         ClusterStatus { members: ["a", "b", "c"].map(member).into(), ..ClusterStatus::default() }
     };
-    let drain = |register: &mut Register, host: &str, down| {
+    let drain = |register: &mut StoredState, host: &str, down| {
         Amendment::Drain(host.into()).apply(register, Some(&status(down))).map_err(|error| error.to_string())
     };
     assert!(drain(&mut register(), "a", "b").unwrap_err().contains("member b is not ready"));
@@ -136,7 +136,7 @@ fn changes_are_listed_with_their_risks() {
         "app",
     );
     let lines = |from: &Manifest, to: &Manifest| {
-        let before = RecordFile::new(from, Kept::of_spec(&from.spec));
+        let before = RecordFile::new(from, PinnedDefaults::of_spec(&from.spec));
         Vec::from_iter(changes::of_spec(&before, &to.spec, &to.users).iter().map(ToString::to_string))
     };
     let expected = [
@@ -156,16 +156,16 @@ fn changes_are_listed_with_their_risks() {
 #[test]
 fn a_removed_host_is_remembered_until_it_is_added_again() {
     let (mut register, spare) = (register(), host("d=10.0.0.4", "d"));
-    let risks = |register: &Register| {
+    let risks = |register: &StoredState| {
         let changes =
             changes::of_hosts(register, std::slice::from_ref(&spare.spec), &HostSettings::default());
         Vec::from_iter(changes.into_iter().map(|change| change.risk))
     };
     assert_eq!(risks(&register), [None]);
     for (wish, expected) in [
-        (Wish::Apply(None, vec![spare.clone()]), vec![]),
-        (Wish::RemoveHost("d".into()), vec![Some("brings back a removed host")]),
-        (Wish::Apply(None, vec![spare.clone()]), vec![]),
+        (ChangeRequest::Apply(None, vec![spare.clone()]), vec![]),
+        (ChangeRequest::RemoveHost("d".into()), vec![Some("brings back a removed host")]),
+        (ChangeRequest::Apply(None, vec![spare.clone()]), vec![]),
     ] {
         wish.apply(&mut register, Timestamp::now()).unwrap();
         assert_eq!(risks(&register), expected);
@@ -192,7 +192,7 @@ fn changes_of_hosts_that_would_stop_members_are_refused() {
 #[test]
 fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     let fields = |value| serde_json::from_value::<quorate_api::added::Manifest>(value).unwrap();
-    let apply = |state: &mut Register, added| {
+    let apply = |state: &mut StoredState, added| {
         let (spec, added) = (Box::new(state.cluster.spec.clone()), Box::new(added));
         let sent = json!(Amendment::Apply { spec, hosts: Vec::new(), added });
         serde_json::from_value::<Amendment>(sent).unwrap().apply(state, None)
@@ -207,10 +207,13 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     assert_eq!(listed, ["hosts.c.testOnly: unset → b", "spec.tls.peer.testOnly: unset → a"]);
     apply(&mut state, added.clone()).unwrap();
     assert_eq!(state.cluster.generation, 2);
-    for request in [Wish::Scale(3), Wish::Apply(Some(Box::new(state.cluster.spec.clone())), Vec::new())] {
+    for request in [
+        ChangeRequest::Scale(3),
+        ChangeRequest::Apply(Some(Box::new(state.cluster.spec.clone())), Vec::new()),
+    ] {
         request.apply(&mut state, Timestamp::now()).unwrap();
     }
-    let stored: Register = serde_json::from_value(json!(state)).unwrap();
+    let stored: StoredState = serde_json::from_value(json!(state)).unwrap();
     assert_eq!((stored.stored_record().added, stored.cluster.generation), (added.clone(), 2));
     let kept = |listed: &[_]| state.complete_added_fields(fields(json!({})), listed).hosts;
     assert_eq!((kept(&[]), kept(&[state.hosts[2].spec.clone()])), (added.hosts, [].into()));

@@ -10,7 +10,7 @@ use std::{
 use quorate_plan::MemberName;
 use tracing::{error, field::display, info, warn};
 
-use crate::process::cluster_dir::MemberFolder;
+use crate::process::cluster_dir::MemberDir;
 
 /// How many bytes are read from the start of etcd's standard error. Go prints the cause before the stacks.
 const HEAD: u64 = 64 * 1024;
@@ -18,7 +18,7 @@ const HEAD: u64 = 64 * 1024;
 const CAUSES: [&str; 3] = ["panic: ", "fatal error: ", "SIG"];
 
 /// Logs the exit of a member's process. Only the parent of a process learns its status, so an adopted process has none.
-pub(in crate::process) fn log_exit(member: &MemberName, folder: &MemberFolder, status: Option<ExitStatus>) {
+pub(in crate::process) fn log_exit(member: &MemberName, folder: &MemberDir, status: Option<ExitStatus>) {
     // A removed member usually exits with 0.
     if status.is_some_and(|status| status.success()) {
         return info!(%member, "etcd exited with status 0");
@@ -31,7 +31,7 @@ pub(in crate::process) fn log_exit(member: &MemberName, folder: &MemberFolder, s
 
 /// Copies etcd's standard error to `crash.log` if it has a stack trace, because the next start truncates it. Returns the
 /// path of the copy.
-pub(in crate::process) fn keep_stack(folder: &MemberFolder) -> Option<PathBuf> {
+pub(in crate::process) fn keep_stack(folder: &MemberDir) -> Option<PathBuf> {
     if !head(folder).contains("\ngoroutine ") {
         return None;
     }
@@ -47,7 +47,7 @@ fn cause(errors: &str) -> Option<&str> {
     errors.lines().find(|line| CAUSES.iter().any(|start| line.starts_with(start)))
 }
 
-fn head(folder: &MemberFolder) -> String {
+fn head(folder: &MemberDir) -> String {
     let mut bytes = Vec::new();
     // The exit is still logged if the file is unreadable.
     let _ = File::open(folder.stderr()).and_then(|file| file.take(HEAD).read_to_end(&mut bytes));
@@ -57,12 +57,12 @@ fn head(folder: &MemberFolder) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::cluster_dir::Folder;
+    use crate::process::cluster_dir::ClusterDir;
 
     #[test]
     fn only_another_stack_trace_replaces_the_last_one() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::new(dir.path()).member(&MemberName("demo-a".into()));
+        let folder = ClusterDir::new(dir.path()).member(&MemberName("demo-a".into()));
         fs::create_dir_all(folder.root()).unwrap();
         assert_eq!(keep_stack(&folder), None);
         for (errors, expected) in [

@@ -7,14 +7,14 @@ use quorate_plan::Side;
 use quorate_util::files::{self, FileError};
 
 use super::set;
-use crate::process::cluster_dir::Folder;
+use crate::process::cluster_dir::ClusterDir;
 
 /// The file name suffix of certificates.
 const CERTIFICATE: &str = ".crt";
 
 /// Reads the peer or client CAs. Unusable entries are reported as a problem in the result rather than as an
 /// error, because running members do not need them.
-pub fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, FileError> {
+pub fn read_authorities(folder: &ClusterDir, side: Side) -> Result<Authorities, FileError> {
     let place = folder.authorities(side);
     let mut kept = BTreeMap::new();
     for name in files::names(&place)?.into_iter().filter(|name| Authorities::keeps(name)) {
@@ -32,7 +32,7 @@ pub fn read_authorities(folder: &Folder, side: Side) -> Result<Authorities, File
 
 /// Makes the CA files match `wanted`, the entries from the cluster state.
 pub(crate) fn mirror_authorities(
-    folder: &Folder,
+    folder: &ClusterDir,
     side: Side,
     wanted: BTreeMap<String, String>,
 ) -> Result<(), FileError> {
@@ -45,7 +45,7 @@ pub(crate) fn mirror_authorities(
 
 /// Writes the entries that have a value, and deletes the others.
 pub(in crate::process) fn change_authorities(
-    folder: &Folder,
+    folder: &ClusterDir,
     side: Side,
     entries: &Entries,
 ) -> Result<(), FileError> {
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn written_cas_are_read_back() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::new(dir.path());
+        let folder = ClusterDir::new(dir.path());
         let read = || read_authorities(&folder, Side::Peer).unwrap();
         let change = |entries: &Entries| change_authorities(&folder, Side::Peer, entries).unwrap();
         let another = || read().with_another("demo", Timestamp::now(), Duration::from_secs(1 << 20)).unwrap();

@@ -9,7 +9,7 @@ use quorate_pki::{self as pki, Authorities, Issued, Request, SecretKey};
 use quorate_plan::{
     MemberName, Side, Sides,
     auth::CLIENT,
-    certificates::{Kept, Leaf},
+    certificates::{Leaf, StoredCertificate},
     transport::AuthorityId,
 };
 use quorate_util::files::{self, FileError};
@@ -17,7 +17,7 @@ use quorate_util::files::{self, FileError};
 use super::{TlsError, set};
 use crate::process::{
     addresses,
-    cluster_dir::{Folder, MemberFolder},
+    cluster_dir::{ClusterDir, MemberDir},
     state::MemberFile,
 };
 
@@ -26,7 +26,7 @@ const NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
 
 /// Returns a member's peer or client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn leaf(
-    member: &MemberFolder,
+    member: &MemberDir,
     name: &MemberName,
     side: Side,
     known: &Authorities,
@@ -36,7 +36,7 @@ pub(in crate::process) fn leaf(
 
 /// Issues a member's peer or client certificate if it is due and a CA can sign it.
 pub(in crate::process) fn renew_leaf(
-    member: &MemberFolder,
+    member: &MemberDir,
     file: &MemberFile,
     side: Side,
     known: &Authorities,
@@ -61,7 +61,7 @@ pub(in crate::process) fn renew_leaf(
 
 /// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn client_leaf(
-    folder: &Folder,
+    folder: &ClusterDir,
     known: &Authorities,
 ) -> Result<Option<Leaf>, FileError> {
     Ok(pki::in_use(&read(&folder.tls(), ["client.crt", "client.key"], known)?, CLIENT))
@@ -69,7 +69,7 @@ pub(in crate::process) fn client_leaf(
 
 /// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
 pub(crate) fn renew_client_leaf(
-    folder: &Folder,
+    folder: &ClusterDir,
     known: &Authorities,
     common_name: &str,
     life: Duration,
@@ -78,7 +78,9 @@ pub(crate) fn renew_client_leaf(
     let trust = known.bundle();
     let trusts_others = files::read(&place.join("ca.crt"))?.as_deref() != Some(&trust);
     let kept = match read(&place, ["client.crt", "client.key"], known)? {
-        Kept::Leaf(_) if trusts_others => Kept::Unreadable { why: "the CA bundle has changed".into() },
+        StoredCertificate::Leaf(_) if trusts_others => {
+            StoredCertificate::Unreadable { why: "the CA bundle has changed".into() }
+        }
         kept => kept,
     };
     let request = Request { common_name: common_name.into(), names: Vec::new() };
@@ -92,7 +94,7 @@ pub(crate) fn renew_client_leaf(
 /// Returns the identities that `up` uses to connect to members. Falls back to the stored client certificate
 /// while no client CA can sign.
 pub(in crate::process) fn identities(
-    folder: &Folder,
+    folder: &ClusterDir,
     known: Sides<Authorities>,
 ) -> Result<Sides<OperatorIdentity>, FileError> {
     let own = |authorities: Authorities, kept: Option<Identity>| match (authorities.issuer(), kept) {
@@ -105,9 +107,9 @@ pub(in crate::process) fn identities(
 }
 
 /// Returns the stored client certificate and key, if they are usable.
-fn stored_client_identity(folder: &Folder, known: &Authorities) -> Result<Option<Identity>, FileError> {
+fn stored_client_identity(folder: &ClusterDir, known: &Authorities) -> Result<Option<Identity>, FileError> {
     let place = folder.tls();
-    if !matches!(read(&place, ["client.crt", "client.key"], known)?, Kept::Leaf(_)) {
+    if !matches!(read(&place, ["client.crt", "client.key"], known)?, StoredCertificate::Leaf(_)) {
         return Ok(None);
     }
     let certificate = files::read(&place.join("client.crt"))?;
@@ -116,7 +118,11 @@ fn stored_client_identity(folder: &Folder, known: &Authorities) -> Result<Option
     Ok(certificate.zip(key).map(|(certificate, key)| Identity { certificate, key, authorities }))
 }
 
-fn read(folder: &Path, [certificate, key]: [&str; 2], known: &Authorities) -> Result<Kept, FileError> {
+fn read(
+    folder: &Path,
+    [certificate, key]: [&str; 2],
+    known: &Authorities,
+) -> Result<StoredCertificate, FileError> {
     let certificate = files::read(&folder.join(certificate))?;
     let key = files::read(&folder.join(key))?.map(SecretKey::new);
     Ok(pki::kept(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
@@ -124,7 +130,7 @@ fn read(folder: &Path, [certificate, key]: [&str; 2], known: &Authorities) -> Re
 
 /// Returns a new certificate if the stored one is due for renewal and a CA can sign.
 fn renewed(
-    kept: &Kept,
+    kept: &StoredCertificate,
     request: &Request,
     known: &Authorities,
     life: Duration,
@@ -141,7 +147,7 @@ fn renewed(
 /// # Errors
 /// Returns an error if the certificate of a trusted CA is missing.
 pub(in crate::process) fn write_trust(
-    member: &MemberFolder,
+    member: &MemberDir,
     side: Side,
     trust: &BTreeSet<AuthorityId>,
     known: &Authorities,
@@ -163,7 +169,7 @@ pub(in crate::process) fn write_trust(
 
 /// Returns the paths of a member's peer and client TLS files, where TLS is enabled.
 pub(in crate::process) fn certificate_files(
-    member: &MemberFolder,
+    member: &MemberDir,
     file: &MemberFile,
 ) -> Sides<Option<CertificateFiles>> {
     CertificateFiles::of(&file.transport, |side| {

@@ -6,10 +6,10 @@ use quorate_plan::auth::ADMIN;
 use quorate_util::files::{self, FileError};
 
 use super::set;
-use crate::process::cluster_dir::Folder;
+use crate::process::cluster_dir::ClusterDir;
 
 /// Reads the admin password, if there is one.
-pub(crate) fn read_password(folder: &Folder) -> Result<Option<Password>, FileError> {
+pub(crate) fn read_password(folder: &ClusterDir) -> Result<Option<Password>, FileError> {
     Ok(files::read(&folder.login().join("password"))?
         .as_deref()
         .map(Password::new)
@@ -17,14 +17,14 @@ pub(crate) fn read_password(folder: &Folder) -> Result<Option<Password>, FileErr
 }
 
 /// Returns the admin password, and generates it first if there is none.
-pub fn ensure_password(folder: &Folder) -> Result<Password, FileError> {
+pub fn ensure_password(folder: &ClusterDir) -> Result<Password, FileError> {
     let password = read_password(folder)?.unwrap_or_else(Password::generate);
     store_password(folder, &password)?;
     Ok(password)
 }
 
 /// Writes the admin credentials, unless this password is already stored.
-pub(crate) fn store_password(folder: &Folder, password: &Password) -> Result<(), FileError> {
+pub(crate) fn store_password(folder: &ClusterDir, password: &Password) -> Result<(), FileError> {
     if read_password(folder)?.as_ref() == Some(password) {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
 use super::{TlsError, read_password, set};
-use crate::process::{cluster_dir::Folder, logins::Logins};
+use crate::process::{cluster_dir::ClusterDir, logins::Logins};
 
 /// The input for the users' directories, apart from the CAs and the admin password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ impl UserFiles {
 
     /// Updates the files of the users that are ready, and deletes the directories of removed users. A failure
     /// affects no other user, and the first error is returned.
-    pub fn keep(&self, folder: &Folder, known: &Authorities, life: Duration) -> Result<(), TlsError> {
+    pub fn keep(&self, folder: &ClusterDir, known: &Authorities, life: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
             (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
         let admin = read_password(folder)?;
@@ -104,7 +104,7 @@ fn pairs(files: &BTreeMap<String, String>) -> Vec<(&str, &str)> {
 
 /// Deletes the directories of the users that `which` selects. Entries that Quorate did not create are kept.
 pub(in crate::process) fn remove_users(
-    folder: &Folder,
+    folder: &ClusterDir,
     which: impl Fn(&str) -> bool,
 ) -> Result<(), FileError> {
     let all = folder.users();

@@ -24,7 +24,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The API server did not send a complete response within the deadline.
 #[derive(Debug, thiserror::Error)]
 #[error("the API server did not respond within {} s", DEADLINE.as_secs())]
-pub struct Silent;
+pub struct DeadlineExceeded;
 
 /// A service that counts requests and enforces [`DEADLINE`].
 #[derive(Debug, Clone)]
@@ -65,7 +65,7 @@ where
             let (code, result) = match timeout_at(deadline, pending).await {
                 Ok(Ok(response)) => (response.status().as_str().to_owned(), Ok(response)),
                 Ok(Err(error)) => ("error".to_owned(), Err(error.into())),
-                Err(_) => ("timeout".to_owned(), Err(BoxError::from(Silent))),
+                Err(_) => ("timeout".to_owned(), Err(BoxError::from(DeadlineExceeded))),
             };
             let deadline = (call.verb != "watch").then_some(deadline);
             metrics.operator().called(call.verb, call.kind, code, start.elapsed());
@@ -99,7 +99,7 @@ where
         match &mut self.end {
             Some(end) => {
                 ready!(end.as_mut().poll(cx));
-                Poll::Ready(Some(Err(Silent.into())))
+                Poll::Ready(Some(Err(DeadlineExceeded.into())))
             }
             None => Poll::Pending,
         }

@@ -20,7 +20,7 @@ use kube::{
 use tower::{BoxError, ServiceBuilder};
 
 use self::layer::Counted;
-pub use self::{call::Call, layer::Silent, proxy::config};
+pub use self::{call::Call, layer::DeadlineExceeded, proxy::config};
 use quorate_telemetry::metrics::Metrics;
 
 /// The timeout for opening a connection.

@@ -14,7 +14,7 @@ use quorate_api::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-use super::{ApiWriter, OfMember, Result};
+use super::{ApiWriter, MemberObject, Result};
 use crate::{
     cache::{partial_types::Pod, store::Identity},
     error::failed,

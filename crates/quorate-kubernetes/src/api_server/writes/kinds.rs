@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 
 use crate::{
     cache::{
-        cached::{ClaimView, ClusterView, MemberEntry, PodView},
+        cached::{ClusterView, MemberEntry, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
         store::{AddedFields, Entry, Store, View, erase},
         watch::Stores,
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// A kind of object that is cached as a [`View`].
-pub trait Remembered:
+pub trait CachedKind:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug
 {
     /// The cached part of the object.
@@ -49,23 +49,23 @@ pub(super) type Response<K> = Extended<K, AddedTo<K>>;
 #[derive(Debug, Clone)]
 pub(super) struct AddedTo<K>(AddedFields, PhantomData<fn() -> K>);
 
-impl<'de, K: Remembered> Deserialize<'de> for AddedTo<K> {
+impl<'de, K: CachedKind> Deserialize<'de> for AddedTo<K> {
     fn deserialize<D: Deserializer<'de>>(object: D) -> Result<Self, D::Error> {
         Ok(Self(K::parse_added(object)?, PhantomData))
     }
 }
 
 /// Converts a response into its cached form.
-pub(super) fn entry<K: Remembered>(response: Response<K>) -> Entry<K::View> {
+pub(super) fn entry<K: CachedKind>(response: Response<K>) -> Entry<K::View> {
     Entry { view: response.released.view(), added: response.added.0 }
 }
 
-/// Implements [`Remembered`]. Each line names a kind, its store, its view, and the function that wraps the
+/// Implements [`CachedKind`]. Each line names a kind, its store, its view, and the function that wraps the
 /// object for the view's constructor: `Ok` if the view can also hold a parse error. A custom resource also names its
 /// added fields.
 macro_rules! remembered {
     ($($kind:ty => $store:ident: $view:ty, $as:path $(, $added:ty)?;)+) => {
-        $(impl Remembered for $kind {
+        $(impl CachedKind for $kind {
             type View = $view;
 
             fn view(self) -> $view {
@@ -86,12 +86,12 @@ macro_rules! remembered {
 remembered! {
     EtcdCluster => clusters: ClusterView, Ok, added::Cluster;
     EtcdMember => members: MemberEntry, Ok, added::Member;
-    PersistentVolumeClaim => claims: ClaimView, identity;
+    PersistentVolumeClaim => claims: PvcView, identity;
     Pod => pods: PodView, identity;
 }
 
 /// A kind of object that the operator creates and deletes for a member.
-pub trait OfMember: Remembered {
+pub trait MemberObject: CachedKind {
     /// The full type, which is used to create the object.
     type Whole: ResourceExt + Serialize;
 
@@ -104,19 +104,19 @@ pub trait OfMember: Remembered {
     }
 }
 
-impl OfMember for EtcdMember {
+impl MemberObject for EtcdMember {
     type Whole = Self;
 
     const EXACTLY: bool = true;
 }
 
-impl OfMember for PersistentVolumeClaim {
+impl MemberObject for PersistentVolumeClaim {
     type Whole = v1::PersistentVolumeClaim;
 
     const EXACTLY: bool = true;
 }
 
-impl OfMember for Pod {
+impl MemberObject for Pod {
     type Whole = v1::Pod;
 
     // The kubelet updates a Pod's status constantly, and a Pod holds no data that could be lost.

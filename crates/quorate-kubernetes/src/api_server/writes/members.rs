@@ -11,7 +11,7 @@ use quorate_api::{
 };
 use serde_json::{Value, json};
 
-use super::{ApiWriter, OfMember, Remembered, Response, Result};
+use super::{ApiWriter, CachedKind, MemberObject, Response, Result};
 use crate::{
     cache::{
         partial_types::{PersistentVolumeClaim, Pod},
@@ -34,7 +34,7 @@ fn still_exists(left: &ObjectMeta) -> bool {
 
 impl ApiWriter {
     /// Creates one of a member's objects and caches it.
-    pub async fn make<K: OfMember>(&self, object: &K::Whole) -> Result<()> {
+    pub async fn make<K: MemberObject>(&self, object: &K::Whole) -> Result<()> {
         let created = match self.create::<Response<K>, _>(object).await {
             Ok(created) => created,
             Err(refusal) => match K::otherwise(object, &refusal) {
@@ -59,26 +59,26 @@ impl ApiWriter {
     }
 
     /// Applies a merge patch to an object and caches the result. Fails if the object's UID has changed.
-    pub async fn change<K: Remembered>(&self, object: &Identity, change: Value) -> Result<()> {
+    pub async fn change<K: CachedKind>(&self, object: &Identity, change: Value) -> Result<()> {
         let changed = self.patch::<Response<K>>(object, change).await?;
         self.remember(changed);
         Ok(())
     }
 
     /// Deletes one of a member's objects if its UID still matches, and also its resourceVersion if
-    /// [`OfMember::EXACTLY`] is set. A Pod gets its normal grace period.
-    pub async fn delete<K: OfMember>(&self, object: &Identity) -> Result<()> {
+    /// [`MemberObject::EXACTLY`] is set. A Pod gets its normal grace period.
+    pub async fn delete<K: MemberObject>(&self, object: &Identity) -> Result<()> {
         self.delete_with::<K>(object, DeleteParams::background(), K::EXACTLY).await
     }
 
     /// Deletes an unused object without a grace period, whatever its resourceVersion. This is for a PVC that
     /// no Pod ever used, and for a Pod whose containers have exited, where it avoids waiting for the
     /// kubelet's cleanup.
-    pub async fn delete_unused<K: OfMember>(&self, object: &Identity) -> Result<()> {
+    pub async fn delete_unused<K: MemberObject>(&self, object: &Identity) -> Result<()> {
         self.delete_with::<K>(object, DeleteParams::background().grace_period(0), false).await
     }
 
-    async fn delete_with<K: OfMember>(
+    async fn delete_with<K: MemberObject>(
         &self,
         object: &Identity,
         params: DeleteParams,

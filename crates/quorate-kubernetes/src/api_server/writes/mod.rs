@@ -25,7 +25,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-pub use self::kinds::{OfMember, Remembered};
+pub use self::kinds::{CachedKind, MemberObject};
 use self::kinds::{Response, entry};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
@@ -79,7 +79,7 @@ impl ApiWriter {
     }
 
     /// Patches a subresource and caches the result. The patch must include the object's UID.
-    async fn patch_subresource<K: Remembered>(
+    async fn patch_subresource<K: CachedKind>(
         &self,
         (verb, subresource): (&'static str, &str),
         object: &Identity,
@@ -93,7 +93,7 @@ impl ApiWriter {
     }
 
     /// Caches the response to a write.
-    fn remember<K: Remembered>(&self, response: Response<K>) {
+    fn remember<K: CachedKind>(&self, response: Response<K>) {
         K::store(&self.stores).wrote_entry(entry(response));
     }
 

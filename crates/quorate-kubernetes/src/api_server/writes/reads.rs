@@ -7,7 +7,7 @@ use kube::{Api, Resource, ResourceExt, api::ListParams};
 use quorate_api::{EtcdCluster, EtcdMember};
 use serde::de::DeserializeOwned;
 
-use super::{ApiWriter, Remembered, Response, Result, entry};
+use super::{ApiWriter, CachedKind, Response, Result, entry};
 use crate::{
     cache::{
         partial_types::{Node, PersistentVolume, PersistentVolumeClaim, Pod, StorageClass},
@@ -46,7 +46,7 @@ impl ApiWriter {
         Ok(all.into_iter().flat_map(|one| [one.ip, one.hostname]).flatten().collect())
     }
 
-    async fn read<K: Remembered>(&self, namespace: &str, name: &str) -> Result<bool> {
+    async fn read<K: CachedKind>(&self, namespace: &str, name: &str) -> Result<bool> {
         let store = K::store(&self.stores);
         let before = store.get(namespace, name);
         let found = find(self.api::<Response<K>>(namespace), name).await?;

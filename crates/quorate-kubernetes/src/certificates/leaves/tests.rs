@@ -76,11 +76,21 @@ fn member(peers: &[AuthorityId]) -> EtcdMember {
     member
 }
 
-fn due(member: &EtcdMember, held: &Held, peer: Authorities, at: Timestamp) -> Result<Vec<String>, String> {
+fn due(
+    member: &EtcdMember,
+    held: &SecretData,
+    peer: Authorities,
+    at: Timestamp,
+) -> Result<Vec<String>, String> {
     entries(member, held, peer, at).map(|entries| entries.into_keys().collect())
 }
 
-fn entries(member: &EtcdMember, held: &Held, peer: Authorities, at: Timestamp) -> Result<Entries, String> {
+fn entries(
+    member: &EtcdMember,
+    held: &SecretData,
+    peer: Authorities,
+    at: Timestamp,
+) -> Result<Entries, String> {
     let known = Sides { peer: source(peer), client: CertificateSource::default() };
     let names = |side| render::certificate_names("demo", "ns", "cluster.local", "demo-a", side);
     of_member(member, held, &known, names, at, YEAR).map_err(|error| error.to_string())
@@ -91,14 +101,14 @@ fn a_member_gets_a_certificate_and_keeps_it_until_renewal() {
     let mut kept = BTreeMap::new();
     let known = add_ca(&mut kept, now());
     let member = member(&ids(&known));
-    let mut held = Held::new();
+    let mut held = SecretData::new();
     apply(entries(&member, &held, known, now()).unwrap(), &mut held);
     assert_eq!(held.keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
     let leaf = Certificate::read(&held["peer.crt"]).unwrap();
     for name in ["demo-a.demo-peers.ns.svc.cluster.local", "demo-peers.ns.svc.cluster.local", "127.0.0.1"] {
         assert!(leaf.names.iter().any(|san| san == name), "{name}: {:?}", leaf.names);
     }
-    let again = |held: &Held, at| due(&member, held, Authorities::of(&kept), at).unwrap();
+    let again = |held: &SecretData, at| due(&member, held, Authorities::of(&kept), at).unwrap();
     assert_eq!(again(&held, now()), [""; 0]);
     assert_eq!(again(&held, now() + YEAR * 2 / 3), ["peer.crt", "peer.key"], "renewed in time");
     let mut corrupt = held.clone();
@@ -115,7 +125,7 @@ fn a_member_gets_a_certificate_and_keeps_it_until_renewal() {
 fn the_ca_bundle_follows_the_member_template_through_a_rotation() {
     let mut kept = BTreeMap::new();
     let old = ids(&add_ca(&mut kept, now()));
-    let mut held = Held::new();
+    let mut held = SecretData::new();
     apply(entries(&member(&old), &held, Authorities::of(&kept), now()).unwrap(), &mut held);
     let later = now() + Duration::from_secs(60);
     let both = ids(&add_ca(&mut kept, later));
@@ -137,7 +147,7 @@ fn without_a_ca_existing_certificates_are_kept_and_none_is_issued() {
     let mut kept = BTreeMap::new();
     let known = add_ca(&mut kept, now());
     let member = member(&ids(&known));
-    let mut held = Held::new();
+    let mut held = SecretData::new();
     let missing = entries(&member, &held, Authorities::default(), now()).unwrap_err();
     assert!(missing.contains("restore the Secret"), "{missing}");
     apply(entries(&member, &held, known, now()).unwrap(), &mut held);
@@ -153,7 +163,7 @@ fn without_a_ca_existing_certificates_are_kept_and_none_is_issued() {
 fn the_client_secret_holds_the_ca_bundle() {
     let mut kept = BTreeMap::new();
     let known = add_ca(&mut kept, now());
-    let mut held = Held::new();
+    let mut held = SecretData::new();
     apply(of_clients(&held, &source(known), now(), YEAR).unwrap(), &mut held);
     assert_eq!(held.keys().collect::<Vec<_>>(), ["ca.crt", "tls.crt", "tls.key"]);
     let both = add_ca(&mut kept, now() + Duration::from_secs(60));
@@ -166,12 +176,12 @@ fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
     let ids = [old.id().clone(), new.id().clone()];
     let given = |signs, trusted: &[&pki::Authority]| given(signs, &[&old, &new], trusted);
-    let files = |member: &EtcdMember, held: &Held, peer| {
+    let files = |member: &EtcdMember, held: &SecretData, peer| {
         let known = Sides { peer, client: CertificateSource::default() };
         let made = of_member(member, held, &known, |_| Vec::new(), now(), YEAR);
         made.map_err(|error| error.to_string())
     };
-    let mut held = Held::new();
+    let mut held = SecretData::new();
     let message = files(&member(&ids), &held, given(&new, &[&old])).unwrap_err();
     assert!(message.contains("until every member trusts that CA"), "{message}");
     apply(files(&member(&ids[..1]), &held, given(&old, &[&old])).unwrap(), &mut held);
@@ -188,7 +198,7 @@ fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
 fn clients_trust_the_old_ca_while_members_still_use_it() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
     let given = |signs, trusted| given(signs, &[signs], &[trusted]);
-    let mut held = Held::new();
+    let mut held = SecretData::new();
     apply(of_clients(&held, &given(&old, &old), now(), YEAR).unwrap(), &mut held);
     let before = held["tls.crt"].clone();
     apply(of_clients(&held, &given(&new, &old), now(), YEAR).unwrap(), &mut held);

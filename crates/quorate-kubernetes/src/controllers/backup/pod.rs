@@ -61,9 +61,9 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
         caches.backups.learn_entry(Entry::of_parsed(Ok(annotated), BackupView::of));
     }
     Ok(match stage {
-        None | Some(Stage::Ended(_)) => None,
-        Some(Stage::Waits(_)) => Some(WAIT_INTERVAL),
-        Some(Stage::Starts(_) | Stage::Runs) => Some(POD_INTERVAL),
+        None | Some(Stage::Finished(_)) => None,
+        Some(Stage::Waiting(_)) => Some(WAIT_INTERVAL),
+        Some(Stage::Starting(_) | Stage::Running) => Some(POD_INTERVAL),
     })
 }
 
@@ -98,9 +98,9 @@ async fn advance(
             if pod.metadata.deletion_timestamp.is_none() {
                 writer.delete_of_backups(pod).await?;
             }
-            Stage::Waits(format!("an earlier Pod {name} is being deleted"))
+            Stage::Waiting(format!("an earlier Pod {name} is being deleted"))
         }
-        Some(_) => Stage::Ended(Err(format!(
+        Some(_) => Stage::Finished(Err(format!(
             "Pod {name} already exists and does not belong to this EtcdBackup; create an EtcdBackup with \
              another name"
         ))),
@@ -109,18 +109,18 @@ async fn advance(
     if let Some(pod) = &pod {
         writer.delete_of_backups(pod).await?;
     }
-    Ok(Stage::Ended(Err(why)))
+    Ok(Stage::Finished(Err(why)))
 }
 
 async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, CallError> {
     let (namespace, name, shared) =
         (backup.namespace().unwrap_or_default(), &backup.spec.cluster, caches.shared);
     let Some(view) = shared.writer.stores.clusters.get(&namespace, name) else {
-        return Ok(Stage::Waits(format!("EtcdCluster {name} not found in namespace {namespace}")));
+        return Ok(Stage::Waiting(format!("EtcdCluster {name} not found in namespace {namespace}")));
     };
     let policy = view.object.as_ref().ok().and_then(|cluster| cluster.spec.backup.as_ref());
     if let Some(why) = policy.and_then(render::unusable_encryption) {
-        return Ok(Stage::Ended(Err(why)));
+        return Ok(Stage::Finished(Err(why)));
     }
     let rendered = view.object.as_ref().ok().and_then(|cluster| {
         published_id(cluster)?;
@@ -138,8 +138,8 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
     });
     let pod = match rendered {
         Some(Ok(pod)) => pod,
-        Some(Err(error)) => return Ok(Stage::Ended(Err(error.to_string()))),
-        None => return Ok(Stage::Waits(format!("EtcdCluster {name} is not available"))),
+        Some(Err(error)) => return Ok(Stage::Finished(Err(error.to_string()))),
+        None => return Ok(Stage::Waiting(format!("EtcdCluster {name} is not available"))),
     };
     match shared.writer.make_backup_pod(&pod).await {
         Ok(pod) => {
@@ -147,7 +147,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
             Ok(of_pod(&pod))
         }
         // For example, a ResourceQuota is exhausted or requires limits.
-        Err(error) if error.refused() => Ok(Stage::Waits(format!(
+        Err(error) if error.refused() => Ok(Stage::Waiting(format!(
             "{error}; to change the Pod, set spec.backup.podTemplate of the EtcdCluster for scheduled backups, or \
              spec.podTemplate of the EtcdBackup"
         ))),
@@ -161,14 +161,14 @@ mod tests {
 
     #[test]
     fn a_backup_has_an_event_when_it_waits_runs_and_ends() {
-        let waits = |why: &str| Stage::Waits(why.into());
+        let waits = |why: &str| Stage::Waiting(why.into());
         let stages = [
             waits("a"),
             waits("b"),
-            Stage::Starts("c".into()),
-            Stage::Runs,
-            Stage::Runs,
-            Stage::Ended(Err("d".into())),
+            Stage::Starting("c".into()),
+            Stage::Running,
+            Stage::Running,
+            Stage::Finished(Err("d".into())),
         ];
         let (mut before, mut events) = (EtcdBackupStatus::default(), Vec::new());
         for stage in &stages {

@@ -24,13 +24,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Debug, Clone, PartialEq)]
 pub enum Stage {
     /// The Pod cannot be created yet, for the given reason.
-    Waits(String),
+    Waiting(String),
     /// The Pod is not running yet, for the given reason.
-    Starts(String),
+    Starting(String),
     /// The Pod is running.
-    Runs,
+    Running,
     /// The backup finished with an outcome, or failed for the given reason.
-    Ended(Result<Box<Outcome>, String>),
+    Finished(Result<Box<Outcome>, String>),
 }
 
 /// The reason in the conditions of an EtcdBackup.
@@ -70,12 +70,12 @@ impl Reason {
 /// Returns the stage that a backup or recorder Pod has reached.
 pub fn of_pod(pod: &Pod) -> Stage {
     match progress(pod) {
-        PodProgress::Starts(why) => Stage::Starts(why),
-        PodProgress::Runs => Stage::Runs,
+        PodProgress::Starts(why) => Stage::Starting(why),
+        PodProgress::Runs => Stage::Running,
         PodProgress::Exited { message, .. } => {
-            Stage::Ended(serde_json::from_str(&message).map(Box::new).map_err(|_| message))
+            Stage::Finished(serde_json::from_str(&message).map(Box::new).map_err(|_| message))
         }
-        PodProgress::Lost(why) => Stage::Ended(Err(why)),
+        PodProgress::Lost(why) => Stage::Finished(Err(why)),
     }
 }
 
@@ -121,7 +121,7 @@ pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
 
 /// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
 pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
-    let (Stage::Waits(why) | Stage::Starts(why)) = stage else { return None };
+    let (Stage::Waiting(why) | Stage::Starting(why)) = stage else { return None };
     let since = before.conditions.first()?.last_transition_time.parse().ok()?;
     (elapsed(since, now) > START_TIMEOUT)
         .then(|| format!("the backup did not start within {} minutes: {why}", START_TIMEOUT.as_secs() / 60))
@@ -137,9 +137,11 @@ pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
         return Recording::Works;
     }
     match (of_pod(pod), container.and_then(|one| one.last_state.terminated.as_ref())) {
-        (Stage::Ended(Err(why)), _) => Recording::Fails(why),
+        (Stage::Finished(Err(why)), _) => Recording::Fails(why),
         (_, Some(end)) => Recording::Fails(exit_message(end)),
-        (Stage::Starts(why), _) if long(pod.creation_timestamp().map(|time| time.0)) => Recording::Fails(why),
+        (Stage::Starting(why), _) if long(pod.creation_timestamp().map(|time| time.0)) => {
+            Recording::Fails(why)
+        }
         _ => Recording::Starts,
     }
 }
@@ -189,21 +191,21 @@ pub fn with_health(mut status: EtcdBackupStatus, generation: Option<i64>) -> Etc
 /// Returns the EtcdBackup status for a stage. A condition's transition time changes only with its status.
 pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdBackupStatus {
     let outcome = match stage {
-        Stage::Ended(Ok(outcome)) => Some(outcome),
+        Stage::Finished(Ok(outcome)) => Some(outcome),
         _ => None,
     };
     let manifest = outcome.map(|outcome| &outcome.manifest);
     let (complete, failed, reason, message) = match stage {
-        Stage::Waits(why) => (false, false, Reason::Waiting, why.clone()),
-        Stage::Starts(why) => (false, false, Reason::Starting, why.clone()),
-        Stage::Runs => (
+        Stage::Waiting(why) => (false, false, Reason::Waiting, why.clone()),
+        Stage::Starting(why) => (false, false, Reason::Starting, why.clone()),
+        Stage::Running => (
             false,
             false,
             Reason::Running,
             "the backup is running; see the Pod's log for progress".to_owned(),
         ),
-        Stage::Ended(Err(why)) => (false, true, Reason::Failed, why.clone()),
-        Stage::Ended(Ok(outcome)) => match (&outcome.unproven, outcome.manifest.verified) {
+        Stage::Finished(Err(why)) => (false, true, Reason::Failed, why.clone()),
+        Stage::Finished(Ok(outcome)) => match (&outcome.unproven, outcome.manifest.verified) {
             (Some(why), _) => (false, true, Reason::VerificationFailed, why.clone()),
             (None, Some(_)) => {
                 let proof = "a test restore of the backup matched the cluster's data".to_owned();
@@ -268,11 +270,11 @@ mod tests {
 
     #[test]
     fn a_backup_that_never_starts_fails() {
-        let starts = Stage::Starts("no such Secret".into());
+        let starts = Stage::Starting("no such Secret".into());
         let before = status(&starts, &EtcdBackupStatus::default(), at(0));
         assert_eq!(start_timed_out(&starts, &before, at(500)), None);
         assert!(start_timed_out(&starts, &before, at(700)).unwrap().ends_with("10 minutes: no such Secret"));
-        assert_eq!(start_timed_out(&Stage::Runs, &before, at(70_000)), None);
+        assert_eq!(start_timed_out(&Stage::Running, &before, at(70_000)), None);
     }
 
     fn backup(name: &str, stage: &Stage) -> EtcdBackup {
@@ -287,12 +289,12 @@ mod tests {
     #[test]
     fn a_scheduled_backup_that_cannot_start_is_reported() {
         let failure = |stage: Stage, now| of_backups(&[Arc::new(backup("a", &stage))], at(now)).failure;
-        assert_eq!(failure(Stage::Waits("no quota".into()), 30), None);
+        assert_eq!(failure(Stage::Waiting("no quota".into()), 30), None);
         assert_eq!(
-            failure(Stage::Waits("no quota".into()), 70).unwrap(),
+            failure(Stage::Waiting("no quota".into()), 70).unwrap(),
             "EtcdBackup a cannot start: no quota"
         );
-        assert_eq!(failure(Stage::Runs, 70), None);
+        assert_eq!(failure(Stage::Running, 70), None);
     }
 
     #[test]
@@ -306,9 +308,9 @@ mod tests {
             assert_eq!(with_health(status.clone(), Some(3)), status);
             status.conditions.into_iter().filter(Condition::is_true).map(|one| one.kind).collect::<Vec<_>>()
         };
-        assert_eq!(holding(Stage::Waits("no cluster".into())), ["Reconciling"]);
-        assert_eq!(holding(Stage::Ended(Err("no bucket".into()))), ["Failed", "Stalled"]);
-        let mut complete = status(&Stage::Runs, &EtcdBackupStatus::default(), at(0));
+        assert_eq!(holding(Stage::Waiting("no cluster".into())), ["Reconciling"]);
+        assert_eq!(holding(Stage::Finished(Err("no bucket".into()))), ["Failed", "Stalled"]);
+        let mut complete = status(&Stage::Running, &EtcdBackupStatus::default(), at(0));
         complete.conditions[0].status = "True".into();
         let complete = with_health(complete, None);
         assert!(complete.is("Ready") && !complete.is("Stalled") && !complete.is("Reconciling"));
@@ -316,7 +318,7 @@ mod tests {
 
     #[test]
     fn a_result_survives_the_loss_of_the_status_but_not_a_copy_under_another_name() {
-        let mut restored = backup("a", &Stage::Ended(Err("no s3://a/b".into())));
+        let mut restored = backup("a", &Stage::Finished(Err("no s3://a/b".into())));
         let finished = restored.status.take().unwrap();
         let annotation = result_annotation(&restored, &finished);
         restored.annotations_mut().insert(labels::RESULT.into(), annotation);
@@ -329,7 +331,7 @@ mod tests {
     fn a_backup_on_a_lost_node_fails() {
         let status = json!({ "containerStatuses": [{ "name": "backup", "state": { "running": {} } }] });
         let pod = json!({ "metadata": { "deletionTimestamp": at(0) }, "status": status });
-        assert!(matches!(of_pod(&serde_json::from_value(pod).unwrap()), Stage::Ended(Err(_))));
+        assert!(matches!(of_pod(&serde_json::from_value(pod).unwrap()), Stage::Finished(Err(_))));
     }
 
     #[test]

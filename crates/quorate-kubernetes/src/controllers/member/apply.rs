@@ -17,9 +17,9 @@ use super::{
     plan::{self, MemberPlan},
 };
 use crate::{
-    api_server::writes::{OfMember, Remembered},
+    api_server::writes::{CachedKind, MemberObject},
     cache::{
-        cached::{ClaimView, ClusterView, MemberView, PodView},
+        cached::{ClusterView, MemberView, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
         store::{Identity, Key},
         watch::Stores,
@@ -32,22 +32,22 @@ use crate::{
 };
 
 /// A member that needs reconciling, with its cached objects.
-struct Found {
+struct MemberObjects {
     member: Arc<MemberView>,
     cluster: Arc<ClusterView>,
     pod: Option<Arc<PodView>>,
-    claim: Option<Arc<ClaimView>>,
+    claim: Option<Arc<PvcView>>,
     /// Whether etcd was ever started on its volume.
     started: bool,
 }
 
-fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<Found> {
+fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects> {
     let member = stores.members.get(namespace, name)?.readable()?;
     let cluster = stores.clusters.get(namespace, &member.object.spec.cluster)?;
     // A member without its cluster is about to be garbage collected.
     let own = cluster.identity.uid == member.object.spec.cluster_uid && !cluster.identity.deleting;
     let paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
-    (own && !paused).then(|| Found {
+    (own && !paused).then(|| MemberObjects {
         pod: stores.pods.get(namespace, name),
         claim: stores.claims.get(namespace, name),
         started: incarnation::started(&member, formed::may_have_formed(&cluster, &member.object), None),
@@ -100,7 +100,9 @@ impl MemberController {
         if self.shared.writer.terminating.rest(namespace).is_some() {
             return Ok(None);
         }
-        let Some(Found { member, cluster, pod, claim, started }) = find(stores, key) else { return Ok(None) };
+        let Some(MemberObjects { member, cluster, pod, claim, started }) = find(stores, key) else {
+            return Ok(None);
+        };
         if !member.object.labels().contains_key(labels::CLUSTER) {
             self.label::<EtcdMember>(&member.identity, &member).await?;
         }
@@ -134,8 +136,8 @@ impl MemberController {
     }
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
-    async fn complete(&self, found: &Found) -> Requeue {
-        let Found { member, pod, claim, started, cluster } = found;
+    async fn complete(&self, found: &MemberObjects) -> Requeue {
+        let MemberObjects { member, pod, claim, started, cluster } = found;
         // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
         // hibernation.
         let asleep = *started
@@ -208,7 +210,7 @@ impl MemberController {
     }
 
     /// Restores the cluster labels on one of a member's objects.
-    async fn label<K: Remembered>(
+    async fn label<K: CachedKind>(
         &self,
         object: &Identity,
         member: &MemberView,
@@ -249,7 +251,11 @@ impl MemberController {
 
     /// Creates one of a member's objects. If it already exists, reads it into the cache so that the next
     /// reconciliation can check its owner.
-    async fn make<K: OfMember>(&self, member: &MemberView, object: &K::Whole) -> Result<(), KubernetesError> {
+    async fn make<K: MemberObject>(
+        &self,
+        member: &MemberView,
+        object: &K::Whole,
+    ) -> Result<(), KubernetesError> {
         let made = self.shared.writer.make::<K>(object).await;
         if made.as_ref().is_err_and(CallError::already_exists) {
             let Identity { namespace, name, .. } = &member.identity;

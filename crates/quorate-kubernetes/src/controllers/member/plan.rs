@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::cache::{
-    cached::{ClaimView, MemberView, PodView},
+    cached::{MemberView, PodView, PvcView},
     store::Identity,
 };
 
@@ -28,12 +28,7 @@ pub enum MemberPlan {
 
 /// Returns whether the member's objects must be read from the API server. The watches do not see an object
 /// whose label was removed, so the caches alone could make an existing volume appear lost.
-pub fn in_doubt(
-    member: &MemberView,
-    pod: Option<&PodView>,
-    claim: Option<&ClaimView>,
-    started: bool,
-) -> bool {
+pub fn in_doubt(member: &MemberView, pod: Option<&PodView>, claim: Option<&PvcView>, started: bool) -> bool {
     let unseen = |identity: &Identity| identity.cluster.is_none();
     let missing = started && claim.is_none() && !ephemeral(member);
     missing
@@ -50,7 +45,7 @@ fn ephemeral(member: &MemberView) -> bool {
 pub fn decide(
     member: &MemberView,
     pod: Option<&PodView>,
-    claim: Option<&ClaimView>,
+    claim: Option<&PvcView>,
     started: bool,
 ) -> Vec<MemberPlan> {
     let spec = &member.object.spec;
@@ -118,12 +113,12 @@ mod tests {
         PodView { identity, owner: Some("m-1".into()), phase: phase.into(), ..PodView::default() }
     }
 
-    fn claim(cluster: &str, deleting: bool) -> ClaimView {
+    fn claim(cluster: &str, deleting: bool) -> PvcView {
         let identity = Identity { deleting, cluster: Some("demo".into()), ..Identity::default() };
-        ClaimView { identity, cluster_uid: Some(cluster.into()), ..ClaimView::default() }
+        PvcView { identity, cluster_uid: Some(cluster.into()), ..PvcView::default() }
     }
 
-    fn actions(pod: Option<PodView>, claim: Option<ClaimView>, started: bool) -> Vec<MemberPlan> {
+    fn actions(pod: Option<PodView>, claim: Option<PvcView>, started: bool) -> Vec<MemberPlan> {
         decide(&member(), pod.as_ref(), claim.as_ref(), started)
     }
 
@@ -171,9 +166,8 @@ mod tests {
     #[test]
     fn an_object_that_lost_its_label_is_read_and_relabeled() {
         let (mut pod, mut claim) = (pod("Running"), claim("c-1", false));
-        let doubt = |pod: &PodView, claim: Option<&ClaimView>, started| {
-            in_doubt(&member(), Some(pod), claim, started)
-        };
+        let doubt =
+            |pod: &PodView, claim: Option<&PvcView>, started| in_doubt(&member(), Some(pod), claim, started);
         assert!(!doubt(&pod, Some(&claim), true) && !doubt(&pod, None, false));
         assert!(doubt(&pod, None, true), "the cache alone does not prove that a volume is lost");
         pod.identity.cluster = None;
@@ -184,7 +178,7 @@ mod tests {
             actions(Some(pod.clone()), Some(claim), true),
             [MemberPlan::LabelClaim, MemberPlan::LabelPod]
         );
-        let nameless = ClaimView { cluster_uid: None, ..super::tests::claim("c-1", false) };
+        let nameless = PvcView { cluster_uid: None, ..super::tests::claim("c-1", false) };
         assert_eq!(actions(None, Some(nameless), true), [MemberPlan::LabelClaim, MemberPlan::MakePod]);
         let foreign = PodView { owner: Some("other".into()), ..pod };
         assert!(doubt(&foreign, None, false), "no watch reports the deletion of this Pod");

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::data::started;
 use quorate_member::guard::protocol::GuardState;
-use quorate_plan::{Blocker, Drift, Incarnation, MemberName, PeerDomain, Recipe, Scheme};
+use quorate_plan::{Blocker, Drift, Incarnation, MemberName, MemberTemplate, PeerDomain, Scheme};
 
 use self::{
     clients::{closed, draining, returned},
@@ -18,7 +18,7 @@ use self::{
     process::process,
 };
 use crate::{
-    cache::cached::{ClaimView, MemberView, PodView},
+    cache::cached::{MemberView, PodView, PvcView},
     labels, render,
 };
 
@@ -30,7 +30,7 @@ pub struct Facts<'a> {
     /// The member's Pod, if it exists.
     pub pod: Option<&'a PodView>,
     /// The member's PVC, if it exists.
-    pub claim: Option<&'a ClaimView>,
+    pub claim: Option<&'a PvcView>,
     /// The guard's state, if the guard responded in this pass.
     pub guard: Option<&'a GuardState>,
     /// What keeps the guard from starting etcd, if the planner treats it specially.
@@ -73,8 +73,11 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let annotation = |name: &str| annotations.and_then(|all| all.get(name));
     let (peer_url, second_peer_url) = facts.domain.peer_urls(&name, spec.transport.peer.listen);
     let (data, (process, blocker)) = (data(facts), process(facts));
-    let recipe =
-        Recipe { version: spec.version, options: spec.options.clone(), transport: spec.transport.clone() };
+    let recipe = MemberTemplate {
+        version: spec.version,
+        options: spec.options.clone(),
+        transport: spec.transport.clone(),
+    };
     Incarnation {
         client_url: client_url(facts, &name),
         peer_url,

@@ -7,7 +7,7 @@ use quorate_plan::{Data, Incarnation, PeerDomain, Process, Scheme};
 
 use super::{Facts, incarnation};
 use crate::cache::{
-    cached::{ClaimView, ContainerView, Ended, MemberView, PodView, Readiness},
+    cached::{ContainerView, MemberView, PodView, PvcView, Readiness, Termination},
     store::Identity,
 };
 
@@ -18,16 +18,16 @@ fn at(text: &str) -> Timestamp {
 }
 
 /// A member that joined a formed cluster, with its Pod, its PVC and its guard's state.
-struct Scene {
+struct Fixture {
     member: MemberView,
     pod: Option<PodView>,
-    claim: Option<ClaimView>,
+    claim: Option<PvcView>,
     guard: Option<GuardState>,
     volume_gone: Option<String>,
     seen: Option<Timestamp>,
 }
 
-fn scene() -> Scene {
+fn scene() -> Fixture {
     let spec: EtcdMemberSpec = serde_json::from_value(serde_json::json!({
         "cluster": "demo", "clusterUid": "c", "serial": 4, "version": "3.6.16", "image": "etcd",
         "admission": { "state": "existing", "token": "t", "initialCluster": [{ "name": "demo-b", "url": "http://b" }] },
@@ -37,7 +37,7 @@ fn scene() -> Scene {
     let mut object = EtcdMember::new("demo-a", spec);
     object.status = Some(serde_json::from_value(serde_json::json!({ "started": true })).unwrap());
     let running = ContainerView { running: Some(at("2026-01-01T00:00:00Z")), ..ContainerView::default() };
-    Scene {
+    Fixture {
         member: MemberView { identity, object },
         pod: Some(PodView {
             owner: Some("m".into()),
@@ -45,7 +45,7 @@ fn scene() -> Scene {
             container: running,
             ..PodView::default()
         }),
-        claim: Some(ClaimView { phase: "Bound".into(), ..ClaimView::default() }),
+        claim: Some(PvcView { phase: "Bound".into(), ..PvcView::default() }),
         guard: Some(GuardState {
             restored: None,
             phase: Phase::Running,
@@ -63,7 +63,7 @@ fn scene() -> Scene {
 }
 
 /// Applies `change` to the default scene, and returns the planner's view of the member.
-fn seen(change: impl FnOnce(&mut Scene)) -> Incarnation {
+fn seen(change: impl FnOnce(&mut Fixture)) -> Incarnation {
     let mut scene = scene();
     change(&mut scene);
     incarnation(&Facts {
@@ -107,31 +107,31 @@ fn a_member_that_runs() {
 
 #[test]
 fn data_count_as_lost_only_when_that_is_certain() {
-    let gone = |scene: &mut Scene| (scene.pod, scene.guard) = (None, None);
+    let gone = |scene: &mut Fixture| (scene.pod, scene.guard) = (None, None);
     assert_eq!(seen(gone).data, INTACT, "a Pod that is deleted leaves its volume");
-    let silent = |scene: &mut Scene| scene.guard = None;
+    let silent = |scene: &mut Fixture| scene.guard = None;
     assert_eq!(seen(silent).data, INTACT, "a guard that does not answer is no proof");
-    let claimless = |scene: &mut Scene| (scene.pod, scene.claim, scene.guard) = (None, None, None);
+    let claimless = |scene: &mut Fixture| (scene.pod, scene.claim, scene.guard) = (None, None, None);
     assert_eq!(seen(claimless).data, LOST);
     assert!(blocked(&seen(claimless)).contains("its PVC demo-a no longer exists"));
-    let lost = |scene: &mut Scene| {
+    let lost = |scene: &mut Fixture| {
         (scene.pod, scene.guard) = (None, None);
-        scene.claim = Some(ClaimView { phase: "Lost".into(), ..ClaimView::default() });
+        scene.claim = Some(PvcView { phase: "Lost".into(), ..PvcView::default() });
     };
     assert_eq!(seen(lost).data, LOST);
-    let going = |scene: &mut Scene| {
+    let going = |scene: &mut Fixture| {
         let identity = Identity { deleting: true, ..Identity::default() };
-        scene.claim = Some(ClaimView { identity, phase: "Bound".into(), ..ClaimView::default() });
+        scene.claim = Some(PvcView { identity, phase: "Bound".into(), ..PvcView::default() });
     };
     assert_eq!(seen(going).data, LOST, "a PVC deletion cannot be canceled");
-    let foreign = |scene: &mut Scene| {
+    let foreign = |scene: &mut Fixture| {
         (scene.pod, scene.guard) = (None, None);
         scene.claim.as_mut().unwrap().cluster_uid = Some("other".into());
     };
     assert!(blocked(&seen(foreign)).contains("its PVC demo-a belongs to another cluster"));
-    let node_lost = |scene: &mut Scene| scene.volume_gone = Some("its volume is on node x".into());
+    let node_lost = |scene: &mut Fixture| scene.volume_gone = Some("its volume is on node x".into());
     assert_eq!(seen(node_lost).data, LOST);
-    let emptied = |scene: &mut Scene| scene.guard.as_mut().unwrap().present = false;
+    let emptied = |scene: &mut Fixture| scene.guard.as_mut().unwrap().present = false;
     assert_eq!(seen(emptied).data, LOST);
 }
 
@@ -161,7 +161,7 @@ fn the_pod_status_is_used_when_the_guard_does_not_respond() {
     let nowhere = container(|pod| pod.unschedulable = Some("0/1 nodes".into()));
     assert!(blocked(&nowhere).contains("cannot be scheduled: 0/1 nodes"));
     let killed = container(|pod| {
-        let ended = Ended { at: None, code: 137, reason: "OOMKilled".into(), message: "words".into() };
+        let ended = Termination { at: None, code: 137, reason: "OOMKilled".into(), message: "words".into() };
         (pod.container.ended, pod.container.restarts) = (Some(ended), 2);
     });
     let Process::Exited { failures: 2, last_words, .. } = &killed.process else { panic!("{killed:?}") };
@@ -172,7 +172,8 @@ fn the_pod_status_is_used_when_the_guard_does_not_respond() {
 fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
     let after = |ended: &str, waiting: &str| {
         seen(|scene| {
-            let ended = Ended { at: None, code: 137, reason: ended.into(), message: "a slow request".into() };
+            let ended =
+                Termination { at: None, code: 137, reason: ended.into(), message: "a slow request".into() };
             let waiting = Some((waiting.into(), String::new()));
             scene.guard = None;
             scene.pod.as_mut().unwrap().container =
@@ -190,8 +191,9 @@ fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
 
 #[test]
 fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
-    let gone =
-        |scene: &mut Scene| (scene.volume_gone, scene.guard) = (Some("its volume is on node x".into()), None);
+    let gone = |scene: &mut Fixture| {
+        (scene.volume_gone, scene.guard) = (Some("its volume is on node x".into()), None)
+    };
     let new = seen(|scene| {
         gone(scene);
         scene.member.object.status = None;
@@ -302,7 +304,7 @@ fn a_terminating_or_foreign_pod_does_not_count_as_running() {
 
 #[test]
 fn a_guard_that_waits_has_not_started_once_its_peers_are_placed() {
-    let waiting = |scene: &mut Scene| {
+    let waiting = |scene: &mut Fixture| {
         let guard = scene.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
         scene.member.object.status = None;

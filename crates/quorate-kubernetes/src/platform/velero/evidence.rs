@@ -19,7 +19,7 @@ pub(crate) const ORIGIN: &str = "quorate.dev/origin";
 
 /// The cluster that a restored EtcdCluster was when Velero backed it up.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Former<'c> {
+pub(crate) struct FormerCluster<'c> {
     /// The UID that the labels of the restored objects still name.
     pub(crate) uid: &'c str,
     /// Unknown if an earlier release managed the cluster.
@@ -33,7 +33,7 @@ pub(crate) fn origin(cluster: &EtcdCluster) -> String {
 }
 
 /// Returns the former cluster if Velero restored this EtcdCluster and it has not formed since.
-pub(crate) fn former(cluster: &EtcdCluster) -> Option<Former<'_>> {
+pub(crate) fn former(cluster: &EtcdCluster) -> Option<FormerCluster<'_>> {
     let restore = restore_of(cluster.labels()).filter(|_| formed(cluster).is_none())?;
     let annotation = |name: &str| cluster.annotations().get(name);
     let (uid, _) = annotation(labels::FORMED)?.split_once('/')?;
@@ -43,7 +43,8 @@ pub(crate) fn former(cluster: &EtcdCluster) -> Option<Former<'_>> {
     let migrating = annotation(labels::JOIN)
         .and_then(|join| serde_json::from_str::<Join>(join.split_once('/')?.1).ok())
         .is_some_and(|join| join.phase != JoinPhase::Finished);
-    (!copied && !migrating).then_some(Former { uid, namespace: recorded.map(|(namespace, _)| namespace) })
+    (!copied && !migrating)
+        .then_some(FormerCluster { uid, namespace: recorded.map(|(namespace, _)| namespace) })
 }
 
 #[cfg(test)]
@@ -79,7 +80,7 @@ mod tests {
             ("backed up before it formed", restore, None, None, None),
             ("formed since the restore", restore, Some("new/1a"), Some("prod"), None),
         ] {
-            let expected = expected.map(|namespace| Former { uid: "old", namespace });
+            let expected = expected.map(|namespace| FormerCluster { uid: "old", namespace });
             assert_eq!(former(&cluster(restore, formed, origin)), expected, "{case}");
         }
     }

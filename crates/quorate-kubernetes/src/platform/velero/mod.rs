@@ -17,14 +17,14 @@ use quorate_plan::Admission;
 use tracing::info;
 
 use self::{
-    evidence::{Former, ORIGIN},
+    evidence::{FormerCluster, ORIGIN},
     verdict::{Content, Verdict},
 };
 use super::{cluster::KubernetesPlatform, formed::formed};
 use crate::{
     api_server::cluster::ClusterObjects,
     cache::{
-        cached::{ClaimView, MemberView, PodView},
+        cached::{MemberView, PodView, PvcView},
         partial_types::Pod,
         store::Identity,
     },
@@ -47,10 +47,10 @@ pub(crate) fn is_ownerless(pod: &PodView) -> bool {
 }
 
 /// Returns the PVCs of the former cluster, adopted or not. Returns `None` if there are also others.
-fn volumes(objects: &ClusterObjects, former: &Former<'_>) -> Option<Vec<Arc<ClaimView>>> {
+fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<Arc<PvcView>>> {
     let mut claims = objects.claims();
     claims.retain(|claim| !claim.identity.deleting);
-    let known = |claim: &Arc<ClaimView>| {
+    let known = |claim: &Arc<PvcView>| {
         claim.cluster_uid.as_ref().is_some_and(|uid| uid == former.uid || *uid == objects.uid)
     };
     claims.iter().all(known).then_some(claims)
@@ -148,10 +148,10 @@ impl KubernetesPlatform {
         Ok(())
     }
 
-    async fn content(&self, claim: &ClaimView) -> Content {
+    async fn content(&self, claim: &PvcView) -> Content {
         let guards = &self.shared.guards;
         let pod = self.objects.pod(&claim.identity.name).filter(|pod| !pod.identity.deleting && !pod.ended());
-        let Some(pod) = pod else { return Content::Unseen };
+        let Some(pod) = pod else { return Content::Unknown };
         let guard = guards.ask(&pod).await.map(|(guard, _)| guard);
         match pod.owner {
             Some(_) => Content::in_own_pod(guard.as_ref()),
@@ -163,7 +163,7 @@ impl KubernetesPlatform {
     async fn set_aside(
         &self,
         cluster: &EtcdCluster,
-        mut volumes: Vec<(Content, Arc<ClaimView>)>,
+        mut volumes: Vec<(Content, Arc<PvcView>)>,
     ) -> Result<(), KubernetesError> {
         let ClusterObjects { writer, namespace, name, .. } = &self.objects;
         // First, because the member controller would label a member's PVC again.

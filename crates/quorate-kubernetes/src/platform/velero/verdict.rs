@@ -12,7 +12,7 @@ pub(super) enum Content {
     /// The member's data.
     Data,
     /// Unknown until a member is created on the volume.
-    Unseen,
+    Unknown,
     /// Unknown until its restored Pod responds. Velero may still be copying files through that Pod.
     Awaited,
     /// No keys.
@@ -37,7 +37,7 @@ impl Content {
 
     /// Judges a volume by the guard of a Pod that the operator created, which never bootstraps on it.
     pub(super) fn in_own_pod(guard: Option<&GuardState>) -> Self {
-        guard.map_or(Self::Unseen, |guard| if guard.present { Self::Data } else { Self::Empty })
+        guard.map_or(Self::Unknown, |guard| if guard.present { Self::Data } else { Self::Empty })
     }
 }
 
@@ -96,11 +96,11 @@ mod tests {
             (&[Data, Empty, Empty], Verdict::Lost),
             (&[Awaited, Empty, Empty], Verdict::Lost),
             (&[Data, Awaited, Empty], Verdict::Wait),
-            (&[Awaited, Unseen, Unseen], Verdict::Wait),
+            (&[Awaited, Unknown, Unknown], Verdict::Wait),
             (&[Data], Verdict::Adopt),
             (&[Data, Data, Awaited], Verdict::Adopt),
             (&[Data, Data, Empty], Verdict::Adopt),
-            (&[Unseen, Unseen, Unseen], Verdict::Adopt),
+            (&[Unknown, Unknown, Unknown], Verdict::Adopt),
         ] {
             assert_eq!(verdict(volumes), expected, "{volumes:?}");
         }

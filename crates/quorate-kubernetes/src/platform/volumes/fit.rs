@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use quorate_api::{ClaimSpec, Quantity, Storage};
 
-use crate::{cache::cached::ClaimView, render::DEFAULT_MODE};
+use crate::{cache::cached::PvcView, render::DEFAULT_MODE};
 
 /// The change that makes a member's storage match the spec.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum Fit {
 ///
 /// A PVC is compared directly. An emptyDir is compared through `made`, the storage spec at the time when the
 /// member was created.
-pub fn fit(made: Option<&Storage>, claim: Option<&ClaimView>, wanted: Option<&Storage>) -> Fit {
+pub fn fit(made: Option<&Storage>, claim: Option<&PvcView>, wanted: Option<&Storage>) -> Fit {
     let Some(wanted) = wanted else { return Fit::Fits };
     if let Some(template) = &wanted.volume_claim_template {
         return claim.map_or(Fit::Fits, |claim| claim_fit(claim, &template.spec));
@@ -49,7 +49,7 @@ pub fn volume_spec_differs(made: Option<&Storage>, wanted: Option<&Storage>) -> 
     made.map(volume) != wanted.map(volume)
 }
 
-fn claim_fit(claim: &ClaimView, wanted: &ClaimSpec) -> Fit {
+fn claim_fit(claim: &PvcView, wanted: &ClaimSpec) -> Fit {
     let class = claim.class.as_deref().unwrap_or_default();
     if let Some(other) = wanted.storage_class_name.as_deref().filter(|wanted| *wanted != class) {
         return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
@@ -78,7 +78,7 @@ fn claim_fit(claim: &ClaimView, wanted: &ClaimSpec) -> Fit {
 ///
 /// Kubernetes accepts a lowered request only if it exceeds the current capacity. If the spec asks for no more
 /// than that capacity, the volume therefore grows by the smallest step that its StorageClass supports.
-fn lower(claim: &ClaimView, asked: &Quantity, wanted: &Quantity) -> Option<Quantity> {
+fn lower(claim: &PvcView, asked: &Quantity, wanted: &Quantity) -> Option<Quantity> {
     let has = Quantity(claim.capacity.clone()?);
     let least = if is_less(&has, wanted) { wanted.clone() } else { has.above()? };
     is_less(&least, asked).then_some(least)
@@ -90,7 +90,7 @@ fn is_less(size: &Quantity, other: &Quantity) -> bool {
 
 /// Returns a message if a volume is smaller than both its PVC's request and the spec. The expansion is either
 /// in progress or has failed.
-pub fn growing(claim: &ClaimView, wanted: Option<&Storage>) -> Option<String> {
+pub fn growing(claim: &PvcView, wanted: Option<&Storage>) -> Option<String> {
     let (asked, has) = (Quantity(claim.requested.clone()?), Quantity(claim.capacity.clone()?));
     let wanted = wanted.and_then(|storage| storage.volume_claim_template.as_ref());
     let enough = wanted.is_some_and(|wanted| !is_less(&has, &wanted.spec.resources.requests.storage));
@@ -120,12 +120,12 @@ mod tests {
     }
 
     /// Returns a 1 GiB PVC with the StorageClass `standard` and the default access mode.
-    fn claim() -> ClaimView {
-        ClaimView {
+    fn claim() -> PvcView {
+        PvcView {
             class: Some("standard".into()),
             access_modes: vec!["ReadWriteOnce".into()],
             requested: Some("1Gi".into()),
-            ..ClaimView::default()
+            ..PvcView::default()
         }
     }
 
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_request_that_was_never_reached_is_lowered_as_far_as_kubernetes_allows() {
         let fits = |by_operator, asked: &str, has: Option<&str>, wanted: &str| {
-            let claim = ClaimView {
+            let claim = PvcView {
                 requested: Some(asked.into()),
                 requested_by_operator: by_operator,
                 capacity: has.map(str::to_owned),
@@ -207,10 +207,10 @@ mod tests {
     #[test]
     fn a_volume_that_is_smaller_than_its_claim_is_still_growing() {
         let sized = |asked: &str, has: Option<&str>| {
-            let claim = ClaimView {
+            let claim = PvcView {
                 requested: Some(asked.into()),
                 capacity: has.map(str::to_owned),
-                ..ClaimView::default()
+                ..PvcView::default()
             };
             assert_eq!(growing(&claim, Some(&template("", "1Gi"))), None, "the spec wants no more");
             growing(&claim, Some(&template("", asked)))

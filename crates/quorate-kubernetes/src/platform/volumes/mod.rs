@@ -18,7 +18,7 @@ use self::fit::Fit;
 use crate::{
     api_server::writes::ApiWriter,
     cache::{
-        cached::{ClaimView, MemberView, PodView},
+        cached::{MemberView, PodView, PvcView},
         partial_types::PersistentVolumeClaim,
     },
     error::CallError,
@@ -31,13 +31,13 @@ const CACHE_TTL: Duration = Duration::from_secs(20);
 /// Caches which volumes are lost and which StorageClasses do not allow expansion.
 #[derive(Debug, Default)]
 pub struct Volumes {
-    whereabouts: LookupCache<Whereabouts>,
+    whereabouts: LookupCache<VolumeLocation>,
     unexpandable: LookupCache<Option<String>>,
 }
 
 /// Where the volume of an unschedulable Pod is.
 #[derive(Debug, Clone, Default)]
-pub struct Whereabouts {
+pub struct VolumeLocation {
     /// Why the volume is permanently unreachable, or `None` if it may come back.
     pub gone: Option<String>,
     /// The node of a local volume.
@@ -73,17 +73,17 @@ pub struct Storage {
 /// Returns a member's PVC, and how its storage compares with the spec.
 fn compare_with_spec<'c>(
     member: &MemberView,
-    claims: &'c [Arc<ClaimView>],
+    claims: &'c [Arc<PvcView>],
     cluster: &EtcdCluster,
-) -> (Option<&'c ClaimView>, Fit) {
-    let own = |claim: &&ClaimView| claim.identity.name == member.identity.name && !claim.identity.deleting;
+) -> (Option<&'c PvcView>, Fit) {
+    let own = |claim: &&PvcView| claim.identity.name == member.identity.name && !claim.identity.deleting;
     let claim = claims.iter().map(|claim| &**claim).find(own);
     (claim, fit::fit(member.object.spec.storage.as_ref(), claim, cluster.spec.storage.as_ref()))
 }
 
 /// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
 /// no volume counts as local.
-pub(super) async fn is_local(writer: &ApiWriter, claim: &ClaimView) -> Result<bool, CallError> {
+pub(super) async fn is_local(writer: &ApiWriter, claim: &PvcView) -> Result<bool, CallError> {
     let Some(name) = &claim.volume else { return Ok(false) };
     match writer.volume(name).await {
         Ok(volume) => Ok(volume.is_some_and(|volume| !nodes::node_labels(&volume).is_empty())),
@@ -101,31 +101,31 @@ impl Volumes {
         &self,
         writer: &ApiWriter,
         pod: Option<&PodView>,
-        claim: Option<&ClaimView>,
-    ) -> Whereabouts {
+        claim: Option<&PvcView>,
+    ) -> VolumeLocation {
         let stranded = pod.is_some_and(|pod| pod.unschedulable.is_some());
         let Some(volume) = claim.and_then(|claim| claim.volume.as_ref()).filter(|_| stranded) else {
-            return Whereabouts::default();
+            return VolumeLocation::default();
         };
         let lookup = async {
             let found = match writer.volume(volume).await {
                 Ok(Some(found)) => found,
                 Ok(None) => {
                     let gone = Some(format!("the volume {volume} of its PVC no longer exists"));
-                    return Ok(Whereabouts { gone, node: None });
+                    return Ok(VolumeLocation { gone, node: None });
                 }
-                Err(_) => return Ok(Whereabouts::default()),
+                Err(_) => return Ok(VolumeLocation::default()),
             };
             let mut known = BTreeMap::new();
             for place in nodes::node_labels(&found) {
                 let Ok(there) = writer.nodes(&place.0, &place.1).await else {
-                    return Ok(Whereabouts::default());
+                    return Ok(VolumeLocation::default());
                 };
                 known.insert(place, there);
             }
             let gone = nodes::lost_reason(&known).map(|why| format!("its volume {volume} is on node {why}"));
             let node = known.values().flatten().next().filter(|_| gone.is_none()).map(ResourceExt::name_any);
-            Ok(Whereabouts { gone, node })
+            Ok(VolumeLocation { gone, node })
         };
         self.whereabouts.get(volume, lookup).await.unwrap_or_default()
     }
@@ -137,7 +137,7 @@ impl Volumes {
         writer: &ApiWriter,
         cluster: &EtcdCluster,
         members: &[Arc<MemberView>],
-        claims: &[Arc<ClaimView>],
+        claims: &[Arc<PvcView>],
     ) -> BTreeSet<String> {
         let mut refused = BTreeSet::new();
         let goes = render::claims_go_with(cluster);
@@ -180,7 +180,7 @@ impl Volumes {
         writer: &ApiWriter,
         cluster: &EtcdCluster,
         members: &[Arc<MemberView>],
-        claims: &[Arc<ClaimView>],
+        claims: &[Arc<PvcView>],
     ) -> Storage {
         let mut storage = Storage::default();
         for member in members {
@@ -220,7 +220,7 @@ impl Volumes {
     async fn expansion_obstacle(
         &self,
         writer: &ApiWriter,
-        claim: &ClaimView,
+        claim: &PvcView,
     ) -> Result<Option<String>, String> {
         let class = claim.class.as_deref().unwrap_or_default();
         let lookup = async {

@@ -21,7 +21,7 @@ use crate::cache::{partial_types::PersistentVolumeClaim, watch::Stores};
 
 /// The mock API server's objects, and the requests that it received.
 #[derive(Default)]
-struct Held {
+struct ServerState {
     claims: BTreeMap<String, Value>,
     classes_read: usize,
     changes: usize,
@@ -31,7 +31,7 @@ struct Held {
     forbids_classes: bool,
 }
 
-type Server = Arc<Mutex<Held>>;
+type Server = Arc<Mutex<ServerState>>;
 
 async fn class(State(server): State<Server>, Path(name): Path<String>) -> (StatusCode, String) {
     let mut held = server.lock();
@@ -95,7 +95,7 @@ async fn server(class_name: &str) -> (Server, ApiWriter) {
         });
         (name.to_owned(), claim)
     };
-    let held = Held { claims: NAMES.map(claim).into(), ..Held::default() };
+    let held = ServerState { claims: NAMES.map(claim).into(), ..ServerState::default() };
     let server = Arc::new(Mutex::new(held));
     let routes = Router::new()
         .route("/apis/storage.k8s.io/v1/storageclasses/{name}", get(class))
@@ -138,9 +138,9 @@ async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, wante
     storage
 }
 
-fn claims(server: &Server) -> Vec<Arc<ClaimView>> {
+fn claims(server: &Server) -> Vec<Arc<PvcView>> {
     let view = |claim: &Value| {
-        ClaimView::of(serde_json::from_value::<PersistentVolumeClaim>(claim.clone()).unwrap()).into()
+        PvcView::of(serde_json::from_value::<PersistentVolumeClaim>(claim.clone()).unwrap()).into()
     };
     server.lock().claims.values().map(view).collect()
 }

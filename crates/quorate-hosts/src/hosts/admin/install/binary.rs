@@ -18,7 +18,7 @@ use crate::hosts::{
 };
 
 /// A local binary and its installation path on the hosts.
-pub(super) struct Program {
+pub(super) struct Binary {
     path: PathBuf,
     /// The CRC and size as printed by `cksum`. They distinguish builds and detect a truncated copy, and SSH
     /// provides integrity. A SHA-256 of all binaries would take seconds on each host at every `up`.
@@ -26,7 +26,7 @@ pub(super) struct Program {
     pub place: String,
 }
 
-impl Program {
+impl Binary {
     pub async fn read(path: &Path, place: String) -> Result<Self> {
         let failed = |error| FileError::io("reading", path, error);
         let file = fs::File::open(path).map_err(failed)?;

@@ -7,7 +7,7 @@ use quorate_util::subprocess::quoted;
 use semver::Version;
 use tokio::process::Command;
 
-use super::{Inspection, OWN_PROGRAM, PROGRAM, Program, ssh};
+use super::{Binary, Inspection, OWN_PROGRAM, PROGRAM, ssh};
 use crate::hosts::error::{HostsError, Result};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -64,7 +64,7 @@ pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()>
 pub(super) fn check_foreign(
     host: &HostSpec,
     found: &Inspection,
-    programs: &[Program],
+    programs: &[Binary],
     own: &Build,
 ) -> Result<Option<String>> {
     let differs =

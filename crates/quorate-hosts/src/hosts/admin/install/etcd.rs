@@ -8,7 +8,7 @@ use quorate_member::binary::{version_in, version_line};
 use quorate_plan::{EtcdVersion, version::Minor};
 use tokio::io::empty;
 
-use super::{Inspection, Installation, Program, all, ssh};
+use super::{Binary, Inspection, Installation, all, ssh};
 use crate::{
     hosts::{
         error::{HostsError, Result},
@@ -26,7 +26,7 @@ impl Installation {
         version: EtcdVersion,
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
-    ) -> Result<Vec<Program>> {
+    ) -> Result<Vec<Binary>> {
         let etcd = binaries.get(version);
         let programs = match etcd {
             Some(etcd) => with_tools(etcd, version, report).await?,
@@ -90,8 +90,8 @@ fn place(version: EtcdVersion, name: &str) -> String {
 }
 
 /// Returns `etcd`, followed by the tools in its directory that have the same minor version.
-async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) -> Result<Vec<Program>> {
-    let mut programs = vec![Program::read(etcd, place(version, "etcd")).await?];
+async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) -> Result<Vec<Binary>> {
+    let mut programs = vec![Binary::read(etcd, place(version, "etcd")).await?];
     for name in ["etcdutl", "etcdctl"] {
         let path = etcd.with_file_name(name);
         // Backups report a missing etcdutl, and only administrators use etcdctl.
@@ -101,7 +101,7 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
         // The line is `etcdutl version: 3.6.16`.
         let line = version_line(&path, "version").unwrap_or_default();
         if line.split_once(" version: ").and_then(|(_, found)| Minor::of(found)) == Some(version.minor()) {
-            programs.push(Program::read(&path, place(version, name)).await?);
+            programs.push(Binary::read(&path, place(version, name)).await?);
         } else {
             let (path, minor) = (path.display(), version.minor());
             report(&format!("warning: not installing {path}, because it is not {name} {minor}"));

@@ -18,14 +18,14 @@ use quorate_plan::{CLOCKS_DIFFER, EtcdVersion};
 use quorate_util::files;
 use tokio::io::empty;
 
-use self::{binary::Program, build::Build};
+use self::{binary::Binary, build::Build};
 use super::{Admin, all, ssh};
 use crate::{
     hosts::{
         authority::AgentAuthority,
         error::{HostsError, Result},
-        host_dir::{AGENT, HostFolder},
-        stored_state::Register,
+        host_dir::{AGENT, HostDir},
+        stored_state::StoredState,
     },
     process::binaries::Binaries,
 };
@@ -45,7 +45,7 @@ struct Inspection {
     /// The installed Quorate, if there is one that runs.
     build: Option<Build>,
     ahead: SignedDuration,
-    /// The [`Program::sum`] of each installed binary, by path.
+    /// The [`Binary::sum`] of each installed binary, by path.
     programs: BTreeMap<String, String>,
     /// The agent CA, if the host belongs to a cluster.
     pem: Option<SecretKey>,
@@ -74,7 +74,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error if the local directory cannot be read.
-    pub async fn inspect(folder: HostFolder, named: &[HostSpec]) -> Result<Self> {
+    pub async fn inspect(folder: HostDir, named: &[HostSpec]) -> Result<Self> {
         let hosts = join_all(named.iter().map(async |host| (host.clone(), inspect(host).await))).await;
         let of_hosts = || hosts.iter().find_map(|(_, found)| found.as_ref().ok()?.pem.clone());
         let pem = files::read(&folder.authority())?.map(SecretKey::new).or_else(of_hosts);
@@ -108,7 +108,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists the hosts that had a member but have no cluster state.
-    pub fn check_kept(&self, register: &Register) -> Result<()> {
+    pub fn check_kept(&self, register: &StoredState) -> Result<()> {
         let check = |(host, found): (&HostSpec, &Inspection)| {
             let (name, address) = (&host.name, host.host());
             let member = register.host(name).ok().and_then(|known| register.member_on(known));
@@ -166,7 +166,7 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists every problem found.
-    pub fn check(&self, register: Option<&Register>) -> Result<Vec<String>> {
+    pub fn check(&self, register: Option<&StoredState>) -> Result<Vec<String>> {
         let known = |host: &HostSpec| {
             register.is_some_and(|all| all.hosts.iter().any(|other| other.spec.host() == host.host()))
         };
@@ -262,8 +262,8 @@ impl Installation {
         binaries: &Binaries,
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
-    ) -> Result<Vec<Program>> {
-        let mut programs = vec![Program::read(Path::new(OWN_PROGRAM), PROGRAM.into()).await?];
+    ) -> Result<Vec<Binary>> {
+        let mut programs = vec![Binary::read(Path::new(OWN_PROGRAM), PROGRAM.into()).await?];
         for version in versions {
             programs.extend(self.etcd_programs(binaries, *version, versions, report).await?);
         }
