@@ -15,7 +15,7 @@ use quorate_plan::{
 
 use crate::common::{
     etcd::{Binary, binary},
-    in_process::{AfterStep, brisk, drive, folders, runtime, settled},
+    in_process::{AfterStep, drive, fast_policy, member_dirs, runtime, settled},
     load::connect,
     up::Up,
 };
@@ -98,7 +98,7 @@ impl<T> FinalState<T> {
 struct Resized {
     voters: usize,
     learners: usize,
-    folders: usize,
+    dirs: usize,
     replaced_is_gone: bool,
 }
 
@@ -123,7 +123,7 @@ fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
             scenario.next_phase();
             let after = drive(
                 &up,
-                brisk(),
+                fast_policy(),
                 PHASE_TIMEOUT,
                 |_, step, result| scenario.then(step, result),
                 |world, decision| {
@@ -145,7 +145,7 @@ fn resize(binary: &Binary, scenario: &mut Scenario) -> FinalState<Resized> {
         let resized = Resized {
             voters: list.iter().filter(|member| !member.learner).count(),
             learners: list.iter().filter(|member| member.learner).count(),
-            folders: folders(&up.dir()).len(),
+            dirs: member_dirs(&up.dir()).len(),
             replaced_is_gone: !up.member_dir(&replaced).exists(),
         };
         FinalState::of(&up, &world, resized).await
@@ -166,7 +166,8 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
     let mut up = Up::prepare(first, 3);
     up.others = vec![second.clone(), third.clone()];
     runtime().block_on(async {
-        let mut world = drive(&up, brisk(), PHASE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
+        let mut world =
+            drive(&up, fast_policy(), PHASE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         put_key(&world).await;
         for binary in [second, third, second] {
             let spec = format!("{{size: 3, version: {}, etcd: {{snapshotCount: 5000}}}}", binary.version);
@@ -177,7 +178,8 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
             let done = |world: &World, decision: &Decision| is_settled(world, decision) && followed(world);
             scenario.next_phase();
             world =
-                drive(&up, brisk(), PHASE_TIMEOUT, |_, step, result| scenario.then(step, result), done).await;
+                drive(&up, fast_policy(), PHASE_TIMEOUT, |_, step, result| scenario.then(step, result), done)
+                    .await;
         }
         let line = |name: &str| fs::read(format!("/proc/{}/cmdline", up.member_pid(name).unwrap())).unwrap();
         let flagged = |name: &str| String::from_utf8_lossy(&line(name)).contains("--snapshot-count=5000");
@@ -207,7 +209,7 @@ fn switch_tls(binary: &Binary, scenario: &mut Scenario) -> FinalState<TlsSwitche
     let up = Up::prepare(binary, 3);
     let write = |tls: &str| up.write_manifest(&format!("{{size: 3, version: {}, {tls}}}", binary.version));
     write(PLAIN);
-    let policy = || Policy { spread: Duration::from_secs(1), ..brisk() };
+    let policy = || Policy { spread: Duration::from_secs(1), ..fast_policy() };
     runtime().block_on(async {
         let mut world = drive(&up, policy(), PHASE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         put_key(&world).await;
@@ -262,7 +264,7 @@ fn version_changes_survive_a_crash_after_every_step() {
 #[test]
 fn membership_changes_survive_a_crash_after_every_step() {
     let binary = binary(Minor::V3_6);
-    let expected = Resized { voters: 3, learners: 0, folders: 3, replaced_is_gone: true };
+    let expected = Resized { voters: 3, learners: 0, dirs: 3, replaced_is_gone: true };
     crash_after_every_step(expected, |scenario| resize(&binary, scenario));
 }
 

@@ -28,7 +28,7 @@ fn the_checked_in_crds_match_the_types() {
 
 #[test]
 fn rendered_crds_round_trip() {
-    for (plural, definition) in api::crds::PLURALS.iter().zip(api::crds::definitions().unwrap()) {
+    for (plural, definition) in api::crds::PLURALS.iter().zip(api::crds::all_crds().unwrap()) {
         let text = api::crds::render_one(plural).unwrap().unwrap();
         assert_eq!(yaml::from_str::<CustomResourceDefinition>(&text).unwrap(), definition);
         // kubectl reads YAML 1.1, which rejects tabs and allows long lines. Each CRD must be one document.
@@ -39,7 +39,7 @@ fn rendered_crds_round_trip() {
 
 #[test]
 fn an_object_that_the_operator_has_not_seen_is_not_healthy() {
-    for definition in api::crds::definitions().unwrap() {
+    for definition in api::crds::all_crds().unwrap() {
         let kind = &definition.spec.names.kind;
         let schema = serde_json::to_value(&definition.spec.versions[0].schema).unwrap();
         let default = &schema["openAPIV3Schema"]["properties"]["status"]["default"];
@@ -52,7 +52,7 @@ fn an_object_that_the_operator_has_not_seen_is_not_healthy() {
 #[test]
 fn every_field_of_the_spec_is_described() {
     let mut bare = Vec::new();
-    for definition in api::crds::definitions().unwrap() {
+    for definition in api::crds::all_crds().unwrap() {
         let schema = &definition.spec.versions[0].schema;
         let schema = serde_json::to_value(schema.as_ref().unwrap().open_api_v3_schema.as_ref()).unwrap();
         find_undescribed("", &schema, &mut bare);

@@ -103,7 +103,7 @@ fn no_modules_depend_on_each_other_in_a_cycle() {
 #[test]
 fn the_registrator_library_builds_without_kube() {
     let arguments = ["tree", "--locked", "--package=quorate-registrator", "--edges=normal", "--prefix=none"];
-    let packages = tree::said(&tree::run(Path::new(env!("CARGO")), &arguments)).unwrap();
+    let packages = tree::output_text(&tree::run(Path::new(env!("CARGO")), &arguments)).unwrap();
     let depends_on = |name: &str| packages.lines().any(|line| line.starts_with(name));
     assert!(depends_on("etcd-client ") && !depends_on("kube") && !depends_on("k8s-openapi "), "{packages}");
 }

@@ -139,7 +139,7 @@ async fn membership(seen: &mut RowCoverage) {
         let listed = list.iter().find(|entry| entry.name == member.name).unwrap();
         assert_eq!(listed.peer_urls, std::slice::from_ref(&member.peer_url));
     }
-    let mut hearsay = follower.hearsay().await.unwrap();
+    let mut hearsay = follower.unconfirmed_members().await.unwrap();
     let mut list = list;
     hearsay.sort_by_key(|entry| entry.id);
     list.sort_by_key(|entry| entry.id);
@@ -215,7 +215,7 @@ async fn membership(seen: &mut RowCoverage) {
         report.learner && !report.ready && report.id == id && report.leader == Some(other.id),
         "{report:?}"
     );
-    let listed = lead.hearsay().await.unwrap();
+    let listed = lead.unconfirmed_members().await.unwrap();
     assert!(listed.iter().any(|entry| entry.id == id && entry.learner));
     for result in [joined.members().await.map(drop), joined.alarms().await.map(drop)] {
         let failure = fails_as(result, Class::RetryAfter(SECONDS(1)), seen);
@@ -236,7 +236,7 @@ async fn membership(seen: &mut RowCoverage) {
     retry(seen, SECONDS(15), || lead.remove(id)).await.unwrap();
     for task in load {
         for error in task.await.unwrap() {
-            seen.note_raw(Call::Remove, &error);
+            seen.record_raw(Call::Remove, &error);
         }
     }
     fails_as(lead.remove(id).await, Class::Done, seen);
@@ -306,7 +306,7 @@ async fn outages(seen: &mut RowCoverage) {
         },
     );
     fails_as(moved, Class::Ambiguous, seen);
-    assert_eq!(seen.note_raw(Call::Remove, &dropped.unwrap_err()), Class::Ambiguous);
+    assert_eq!(seen.record_raw(Call::Remove, &dropped.unwrap_err()), Class::Ambiguous);
     if let Err(failure) = alarms {
         seen.note(&failure);
     }
@@ -325,7 +325,7 @@ async fn outages(seen: &mut RowCoverage) {
     }
     for read in reads {
         if let Ok(Ok(Err(error))) = read.await {
-            seen.note_raw(Call::Members, &error);
+            seen.record_raw(Call::Members, &error);
         }
     }
     cluster.members[old].thaw();
@@ -368,7 +368,7 @@ async fn outages(seen: &mut RowCoverage) {
         sleep(MILLIS(50)).await;
     };
     assert!(!report.ready && report.id == ids[at]);
-    assert_eq!(alone.hearsay().await.unwrap().len(), 3);
+    assert_eq!(alone.unconfirmed_members().await.unwrap().len(), 3);
     let refused =
         fails_as(alone.add_learner("http://127.0.0.1:1").await, Class::RetryAfter(SECONDS(1)), seen);
     assert_eq!(refused.message, "unhealthy cluster");
@@ -385,13 +385,13 @@ async fn outages(seen: &mut RowCoverage) {
         alarms_early,
     );
     assert_eq!(fails_as(removed, Class::Ambiguous, seen).code, None);
-    assert_eq!(seen.note_raw(Call::Remove, &put.unwrap_err()), Class::Ambiguous);
-    assert_eq!(seen.note_raw(Call::Remove, &early.unwrap().unwrap_err()), Class::Ambiguous);
+    assert_eq!(seen.record_raw(Call::Remove, &put.unwrap_err()), Class::Ambiguous);
+    assert_eq!(seen.record_raw(Call::Remove, &early.unwrap().unwrap_err()), Class::Ambiguous);
     if let Ok(Err(error)) = promoted {
-        assert_eq!(seen.note_raw(Call::Promote, &error), Class::Ambiguous);
+        assert_eq!(seen.record_raw(Call::Promote, &error), Class::Ambiguous);
     }
     for alarms in [alarms, alarms_early.unwrap()] {
-        assert_eq!(seen.note_raw(Call::Alarms, &alarms.unwrap_err()), Class::RetryAfter(SECONDS(1)));
+        assert_eq!(seen.record_raw(Call::Alarms, &alarms.unwrap_err()), Class::RetryAfter(SECONDS(1)));
     }
 
     // A member that is killed during a membership change, and then restarted without quorum.
@@ -407,7 +407,7 @@ async fn outages(seen: &mut RowCoverage) {
     }
     let silent = alone.report().await.unwrap_err();
     println!("etcd {}: started without a quorum: {silent}", seen.minor);
-    assert_eq!(alone.hearsay().await.unwrap().len(), 3);
+    assert_eq!(alone.unconfirmed_members().await.unwrap().len(), 3);
     cluster.members[first].restart();
     cluster.members[first].wait_ready();
     recovers(alone, "quorum restored").await;

@@ -13,7 +13,7 @@ mod common;
 use std::{collections::BTreeSet, process::Command};
 
 use quorate_api::EtcdSpec;
-use quorate_member::{Addresses, CertificateFiles, Launch, judged_flags, render, unknown_flag};
+use quorate_member::{Addresses, CertificateFiles, Launch, checked_flags, render, unknown_flag};
 use quorate_plan::{
     Admission, ClusterState, EtcdOptions, EtcdVersion, MemberName, Peer, Sides,
     options::{AllowedValues, LOG_LEVELS, MAX_REQUEST_BYTES, MIN_REQUEST_BYTES, OPTIONS, refused_flag},
@@ -28,8 +28,8 @@ fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
     let binary = binary(minor);
     let folder = tempfile::tempdir().unwrap();
     let mut etcd = Etcd::prepare(&binary, "demo-a", folder.path());
-    let data = etcd.folder.join("data").display().to_string();
-    let log = etcd.folder.join("log").display().to_string();
+    let data = etcd.dir.join("data").display().to_string();
+    let log = etcd.dir.join("log").display().to_string();
     let extra = extra.iter().chain(&[("max-txn-ops", "256")]);
     let options = EtcdOptions {
         // etcd cannot serve with the lowest values of these options.
@@ -166,10 +166,10 @@ fn starts_with_each(minor: Minor, all: &[EtcdOptions], check: impl Fn(&Etcd, &Et
     let binary = binary(minor);
     let folder = tempfile::tempdir().unwrap();
     let mut etcd = Etcd::prepare(&binary, "demo-a", folder.path());
-    let data = etcd.folder.join("data").display().to_string();
+    let data = etcd.dir.join("data").display().to_string();
     let member = SingleMember::new(&etcd);
     for (count, options) in all.iter().enumerate() {
-        let log = etcd.folder.join(format!("log-{count}")).display().to_string();
+        let log = etcd.dir.join(format!("log-{count}")).display().to_string();
         let launch = member.launch(binary.version, options, &data);
         etcd.start_with(render(&Launch { first_start: count == 0, log_file: Some(&log), ..launch }));
         etcd.wait_ready();
@@ -234,14 +234,14 @@ fn skips_a_disabled_initial_check(minor: Minor) {
 
 /// Returns the names of the log file and its rotated copies.
 fn files(etcd: &Etcd) -> Vec<String> {
-    let all = std::fs::read_dir(&etcd.folder).unwrap().flatten();
+    let all = std::fs::read_dir(&etcd.dir).unwrap().flatten();
     all.map(|one| one.file_name().display().to_string()).filter(|name| name.starts_with("log")).collect()
 }
 
 /// `unknown_flag` reports exactly the flags that the etcd binary rejects.
 fn accepts_the_expected_flag_names(minor: Minor) {
     let binary = binary(minor);
-    for flag in judged_flags() {
+    for flag in checked_flags() {
         // `--version` makes etcd exit after it has parsed all flags.
         let output = Command::new(&binary.path).args([&format!("--{flag}=1"), "--version"]).output().unwrap();
         let refused = String::from_utf8_lossy(&output.stderr).contains("flag provided but not defined");
@@ -256,7 +256,7 @@ fn no_difference_between_the_versions_is_missed() {
     let versions = [help(Minor::V3_5), help(Minor::V3_6), help(Minor::V3_7)];
     let everywhere = &(&versions[0] & &versions[1]) & &versions[2];
     let all: BTreeSet<_> = versions.iter().flatten().cloned().collect();
-    let judged: BTreeSet<_> = judged_flags().map(str::to_owned).collect();
+    let judged: BTreeSet<_> = checked_flags().map(str::to_owned).collect();
     let missed: Vec<_> = (&(&all - &everywhere) - &judged)
         .into_iter()
         // Quorate manages discovery itself.

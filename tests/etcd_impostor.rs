@@ -48,7 +48,7 @@ async fn a_server_that_accepts_and_never_answers() {
     })
     .await;
     timed_out(Call::Status, client.report()).await;
-    timed_out(Call::Hearsay, client.hearsay()).await;
+    timed_out(Call::Hearsay, client.unconfirmed_members()).await;
     timed_out(Call::MoveLeader, client.move_leader(MemberId(1))).await;
     assert_eq!(timed_out(Call::Members, client.members()).await.class, Class::RetryAfter(SECONDS(1)));
     assert_eq!(timed_out(Call::Remove, client.remove(MemberId(1))).await.class, Class::Ambiguous);
@@ -68,7 +68,7 @@ async fn a_server_that_speaks_another_protocol() {
     assert!(read.to_string().contains("another process is listening on this port"), "{read}");
     let change = client.remove(MemberId(1)).await.unwrap_err();
     assert_eq!(change.class, Class::Ambiguous, "{change}");
-    let hearsay = client.hearsay().await.unwrap_err();
+    let hearsay = client.unconfirmed_members().await.unwrap_err();
     println!("{hearsay}");
     assert_ne!(hearsay.class, Class::Ambiguous);
 }
@@ -83,7 +83,7 @@ async fn an_http_server_that_is_not_etcd() {
         sleep(SECONDS(1)).await;
     })
     .await;
-    for failure in [client.report().await.unwrap_err(), client.hearsay().await.unwrap_err()] {
+    for failure in [client.report().await.unwrap_err(), client.unconfirmed_members().await.unwrap_err()] {
         println!("{failure}");
         assert_eq!(failure.class, Class::Broken, "{failure}");
     }
@@ -97,7 +97,7 @@ async fn an_endless_response_is_cut_off() {
         while stream.write_all(&[b' '; 65_536]).await.is_ok() {}
     })
     .await;
-    let failure = client.hearsay().await.unwrap_err();
+    let failure = client.unconfirmed_members().await.unwrap_err();
     assert!(failure.message.contains("larger than 1 MiB"), "{failure}");
 }
 
@@ -130,6 +130,6 @@ fn calls_can_be_sent_between_threads() {
     let client = MemberClient::new(endpoint, Http::new(), None);
     send(&client.report());
     send(&client.members());
-    send(&client.hearsay());
+    send(&client.unconfirmed_members());
     send(&client.add_learner(""));
 }

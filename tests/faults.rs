@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::common::{
     etcd::{binary, wait_until},
-    in_process::{AfterStep, brisk, drive, engine, folders, runtime, settled},
+    in_process::{AfterStep, drive, engine, fast_policy, member_dirs, runtime, settled},
     load::endpoints,
     up::Up,
 };
@@ -17,7 +17,7 @@ use crate::common::{
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
 
 async fn form(up: &Up) -> World {
-    drive(up, brisk(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await
+    drive(up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await
 }
 
 fn resize(up: &Up, size: u8) {
@@ -49,7 +49,7 @@ fn an_add_with_a_lost_response_is_not_repeated() {
                 }
                 _ => AfterStep::Continue,
             };
-            let world = drive(&up, brisk(), CHANGE_TIMEOUT, lost, settled(5)).await;
+            let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, lost, settled(5)).await;
             assert_eq!(adds, 2, "{minor}: each new member is added exactly once");
             let Membership::Known(list) = world.membership else { panic!("no member list") };
             assert_eq!(list.len(), 5);
@@ -70,21 +70,21 @@ fn adding_the_same_learner_twice_is_idempotent() {
                 AfterStep::Continue
             }
         };
-        let world = drive(&up, brisk(), CHANGE_TIMEOUT, stop, |_, _| false).await;
+        let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, stop, |_, _| false).await;
         let place = world.incarnations.iter().find(|member| member.admission.is_none()).unwrap();
         let step = Step::AddLearner { name: place.name.clone(), peer_url: place.peer_url.clone() };
-        let mut operator = engine(&up, brisk()).await;
+        let mut operator = engine(&up, fast_policy()).await;
         operator.ensure().await.unwrap();
         let (world, _) = operator.observe().await.unwrap();
         operator
-            .carry_out(&world, &step)
+            .execute(&world, &step)
             .await
             .expect("etcd reports that the peer URL already exists, which counts as success");
         operator.ensure().await.unwrap();
         let (world, _) = operator.observe().await.unwrap();
         let Membership::Known(list) = world.membership else { panic!("no member list") };
         assert_eq!(list.iter().filter(|member| member.learner).count(), 1);
-        drive(&up, brisk(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(5)).await;
+        drive(&up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(5)).await;
     });
 }
 
@@ -109,14 +109,15 @@ fn the_cluster_recovers_from_a_removal_that_may_commit_late() {
         assert_eq!(failure.class, Class::Ambiguous, "{failure}");
         // After the killed members restart, the removal commits if the old leader is elected, and is dropped
         // if another member is. Either way the cluster recovers.
-        let world = drive(&up, brisk(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
+        let world =
+            drive(&up, fast_policy(), CHANGE_TIMEOUT, |_, _, _| AfterStep::Continue, settled(3)).await;
         let stayed = world.incarnations.iter().any(|member| member.name == gone.name);
         println!(
             "the removal {}",
             if stayed { "was dropped" } else { "committed late, and the member was replaced" }
         );
         let names: Vec<_> = world.incarnations.iter().map(|member| member.name.0.clone()).collect();
-        assert_eq!(folders(&up.dir()), names);
+        assert_eq!(member_dirs(&up.dir()), names);
         assert_eq!(up.processes().len(), 3);
     });
 }
@@ -127,7 +128,7 @@ fn a_learner_that_never_catches_up_is_replaced() {
     runtime().block_on(async {
         form(&up).await;
         resize(&up, 5);
-        let policy = Policy { learner: Duration::from_secs(15), ..brisk() };
+        let policy = Policy { learner: Duration::from_secs(15), ..fast_policy() };
         let (mut frozen, mut removed) = (None, Vec::new());
         let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
             match step {
@@ -168,7 +169,7 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
             }
             AfterStep::Continue
         };
-        let world = drive(&up, brisk(), CHANGE_TIMEOUT, delete, settled(5)).await;
+        let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, delete, settled(5)).await;
         let Membership::Known(list) = world.membership else { panic!("no member list") };
         assert_eq!(list.len(), 5, "{list:?}");
         assert!(world.incarnations.iter().all(|member| Some(&member.name) != deleted.as_ref()));
@@ -179,7 +180,7 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
 fn a_cluster_that_never_forms_starts_over_under_new_names() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
     runtime().block_on(async {
-        let policy = Policy { bootstrap: Duration::from_secs(3), ..brisk() };
+        let policy = Policy { bootstrap: Duration::from_secs(3), ..fast_policy() };
         let mut first = Vec::new();
         let freeze = |_: &World, step: &Step, result: &Result<(), _>| {
             if let Step::Start { name, .. } = step

@@ -47,12 +47,12 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
         assert!(!state.started && !state.present && state.since.is_none(), "{state:?}");
     }
     for guard in &guards[..2] {
-        assert_eq!(guard.tell(&founding).0, 200);
+        assert_eq!(guard.request_start(&founding).0, 200);
     }
     for guard in &guards[..2] {
         guard.wait_ready();
     }
-    assert_eq!(guards[2].tell(&founding).0, 200);
+    assert_eq!(guards[2].request_start(&founding).0, 200);
     guards[2].wait_ready();
     let state = guards[2].wait_phase(Phase::Running);
     assert!(state.started && state.present && state.since.is_some() && state.why.is_none(), "{state:?}");
@@ -68,7 +68,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
         wait_until(expected, || why().is_some_and(|why| why == expected));
     };
     let wrongly = admission(ClusterState::Existing, &guards[1..]);
-    assert_eq!(guards[3].tell(&wrongly).0, 200);
+    assert_eq!(guards[3].request_start(&wrongly).0, 200);
     wait_for_reason(&guards[3], "the responding peers do not list this member");
     runtime().block_on(async {
         let began = Instant::now();
@@ -79,7 +79,7 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
         }
     });
     wait_for_reason(&guards[3], "the member list differs from the initial cluster configuration");
-    assert_eq!(guards[3].tell(&joining).0, 200);
+    assert_eq!(guards[3].request_start(&joining).0, 200);
     guards[3].wait_phase(Phase::Running);
     wait_until("the new member to have data", || guards[3].state().is_some_and(|state| state.present));
 }
@@ -101,7 +101,7 @@ fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
     wait_until("the learner to be added", || {
         runtime().block_on(guards[0].client().add_learner(&peer_url)).is_ok()
     });
-    assert_eq!(guards[3].tell(&admission(ClusterState::Existing, &guards)).0, 200);
+    assert_eq!(guards[3].request_start(&admission(ClusterState::Existing, &guards)).0, 200);
     wait_until("the learner to serve clients", || runtime().block_on(guards[3].client().report()).is_ok());
     let outcome = load.finish();
     outcome.assert_most_acknowledged("adding a member");
@@ -165,7 +165,7 @@ fn etcd_restarts_only_with_its_own_data() {
     let lost = "the data directory is empty, but the member has started before";
     assert!(why.starts_with(&format!("{lost}, according to the marker on its volume")), "{why}");
     assert!(state.started && !state.present);
-    let (code, body) = guards[0].tell(&founding);
+    let (code, body) = guards[0].request_start(&founding);
     assert!(code == 409 && body.contains(lost), "{code} {body}");
     fs::rename(&aside, guards[0].data()).unwrap();
     guards[0].wait_ready();
@@ -196,7 +196,7 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::remove_file(guards[1].volume.join("quorate.json")).unwrap();
     guards[1].forget_pod();
     guards[1].start();
-    assert_eq!(guards[1].tell(&founding).0, 200, "the guard has not queried its peers yet");
+    assert_eq!(guards[1].request_start(&founding).0, 200, "the guard has not queried its peers yet");
     let state = guards[1].wait_phase(Phase::Refused);
     assert!(state.why.unwrap().contains("according to its peers"));
     assert!(state.started && guards[1].etcd().is_none());
@@ -262,7 +262,7 @@ fn with_tls_the_guard_waits_for_certificates_and_transfers_leadership() {
     let founding = admission(ClusterState::New, &guards);
     for guard in &mut guards {
         guard.start();
-        assert_eq!(guard.tell(&founding).0, 200);
+        assert_eq!(guard.request_start(&founding).0, 200);
     }
     for guard in &guards[..2] {
         guard.wait_ready();
@@ -324,16 +324,16 @@ fn invalid_and_late_requests_are_rejected() {
     // The guard waits for names that do not resolve yet, and a new start request replaces the first.
     let mut early = alone.clone();
     early.initial_cluster.push(quorate_plan::Peer { name: "b".into(), url: "http://b.invalid:2380".into() });
-    assert_eq!(guard.tell(&early).0, 200);
+    assert_eq!(guard.request_start(&early).0, 200);
     guard.wait_phase(Phase::Resolving);
-    assert_eq!(guard.tell(&alone).0, 200);
+    assert_eq!(guard.request_start(&alone).0, 200);
     wait_until("the guard to be ready", || {
         let (code, _) = guard.request("GET /ready", &[], "").unwrap();
         assert!(code != 200 || guard.ready(), "the guard reported ready before etcd did");
         code == 200
     });
-    assert_eq!(guard.tell(&alone), (200, String::new()), "a repeated start request is accepted");
-    let (code, answer) = guard.tell(&early);
+    assert_eq!(guard.request_start(&alone), (200, String::new()), "a repeated start request is accepted");
+    let (code, answer) = guard.request_start(&early);
     assert!(code == 409 && answer.starts_with("member a is already running"), "{code} {answer}");
     // A frozen etcd counts as not ready.
     let ready = || guard.request("GET /ready", &[], "").unwrap().0;
@@ -371,7 +371,7 @@ fn a_failed_first_start_can_be_retried() {
     let mut guards = vec![Guard::prepare(&binary(Minor::V3_6), "a", dir.path())];
     guards[0].assignment.options.extra_args.insert("no-such-flag".into(), "1".into());
     guards[0].start();
-    assert_eq!(guards[0].tell(&admission(ClusterState::New, &guards)).0, 200);
+    assert_eq!(guards[0].request_start(&admission(ClusterState::New, &guards)).0, 200);
     assert_eq!(guards[0].wait_exit().code(), Some(2), "{}", guards[0].log());
     assert!(!guards[0].volume.join("quorate.json").exists() && !guards[0].pod.join("started").exists());
     guards[0].assignment.options.extra_args.clear();
@@ -404,7 +404,7 @@ fn the_last_volume_becomes_a_single_member_cluster() {
         let mark = || fs::read_to_string(guard.volume.join("quorate.json")).unwrap();
         wait_until("the marker to have the new UID", || mark().contains("next-life"));
         guard.wait_ready();
-        let members = runtime().block_on(guard.client().hearsay()).unwrap();
+        let members = runtime().block_on(guard.client().unconfirmed_members()).unwrap();
         assert_eq!(members.len(), 1, "{members:?}");
         guard.stop();
     }

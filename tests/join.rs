@@ -10,7 +10,7 @@ use crate::common::{
     SECONDS,
     etcd::{Cluster, Etcd, binary, wait_until},
     hosts::{assert_refused, succeeded},
-    in_process::{AfterStep, brisk, drive, runtime},
+    in_process::{AfterStep, drive, fast_policy, runtime},
     load::{Load, connect, endpoints},
     old::{Etcdctl, Watcher, at, certificates, tls_flags},
     ports::free_port,
@@ -36,7 +36,7 @@ fn join(old: &Cluster, more: &str) -> Up {
     up
 }
 
-fn end(up: &Up, how: &str) {
+fn finish_migration(up: &Up, how: &str) {
     up.succeed(&["join", how, "--wait", "--timeout=90"]);
 }
 
@@ -47,7 +47,7 @@ fn refused(up: &Up, words: &str) {
 }
 
 #[track_caller]
-fn undisturbed(load: Load) {
+fn assert_undisturbed(load: Load) {
     let outcome = load.finish();
     println!("{outcome}");
     assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
@@ -71,14 +71,14 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
         ["alarms      none", "compacted   never", "peers       plain text", "leases      1", "\"load/\""];
     assert!(facts.iter().all(|fact| told.contains(fact)), "{told}");
     assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {told}");
-    undisturbed(load);
+    assert_undisturbed(load);
     watcher.finish();
 
     let (load, watcher) =
         (Load::start(&up.dir(), RATE), Watcher::start(Etcdctl::at(&old.binary, &endpoints(&up.dir()), "")));
-    end(&up, "finish");
+    finish_migration(&up, "finish");
     up.wait_ready(3);
-    undisturbed(load);
+    assert_undisturbed(load);
     watcher.finish();
     old.members.iter_mut().for_each(|one| _ = one.wait_exit());
     assert_eq!(up.status().cluster_id, status.cluster_id);
@@ -109,8 +109,8 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
         "{told}"
     );
 
-    fs::write(old.folder.path().join("password"), "sesame\n").unwrap();
-    let login = format!("login: {{folder: {}}}", old.folder.path().display());
+    fs::write(old.temp_dir.path().join("password"), "sesame\n").unwrap();
+    let login = format!("login: {{folder: {}}}", old.temp_dir.path().display());
     let signing = joiner(&old, &urls(&old), &login);
     signing.write_spec(&format!(
         "{{size: 3, etcd: {{extraArgs: {{auth-token: jwt}}}}, bootstrap: {{join: {{endpoints: {:?}, {login}}}}}}}",
@@ -123,7 +123,7 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     refused(&joiner(&old, &urls(&old), &login), "another Quorate cluster is migrating the source cluster");
     assert_refused(&up.command(&["down", "--wipe"]), 3, "run `quorate join abandon` first to remove them");
     root.run(&format!("move-leader {}", up.member(&up.follower()).unwrap().id.unwrap()));
-    end(&up, "abandon");
+    finish_migration(&up, "abandon");
     assert_eq!((state(), up.processes()), (before, Vec::new()));
     assert!(!up.log().contains("sesame"));
 }
@@ -218,9 +218,9 @@ fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     };
     let (before, dir) = (authorities(&up), up.dir());
     let load = Load::secured(Arc::new(move || endpoints(&dir)), keys.path().into(), RATE);
-    end(&up, "finish");
+    finish_migration(&up, "finish");
     up.wait_ready(3);
-    undisturbed(load);
+    assert_undisturbed(load);
     assert!(authorities(&up)[0] != before[0] && authorities(&up)[1] == before[1]);
     up.succeed(&["rotate-certificates"]);
     up.wait("a new client CA", SECONDS(90), |_| authorities(&up)[1] != before[1]);
@@ -271,7 +271,7 @@ fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
     up.wait("the member is serving", SECONDS(60), |status| {
         status.members.iter().any(|one| one.name == "m3" && one.ready)
     });
-    end(&up, "finish");
+    finish_migration(&up, "finish");
     up.wait_ready(3);
     old.members.iter_mut().chain([&mut next]).for_each(|one| _ = one.wait_exit());
     let new = Etcdctl::at(&old.binary, &endpoints(&up.dir()), "");
@@ -300,7 +300,7 @@ fn with_kills(of_old: bool, abandoned: bool) {
     let (mut steps, mut retired) = (Vec::new(), Vec::new());
     let world = runtime().block_on(drive(
         &up,
-        brisk(),
+        fast_policy(),
         SECONDS(240),
         |world, step, result| {
             if result.is_err() {

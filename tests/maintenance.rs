@@ -10,7 +10,7 @@ use quorate_plan::{Step, World, version::Minor};
 
 use crate::common::{
     etcd::binary,
-    in_process::{AfterStep, brisk, drive, runtime, settled},
+    in_process::{AfterStep, drive, fast_policy, runtime, settled},
     load::{Load, connect_with, endpoints},
     old::{Etcdctl, Watcher},
     up::Up,
@@ -185,7 +185,7 @@ fn space_is_made_by_an_operator_that_ends_after_each_step() {
         steps.insert(step.kind());
         AfterStep::Crash
     };
-    runtime().block_on(drive(&up, brisk(), LIMIT, crash, settled(3)));
+    runtime().block_on(drive(&up, fast_policy(), LIMIT, crash, settled(3)));
     assert!(steps.is_superset(&["Compact", "Defragment", "MoveLeader", "DisarmNospace"].into()), "{steps:?}");
     up.run();
     wait_for_writes(&up);

@@ -22,11 +22,11 @@ fn members_are_restarted_backed_up_and_stopped_without_newer_system_calls() {
     let script = format!(
         "#!/bin/sh\nexec strace -D -f --seccomp-bpf -A -o '{}' '--trace={MISSING}' '--inject={MISSING}:error=ENOSYS' '{}' \"$@\"\n",
         trace.display(),
-        up.program.display()
+        up.quorate.display()
     );
     fs::write(&wrapper, script).unwrap();
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
-    up.program.clone_from(&wrapper);
+    up.quorate.clone_from(&wrapper);
     up.run();
     up.wait_ready(3);
     let run = |arguments: &[&str]| {

@@ -69,8 +69,8 @@ fn change(up: &Up, what: &str, size: u8, edit: &str) -> Outcome {
     assert!(terms <= 2, "{what}: the term increased by {terms}");
     let all_but_one = i64::from(size) - 1;
     // No member is ready while the disk is stalled.
-    let told = lowest.told == all_but_one || outcome.disk > DISK_STALL;
-    assert!(told && lowest.own >= all_but_one, "{what}: one member restarts at a time, {lowest}");
+    let told = lowest.by_status == all_but_one || outcome.disk > DISK_STALL;
+    assert!(told && lowest.by_readyz >= all_but_one, "{what}: one member restarts at a time, {lowest}");
     assert_eq!(ids(&before), ids(&up.status()), "{what}: no member was replaced");
     outcome
 }
@@ -175,7 +175,7 @@ fn an_unsupported_version_change_restarts_no_member() {
     let dir = tempfile::tempdir().unwrap();
     // This binary reports a patch release that is too old for an upgrade to 3.6.
     let script = format!("exec {} \"$@\"", binary(Minor::V3_5).path.display());
-    let old = program(&dir, "3.5.19", &script);
+    let old = fake_etcd(&dir, "3.5.19", &script);
     let binaries = [old, binary(Minor::V3_6), binary(Minor::V3_7)];
     let mut up = start(&binaries, 3);
     let pids = |up: &Up| up.names().iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
@@ -204,11 +204,11 @@ fn an_unsupported_version_change_restarts_no_member() {
 
 /// Creates a fake etcd binary that reports `version` and exits immediately when started.
 fn broken(dir: &tempfile::TempDir, version: &str) -> Binary {
-    program(dir, version, "echo 'panic: not today' >&2\nexit 1")
+    fake_etcd(dir, version, "echo 'panic: not today' >&2\nexit 1")
 }
 
 /// Creates a fake etcd binary that reports `version` and runs `script` when started.
-fn program(dir: &tempfile::TempDir, version: &str, script: &str) -> Binary {
+fn fake_etcd(dir: &tempfile::TempDir, version: &str, script: &str) -> Binary {
     let path: PathBuf = dir.path().join(format!("etcd-{version}"));
     let text = format!(
         "#!/bin/sh\nif [ \"$1\" = --version ]; then echo 'etcd Version: {version}'; exit 0; fi\n{script}\n"
@@ -255,7 +255,7 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
         bad.version
     );
     assert_eq!(outcome.lost, 0);
-    assert!(lowest.told >= 2 && lowest.own >= 2, "{lowest}");
+    assert!(lowest.by_status >= 2 && lowest.by_readyz >= 2, "{lowest}");
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     let took = up.wait("the rolling update", CHANGE_TIMEOUT, applied(next_generation, 5));
     let lowest = watch.lowest();
     println!("one of five members frozen: first updated after {first:.1?}, all after {took:.1?}; {lowest}");
-    assert!(lowest.told >= 3 && lowest.own >= 3, "{lowest}");
+    assert!(lowest.by_status >= 3 && lowest.by_readyz >= 3, "{lowest}");
 }
 
 #[test]
@@ -307,7 +307,7 @@ fn a_spec_that_changes_during_an_update_converges_to_the_last_edit() {
     println!("five edits during a rolling update: {outcome}, {lowest}");
     assert_eq!((outcome.lost, has_flag(&up, "--snapshot-count=7000")), (0, 3));
     assert_eq!(up.status().version, Some(new));
-    assert!(lowest.told >= 2 && lowest.own >= 2, "{lowest}");
+    assert!(lowest.by_status >= 2 && lowest.by_readyz >= 2, "{lowest}");
 }
 
 #[test]
@@ -334,6 +334,6 @@ fn pausing_halts_an_update_and_restart_all_is_rolling() {
     let lowest = watch.lowest();
     let now = pids(&up);
     assert!(was.iter().all(|pid| !now.contains(pid)), "{was:?} {now:?}");
-    assert!(lowest.told == 2 && lowest.own >= 2, "{lowest}");
+    assert!(lowest.by_status == 2 && lowest.by_readyz >= 2, "{lowest}");
     assert!(up.status().term.unwrap() - term <= 2);
 }

@@ -46,7 +46,7 @@ impl Checkout {
         let mut command = Command::new("bash");
         command.args(["-eo", "pipefail", "-c", script]).current_dir(&self.0).env_clear();
         command.env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", self.0.path());
-        tree::said(&command.output().unwrap())
+        tree::output_text(&command.output().unwrap())
     }
 
     /// Runs a script in the copy, and joins the lines of its output with commas.

@@ -84,7 +84,10 @@ fn under_load(up: &Up, what: &str, done: impl Fn(&ClusterStatus) -> bool, act: i
     outcome.assert_most_acknowledged(what);
     assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
     assert!(terms <= 2, "{what}: the term increased by {terms}");
-    assert!(lowest.told == 2 && lowest.own >= 2, "{what}: one member restarts at a time, {lowest}");
+    assert!(
+        lowest.by_status == 2 && lowest.by_readyz >= 2,
+        "{what}: one member restarts at a time, {lowest}"
+    );
     let ids =
         |status: &ClusterStatus| status.members.iter().map(|member| member.id.clone()).collect::<Vec<_>>();
     assert_eq!(ids(&before), ids(&up.status()), "{what}: no member was replaced");

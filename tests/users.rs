@@ -13,7 +13,7 @@ use quorate_plan::{Decision, Policy, version::Minor};
 
 use crate::common::{
     etcd::binary,
-    in_process::{brisk, engine, runtime},
+    in_process::{engine, fast_policy, runtime},
     load::{Load, connect_with, endpoints},
     up::Up,
     users::{app, refused, user},
@@ -150,11 +150,11 @@ fn an_operator_that_ends_after_each_step_converges_and_then_writes_nothing() {
     runtime().block_on(async {
         let mut steps = Vec::new();
         for _ in 0..20 {
-            let mut engine = engine(&up, brisk()).await;
+            let mut engine = engine(&up, fast_policy()).await;
             engine.ensure().await.unwrap();
             let (world, _) = engine.observe().await.unwrap();
             if let Some(step) = quorate_plan::decide(&world, jiff::Timestamp::now()).steps().first() {
-                engine.carry_out(&world, step).await.unwrap();
+                engine.execute(&world, step).await.unwrap();
                 steps.push(step.kind());
             }
         }
@@ -163,7 +163,7 @@ fn an_operator_that_ends_after_each_step_converges_and_then_writes_nothing() {
             "RoleAdd RoleGrantPermission RoleGrantPermission UserAdd UserGrantRole AuthEnable"
         );
         let mut engine =
-            engine(&up, Policy { compare: Duration::ZERO, sample: Duration::ZERO, ..brisk() }).await;
+            engine(&up, Policy { compare: Duration::ZERO, sample: Duration::ZERO, ..fast_policy() }).await;
         let mut indices = Vec::new();
         while indices.len() < 10 {
             let pass = engine.pass().await.unwrap();

@@ -29,7 +29,7 @@ fn put_v2_key(client_url: &str) {
 }
 
 /// Returns whether the member is ready and whether it serves the v2 API, using only its client and peer URLs.
-fn ask(etcd: &Etcd) -> (bool, bool) {
+fn probe(etcd: &Etcd) -> (bool, bool) {
     let endpoint =
         Endpoint { client_url: etcd.client_url.clone(), peer_url: etcd.peer_url.clone(), metrics_url: None };
     runtime().block_on(async {
@@ -41,7 +41,7 @@ fn ask(etcd: &Etcd) -> (bool, bool) {
 #[test]
 fn the_v2_api_and_v2_data_are_detected_on_a_running_member() {
     let mut cluster = Cluster::start(&binary(Minor::V3_5), 1, &["--enable-v2"]);
-    let (data, scratch) = (cluster.members[0].folder.join("data"), cluster.folder.path().join("scratch"));
+    let (data, scratch) = (cluster.members[0].dir.join("data"), cluster.temp_dir.path().join("scratch"));
     let check =
         |minor| runtime().block_on(v2::check(&binary(minor).path.with_file_name("etcdutl"), &data, &scratch));
     let found = || check(Minor::V3_5).unwrap();
@@ -49,7 +49,7 @@ fn the_v2_api_and_v2_data_are_detected_on_a_running_member() {
     let defragmentation = data.join("member/snap/db.tmp.1");
     fs::write(&defragmentation, "").unwrap();
 
-    assert_eq!(ask(etcd), (true, true));
+    assert_eq!(probe(etcd), (true, true));
     assert_eq!(found(), V2Data { keys: false, requests: false }, "asking adds no v2 request to the log");
     put_v2_key(&etcd.client_url);
     assert_eq!(found(), V2Data { keys: false, requests: true });
@@ -58,7 +58,7 @@ fn the_v2_api_and_v2_data_are_detected_on_a_running_member() {
 
     etcd.start("new", &[etcd.peer()], &["--snapshot-count=1"]);
     etcd.wait_ready();
-    assert_eq!(ask(etcd), (true, false));
+    assert_eq!(probe(etcd), (true, false));
     wait_until("the key is in a raft snapshot", || found() == V2Data { keys: true, requests: false });
 }
 

@@ -31,13 +31,13 @@ type Errors = Vec<String>;
 
 #[test]
 fn quorates_validation_gives_the_expected_verdicts() {
-    judge_all(own_verdict, |_| true);
+    check_all_cases(quorate_verdict, |_| true);
 }
 
 #[test]
 fn the_crd_gives_the_expected_verdicts() {
     let definition = Crd::new();
-    judge_all(|case| definition.verdict(case), |verdict| matches!(verdict, Verdict::Refused(_)));
+    check_all_cases(|case| definition.verdict(case), |verdict| matches!(verdict, Verdict::Refused(_)));
 }
 
 #[test]
@@ -65,14 +65,14 @@ fn a_cluster_cannot_be_renamed() {
     );
     let definition = Crd::new();
     let object = |name| yaml::from_str(&sample(name, "{size: 3}")).unwrap();
-    let said = definition.judge(&object("two"), Some(&object("one")));
+    let said = definition.validate(&object("two"), Some(&object("one")));
     assert!(said.iter().any(|message| message.contains("metadata.name cannot be changed")), "{said:?}");
 }
 
 #[test]
 fn a_volume_size_that_was_not_applied_can_be_reverted() {
     let object = |size: &str, reason: &str| {
-        let text = sample("demo", &format!("{{size: 3, storage: {}}}", cases::claim(size)));
+        let text = sample("demo", &format!("{{size: 3, storage: {}}}", cases::pvc(size)));
         let mut object: Value = yaml::from_str(&text).unwrap();
         object["status"] = serde_json::json!({ "conditions": [{
             "type": "SpecApplied", "status": "False", "reason": reason, "message": "", "lastTransitionTime": "",
@@ -80,12 +80,12 @@ fn a_volume_size_that_was_not_applied_can_be_reverted() {
         object
     };
     let definition = Crd::new();
-    let judge = |reason| definition.judge(&object("1Gi", reason), Some(&object("100Ti", reason)));
+    let judge = |reason| definition.validate(&object("1Gi", reason), Some(&object("100Ti", reason)));
     assert!(judge("NotApplied").is_empty(), "{:?}", judge("NotApplied"));
     assert!(judge("Applied").concat().contains("a volume cannot shrink"));
     let mut unobserved = object("1Gi", "");
     unobserved["status"] = definition.schema["properties"]["status"]["default"].clone();
-    let said = definition.judge(&unobserved, Some(&object("100Ti", "")));
+    let said = definition.validate(&unobserved, Some(&object("100Ti", "")));
     assert!(said.concat().contains("a volume cannot shrink"), "{said:?}");
 }
 
@@ -140,10 +140,10 @@ proptest! {
                 verdict: Verdict::Accepted,
             };
             // Skip updates of a spec that could not have been created.
-            if let Some(old) = old && !own_verdict(&Case { before: None, after: old.clone(), ..sample_case() }).is_empty() {
+            if let Some(old) = old && !quorate_verdict(&Case { before: None, after: old.clone(), ..sample_case() }).is_empty() {
                 continue;
             }
-            let (own, server) = (own_verdict(&case), definition.verdict(&case));
+            let (own, server) = (quorate_verdict(&case), definition.verdict(&case));
             prop_assert_eq!(own.is_empty(), server.is_empty(), "{:?} -> {}: {:?} {:?}", old, new, own, server);
         }
     }
@@ -170,7 +170,7 @@ fn any_spec() -> impl Strategy<Value = String> {
         field("extraArgs", entry(prop_oneof!["[a-z=_ -]{0,4}", some(&flags)].boxed())),
         field("extraEnv", entry(prop_oneof!["[A-Z0-9=_. -]{0,4}", some(&["ETCD_DATA_DIR"])].boxed())),
     ];
-    let claims = ["1Gi", "2Gi", "1G", "0", "x", "1500M", "1e9"].map(cases::claim);
+    let claims = ["1Gi", "2Gi", "1G", "0", "x", "1500M", "1e9"].map(cases::pvc);
     let others = some(&["{emptyDir: {}}", "{}", "{emptyDir: {medium: x}}"]);
     let tls = [
         "{peer: {mode: Managed}}",
@@ -190,7 +190,7 @@ fn any_spec() -> impl Strategy<Value = String> {
 }
 
 /// Validates every case with `judge`, and panics with the results that differ from the table.
-fn judge_all(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(Verdict) -> bool) {
+fn check_all_cases(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(Verdict) -> bool) {
     let mut wrong = Vec::new();
     for case in cases::all() {
         let said = judge(&case).join("\n");
@@ -210,7 +210,7 @@ fn judge_all(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(Verdict) -
     assert!(wrong.is_empty(), "{} wrong verdicts:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-fn own_verdict(case: &Case) -> Errors {
+fn quorate_verdict(case: &Case) -> Errors {
     let read = |spec: &str| manifest::read(&case.manifest(spec)).map_err(|error| error.to_string());
     let new = match read(&case.after) {
         Ok(new) => new,
@@ -230,7 +230,7 @@ impl Crd {
         let object =
             |spec: &str| yaml::from_str::<Value>(&case.manifest(spec)).map_err(|error| error.to_string());
         match object(&case.after) {
-            Ok(new) => self.judge(&new, case.before.as_ref().map(|spec| object(spec).unwrap()).as_ref()),
+            Ok(new) => self.validate(&new, case.before.as_ref().map(|spec| object(spec).unwrap()).as_ref()),
             Err(error) => vec![error],
         }
     }

@@ -36,7 +36,7 @@ fn main() {
     for (state, make) in states::ALL {
         for size in [3, 5, 9] {
             let world = make(size);
-            let decided = brief(&decide(&world, worlds::second(worlds::NOW)));
+            let decided = summarize(&decide(&world, worlds::second(worlds::NOW)));
             let nanoseconds = nanoseconds(&world);
             rows.push(vec![
                 state.to_owned(),
@@ -80,7 +80,7 @@ fn sample(world: &World, now: jiff::Timestamp, count: u32) -> Duration {
 }
 
 /// Summarizes a decision, so that the report shows whether each state matches its name.
-fn brief(decision: &Decision) -> String {
+fn summarize(decision: &Decision) -> String {
     match decision {
         Decision::Settled => "settled".into(),
         Decision::Wait { .. } => "wait".into(),

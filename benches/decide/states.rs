@@ -2,15 +2,15 @@
 
 use quorate_plan::{ClusterState, Incarnation, Membership, Process, Record, World};
 
-use super::worlds::{admission, ago, cluster, learner, listed, member, none, place};
+use super::worlds::{admission, ago, cluster, learner, listed, member, none, reserved_member};
 
 type WorldBuilder = fn(u64) -> World;
 
 /// The name of each state, and a function that builds it for a desired cluster size.
 pub const ALL: [(&str, WorldBuilder); 9] = [
     ("no members", |size| none(size.cast_signed())),
-    ("bootstrap, members created", |size| founding(size, place)),
-    ("bootstrap, members starting", |size| founding(size, |serial| starting(serial, size))),
+    ("bootstrap, members created", |size| bootstrapping(size, reserved_member)),
+    ("bootstrap, members starting", |size| bootstrapping(size, |serial| starting(serial, size))),
     ("settled", |size| formed(size, size)),
     ("scale up by one", |size| formed(size - 1, size)),
     ("learner behind", |size| joining(size, 100)),
@@ -19,7 +19,7 @@ pub const ALL: [(&str, WorldBuilder); 9] = [
     ("no quorum", without_quorum),
 ];
 
-fn founding(size: u64, founder: impl Fn(u64) -> Incarnation) -> World {
+fn bootstrapping(size: u64, founder: impl Fn(u64) -> Incarnation) -> World {
     let founders = (1..=size).map(|serial| Incarnation { created: ago(1), ..founder(serial) });
     let record = Record { serial: size, ..Record::default() };
     World { record, incarnations: founders.collect(), ..none(size.cast_signed()) }

@@ -27,9 +27,9 @@ use std::{
 
 use quorate_plan::version::Minor;
 use report::{
-    Report, ms,
+    Report, format_durations, ms,
     process::{cpu, mib, peak_kib},
-    quantile, s, several,
+    quantile, s,
 };
 
 use common::{
@@ -69,8 +69,8 @@ fn measure(report: &mut Report) -> Option<()> {
         .map(|_| {
             let leader = hosts.leader();
             let gap = power_loss(&hosts, leader);
-            hosts.turn("on", &[leader]);
-            hosts.wait_well();
+            hosts.switch("on", &[leader]);
+            hosts.wait_healthy();
             gap
         })
         .collect();
@@ -80,7 +80,7 @@ fn measure(report: &mut Report) -> Option<()> {
     let (mut bare, mut adopted) = (Vec::new(), Vec::new());
     for run in 0..=RUNS {
         let hosts = Hosts::prepare(3);
-        hosts.start_by_hand(&[1, 2, 3]);
+        hosts.start_unmanaged(&[1, 2, 3]);
         if run < RUNS {
             let leader = (1..=3)
                 .max_by_key(|host| hosts.sh(*host, "grep 'became leader' /var/log/etcd.log | tail -n 1"))?;
@@ -93,8 +93,12 @@ fn measure(report: &mut Report) -> Option<()> {
     }
     report.table(&HEAD, &[adopted]);
     let ratio = quantile(&with_agents, 0.5).div_duration_f64(quantile(&bare, 0.5));
-    let row =
-        vec!["the leader loses power".into(), several(&with_agents), several(&bare), format!("{ratio:.2}")];
+    let row = vec![
+        "the leader loses power".into(),
+        format_durations(&with_agents),
+        format_durations(&bare),
+        format!("{ratio:.2}"),
+    ];
     report.table(&["gap", "with agents", "bare etcd", "ratio of medians"], &[row]);
     Some(())
 }
@@ -102,9 +106,9 @@ fn measure(report: &mut Report) -> Option<()> {
 fn power_loss(hosts: &Hosts, host: usize) -> Duration {
     hosts.begin_load(RATE);
     sleep(SECONDS(2));
-    hosts.turn("off", &[host]);
+    hosts.switch("off", &[host]);
     sleep(SECONDS(6));
-    hosts.end_load("power").longest_gap()
+    hosts.finish_load("power").longest_gap()
 }
 
 const HEAD: [&str; 5] =
@@ -114,7 +118,7 @@ fn change(hosts: &Hosts, name: &str, work: impl FnOnce()) -> Vec<String> {
     let began = Instant::now();
     hosts.begin_load(RATE);
     work();
-    let (took, outcome) = (began.elapsed(), hosts.end_load(name));
+    let (took, outcome) = (began.elapsed(), hosts.finish_load(name));
     vec![
         name.into(),
         s(took),
@@ -128,17 +132,17 @@ fn planned(report: &mut Report, hosts: &Hosts) {
     let upgrade = format!("size: 3, version: {}", binary(Minor::V3_7).version);
     let rows = [
         change(hosts, "add two hosts", || (4..=5).for_each(|host| hosts.add(host))),
-        change(hosts, "3 → 5", || hosts.carry_out(&["scale", "5"])),
-        change(hosts, "5 → 3", || hosts.carry_out(&["scale", "3"])),
-        change(hosts, "rolling restart", || hosts.carry_out(&["restart", "--all"])),
+        change(hosts, "3 → 5", || hosts.run_and_wait(&["scale", "5"])),
+        change(hosts, "5 → 3", || hosts.run_and_wait(&["scale", "3"])),
+        change(hosts, "rolling restart", || hosts.run_and_wait(&["restart", "--all"])),
         change(hosts, "drain and undrain the leader's host (target: 250 ms)", || {
             let host = format!("host{}", hosts.leader());
             succeeded(hosts.command(&["host", "drain", &host]));
-            hosts.carry_out(&["host", "undrain", &host]);
+            hosts.run_and_wait(&["host", "undrain", &host]);
         }),
         change(hosts, "3.6 → 3.7", || _ = hosts.up(&upgrade, 5)),
         change(hosts, "remove the leader's host", || {
-            hosts.carry_out(&["host", "remove", &format!("host{}", hosts.leader())])
+            hosts.run_and_wait(&["host", "remove", &format!("host{}", hosts.leader())])
         }),
     ];
     report.table(&HEAD, &rows);

@@ -9,7 +9,7 @@ use kube::runtime::watcher;
 use crate::{
     common::SECONDS,
     namespace::{IN_PLAIN_TEXT, TestNamespace},
-    report::{Report, ms, quantile, several},
+    report::{Report, format_durations, ms, quantile},
 };
 
 /// The number of times that each kind of cluster is created.
@@ -76,7 +76,7 @@ fn managed(spec: &str) -> Duration {
 
 fn row(what: &str, times: &[Duration], stateful_set: &[Duration]) -> Vec<String> {
     let ratio = quantile(times, 0.5).as_secs_f64() / quantile(stateful_set, 0.5).as_secs_f64();
-    vec![what.to_owned(), several(times), several(stateful_set), format!("{ratio:.2}")]
+    vec![what.to_owned(), format_durations(times), format_durations(stateful_set), format!("{ratio:.2}")]
 }
 
 pub fn start(report: &mut Report) {
@@ -91,7 +91,7 @@ pub fn start(report: &mut Report) {
 }
 
 /// Deletes a Pod of the StatefulSet, and returns the time until its replacement is ready.
-fn plain_again(namespace: &TestNamespace) -> Duration {
+fn time_stateful_set_recovery(namespace: &TestNamespace) -> Duration {
     let before = namespace.pod_uid("plain-0");
     let start = Instant::now();
     namespace.delete_pod("plain-0");
@@ -105,7 +105,7 @@ fn plain_again(namespace: &TestNamespace) -> Duration {
 }
 
 /// Waits until a deleted Pod is recreated, and returns the time during which it did not exist.
-fn absence(namespace: &TestNamespace, name: &str) -> Duration {
+fn time_absent(namespace: &TestNamespace, name: &str) -> Duration {
     let config = watcher::Config::default().fields(&format!("metadata.name={name}"));
     namespace.wait_for(async {
         let mut events = watcher(namespace.api::<Pod>(), config).boxed();
@@ -132,13 +132,13 @@ pub fn deleted_pods(report: &mut Report) {
     let (mut own, mut other, mut absent) = ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
     let load = namespace.load(200);
     for deletion in 0..2 * PODS {
-        other.push(plain_again(&namespace));
+        other.push(time_stateful_set_recovery(&namespace));
         let leads = deletion % 2 == 1;
         let name = if leads { namespace.leader() } else { namespace.follower() };
         let before = namespace.pod_uid(&name);
         let start = Instant::now();
         namespace.delete_pod(&name);
-        absent.push(absence(&namespace, &name));
+        absent.push(time_absent(&namespace, &name));
         namespace.wait("demo", "the new Pod is ready", SECONDS(60), |status| {
             let uid = namespace.pod_uid(&name);
             uid.is_some() && uid != before && status.is("Ready") && namespace.pod_ready(&name)

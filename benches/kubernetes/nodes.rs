@@ -12,7 +12,7 @@ use crate::{
     machines::{NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
     members::STATEFUL_SET,
     namespace::TestNamespace,
-    report::{Report, ms, quantile, s, several},
+    report::{Report, format_durations, ms, quantile, s},
 };
 
 const RATE: u32 = 200;
@@ -38,8 +38,8 @@ pub fn measure(report: &mut Report) {
     let ratio = quantile(&managed, 0.5).div_duration_f64(quantile(&bare, 0.5));
     let row = vec![
         "the leader's node loses power".into(),
-        several(&managed),
-        several(&bare),
+        format_durations(&managed),
+        format_durations(&bare),
         format!("{ratio:.2}"),
     ];
     report.table(&["gap", "Quorate", "StatefulSet", "ratio of medians (target: 1.5)"], &[row]);
@@ -76,7 +76,7 @@ fn planned(report: &mut Report, namespace: &TestNamespace) {
         vec![
             name.to_owned(),
             ms(outcome.longest_gap()),
-            ms(outcome.held_up),
+            ms(outcome.longest_stall),
             ms(outcome.disk),
             outcome.failed.to_string(),
         ]

@@ -2,13 +2,13 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::common::kubectl::program;
+use crate::common::kubectl::kubectl_path;
 
 /// Restarts all replicas, which resets their peak memory.
 pub fn restart() {
     let kubectl = |args: &[&str]| {
         let output =
-            Command::new(program()).args(["--namespace", "quorate-system"]).args(args).output().unwrap();
+            Command::new(kubectl_path()).args(["--namespace", "quorate-system"]).args(args).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
     kubectl(&["rollout", "restart", "deployment/quorate"]);

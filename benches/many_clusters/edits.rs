@@ -75,7 +75,7 @@ impl Edits<'_> {
             let edit = async { api.delete(name, &now).await.map(drop) };
             let seen = self.watches.after(edit, |seen| {
                 seen.kind() == "Pod"
-                    && !seen.gone
+                    && !seen.deleted
                     && seen.object.name_any() == *name
                     && uid(&seen.object) != uid(&old)
             });
@@ -131,7 +131,7 @@ impl Edits<'_> {
         let edit = async { merge(&api, name, json!({ "spec": { "size": 5 } })).await };
         let seen = self.watches.after(edit, |seen| {
             seen.kind() == "EtcdMember"
-                && !seen.gone
+                && !seen.deleted
                 && seen.object.labels().get(labels::CLUSTER).is_some_and(|cluster| cluster == name)
                 && !known.contains(&seen.object.name_any())
         });

@@ -115,7 +115,7 @@ impl Etcd {
     }
 
     /// Handles a gRPC request to the member `own`.
-    pub fn answer(&mut self, own: u64, path: &str, request: &[u8]) -> Result<Vec<u8>, GrpcError> {
+    pub fn handle(&mut self, own: u64, path: &str, request: &[u8]) -> Result<Vec<u8>, GrpcError> {
         let header =
             Some(Header { cluster_id: self.id, member_id: own, revision: REVISION, raft_term: TERM });
         let bare = || Ok(Members { header: header.clone(), members: Vec::new() }.encode_to_vec());

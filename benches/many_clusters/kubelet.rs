@@ -45,10 +45,10 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>
     while let Some(seen) = events.recv().await {
         while writes.try_join_next().is_some() {}
         let (name, uid) = (seen.object.name_any(), uid(&seen.object).to_owned());
-        match (seen.kind(), seen.gone) {
+        match (seen.kind(), seen.deleted) {
             ("Pod", true) => {
                 if let Some(pod) = running.remove(&uid) {
-                    simulated.end(pod.address);
+                    simulated.stop(pod.address);
                 }
             }
             ("Pod", false) => match running.get_mut(&uid) {

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// The environment variable that selects a different binary to measure, such as the one in an image.
-const PROGRAM: &str = "QUORATE_BENCH_PROGRAM";
+const BINARY: &str = "QUORATE_BENCH_PROGRAM";
 /// The timeout of an HTTP request to the operator.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The time that the operator may take to become ready.
@@ -50,7 +50,7 @@ impl Operator {
     pub async fn start(server: &Server) -> Self {
         let [port] = free_ports();
         let address = format!("127.0.0.1:{port}");
-        let program = std::env::var_os(PROGRAM).unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
+        let program = std::env::var_os(BINARY).unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
         let child = spawn(
             Command::new(program)
                 .args(["operator", "--image", "quorate:bench", "--cluster-domain", "cluster.local"])

@@ -29,7 +29,7 @@ struct State {
 struct Pod {
     cluster: String,
     assignment: Assignment,
-    told: Option<Admission>,
+    admission: Option<Admission>,
     since: Option<Timestamp>,
     /// The member ID, or 0 until etcd has started.
     id: u64,
@@ -44,7 +44,7 @@ impl Pods {
     pub fn begin(&self, address: Ipv4Addr, cluster: &str, assignment: Assignment) {
         let mut state = self.lock();
         let known = state.data.contains(&assignment.name.0);
-        let pod = Pod { cluster: cluster.to_owned(), assignment, told: None, since: None, id: 0 };
+        let pod = Pod { cluster: cluster.to_owned(), assignment, admission: None, since: None, id: 0 };
         state.pods.insert(address, pod);
         if known {
             state.run(address, None);
@@ -52,7 +52,7 @@ impl Pods {
     }
 
     /// Stops the processes of a deleted Pod.
-    pub fn end(&self, address: Ipv4Addr) {
+    pub fn stop(&self, address: Ipv4Addr) {
         let mut state = self.lock();
         if let Some(pod) = state.pods.remove(&address)
             && let Some(etcd) = state.etcds.get_mut(&pod.cluster)
@@ -85,7 +85,7 @@ impl Pods {
             started: known || pod.assignment.started,
             present: known,
             since: pod.since,
-            told: pod.told.clone(),
+            told: pod.admission.clone(),
             snapshots: Vec::new(),
         })
     }
@@ -113,7 +113,7 @@ impl Pods {
 
     /// Handles a gRPC request. Returns `None` if etcd is not running in the Pod.
     pub fn call(&self, address: Ipv4Addr, path: &str, request: &[u8]) -> Option<Result<Vec<u8>, GrpcError>> {
-        self.with_etcd(address, |etcd, id| etcd.answer(id, path, request))
+        self.with_etcd(address, |etcd, id| etcd.handle(id, path, request))
     }
 
     fn with_etcd<T>(&self, address: Ipv4Addr, work: impl FnOnce(&mut Etcd, u64) -> T) -> Option<T> {
@@ -137,7 +137,7 @@ impl State {
             }
             _ => etcd.join(&name.0, peer_url),
         };
-        pod.told = admission;
+        pod.admission = admission;
         pod.since = Some(Timestamp::now());
         self.data.insert(name.0.clone());
     }

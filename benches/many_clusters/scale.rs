@@ -21,7 +21,7 @@ use super::{
 };
 
 /// The number of resources that are applied concurrently.
-const AT_ONCE: usize = 16;
+const CONCURRENT_APPLIES: usize = 16;
 /// The delay between readiness and the idle measurement. By then, each cluster is reconciled at its lowest
 /// rate.
 const SETTLE: Duration = Duration::from_secs(120);
@@ -64,7 +64,7 @@ pub async fn measure(programs: &ServerBinaries, count: usize) -> Measured {
 
     let before = operator.reading().await;
     let began = Instant::now();
-    let applied = stream::iter(&names).map(|name| apply(&client, name)).buffer_unordered(AT_ONCE);
+    let applied = stream::iter(&names).map(|name| apply(&client, name)).buffer_unordered(CONCURRENT_APPLIES);
     applied.collect::<Vec<_>>().await;
     let until = async |condition| match watches.until(condition, count).await {
         Some(at) => at.saturating_duration_since(began),
@@ -112,7 +112,7 @@ pub async fn measure(programs: &ServerBinaries, count: usize) -> Measured {
 /// Creates the CRDs and the namespace.
 async fn prepare(client: &Client) {
     let definitions = Api::<CustomResourceDefinition>::all(client.clone());
-    for definition in crds::definitions().unwrap() {
+    for definition in crds::all_crds().unwrap() {
         definitions.create(&PostParams::default(), &definition).await.unwrap();
     }
     let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": NAMESPACE } })).unwrap();

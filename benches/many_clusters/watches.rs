@@ -32,7 +32,7 @@ const EDIT_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub struct WatchEvent {
     /// Whether the object was deleted.
-    pub gone: bool,
+    pub deleted: bool,
     /// When the event was received.
     pub at: Instant,
     pub object: Arc<DynamicObject>,
@@ -45,7 +45,7 @@ impl WatchEvent {
 
     /// Returns whether a condition of the object is True.
     pub fn is(&self, condition: &str) -> bool {
-        holds(&self.object, condition)
+        has_condition(&self.object, condition)
     }
 
     /// Returns the field at a JSON pointer.
@@ -54,7 +54,7 @@ impl WatchEvent {
     }
 }
 
-fn holds(object: &DynamicObject, condition: &str) -> bool {
+fn has_condition(object: &DynamicObject, condition: &str) -> bool {
     let conditions = object.data.pointer("/status/conditions").and_then(|list| list.as_array());
     conditions.into_iter().flatten().any(|one| one["type"] == condition && one["status"] == "True")
 }
@@ -97,7 +97,7 @@ impl Watches {
                 Ok(Some(_)) | Err(_) => continue,
                 Ok(None) => return,
             };
-            let seen = WatchEvent { gone, at: Instant::now(), object: Arc::new(object) };
+            let seen = WatchEvent { deleted: gone, at: Instant::now(), object: Arc::new(object) };
             let key = (seen.kind().to_owned(), seen.object.name_any());
             let mut latest = self.latest.lock().unwrap();
             match gone {
@@ -128,7 +128,7 @@ impl Watches {
     pub fn count(&self, condition: &str) -> usize {
         let latest = self.latest.lock().unwrap();
         let clusters = latest.iter().filter(|((kind, _), _)| kind == "EtcdCluster");
-        clusters.filter(|(_, object)| holds(object, condition)).count()
+        clusters.filter(|(_, object)| has_condition(object, condition)).count()
     }
 
     /// Waits until a condition is True for `count` EtcdClusters. Returns `None` on timeout.

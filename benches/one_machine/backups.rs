@@ -35,9 +35,9 @@ use super::{
     machine,
     measurements::{PAUSE, under_load},
     report::{
-        Report, ms,
+        Report, format_durations, ms,
         process::{cpu, mib, peak_kib, try_peak_kib},
-        quantile, s, several,
+        quantile, s,
     },
     runs,
 };
@@ -77,7 +77,7 @@ fn plain(report: &mut Report, binary: &Binary) {
     let saved = folder.path().join("by-hand.db");
     let (in_dir, in_s3) = (text(&store), "s3://backups/store".to_owned());
     let clear = || {
-        quorate_util::files::make_empty(&store).unwrap();
+        quorate_util::files::create_empty_dir(&store).unwrap();
         quorate_util::files::remove(&saved).unwrap();
         // The machine stalls while it frees gigabytes, which must not count toward the next backup.
         rustix::fs::sync();
@@ -169,7 +169,7 @@ fn gaps(name: &str, up: &Up, clear: impl Fn(), work: impl Fn()) -> Vec<String> {
     };
     let sum = |of: fn(&Outcome) -> usize| with.iter().map(of).sum::<usize>();
     let failed = format!("{} / {}", sum(|one| one.first_failed), sum(|one| one.failed));
-    vec![name.into(), several(&times), at(0.99), at(1.0), failed, sum(|one| one.lost).to_string()]
+    vec![name.into(), format_durations(&times), at(0.99), at(1.0), failed, sum(|one| one.lost).to_string()]
 }
 
 fn prepare(binary: &Binary) -> Up {
@@ -272,7 +272,7 @@ fn guard_memory(binary: &Binary, store: &Path) -> u64 {
     guard.assignment.restores =
         Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
     guard.start();
-    guard.tell(&admission(ClusterState::New, std::slice::from_ref(&guard)));
+    guard.request_start(&admission(ClusterState::New, std::slice::from_ref(&guard)));
     wait_until("the member is ready", || guard.ready());
     peak_kib(guard.pid())
 }
@@ -296,7 +296,7 @@ fn restore_manually(binary: &Binary, file: &Path) -> Duration {
         &text(file),
         "--name=a",
         "--data-dir",
-        &text(&first.folder.join("data")),
+        &text(&first.dir.join("data")),
     ]);
     command.args([
         "--initial-advertise-peer-urls",

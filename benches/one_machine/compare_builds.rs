@@ -41,7 +41,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     else {
         return;
     };
-    let today = super::common::up::program();
+    let today = super::common::up::quorate_path();
     let binary = &versions[versions.len() / 2];
     let rounds = ROUNDS * runs();
     let mut figures = [Vec::new(), Vec::new()];
@@ -69,7 +69,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 /// Runs one round: creates a cluster, leaves it idle, then changes it under load.
 fn run_round(binary: &Binary, program: &Path) -> [f64; FIGURES.len()] {
     let mut up = Up::prepare(binary, 3);
-    up.program = program.to_owned();
+    up.quorate = program.to_owned();
     let began = Instant::now();
     up.run();
     up.wait_ready(3);

@@ -87,7 +87,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     });
     until_done(format!("member remove {id}"));
     learner.kill();
-    std::fs::remove_dir_all(&learner.folder).unwrap();
+    std::fs::remove_dir_all(&learner.dir).unwrap();
     sleep(PAUSE);
 
     let mut up = Up::prepare(binary, 3);

@@ -11,7 +11,7 @@ use super::{
         readiness::Watch,
         up::Up,
     },
-    report::{Report, ms, quantile, several},
+    report::{Report, format_durations, ms, quantile},
 };
 
 /// Puts per second.
@@ -19,7 +19,7 @@ pub const RATE: u32 = 200;
 /// The duration of the baseline load.
 const BASELINE: Duration = Duration::from_secs(15);
 /// How long the load runs before and after a change, so that delayed effects are attributed to the change.
-pub const AROUND: Duration = Duration::from_secs(2);
+pub const LOAD_MARGIN: Duration = Duration::from_secs(2);
 /// The pause between changes. It exceeds Quorate's own pause between disruptions, so that no change has to
 /// wait.
 pub const PAUSE: Duration = Duration::from_secs(4);
@@ -30,11 +30,11 @@ pub type Run = (Duration, Outcome, Impact);
 /// Makes a change while the load runs.
 pub fn under_load(up: &Up, change: impl FnOnce(&Up)) -> Run {
     let (load, meter) = (Load::start(&up.dir(), RATE), Meter::open(up));
-    sleep(AROUND);
+    sleep(LOAD_MARGIN);
     let began = Instant::now();
     change(up);
     let took = began.elapsed();
-    sleep(AROUND);
+    sleep(LOAD_MARGIN);
     let impact = meter.close(up);
     (took, load.finish(), impact)
 }
@@ -75,7 +75,7 @@ impl Rows {
 /// All runs of one row.
 #[derive(Default)]
 pub struct Measurements {
-    pub took: Vec<Duration>,
+    pub durations: Vec<Duration>,
     pub gaps: Vec<Duration>,
     pub puts: usize,
     pub first_failed: usize,
@@ -106,13 +106,13 @@ impl Meter {
 
     fn close(self, up: &Up) -> Impact {
         let terms = up.status().term.zip(self.term).map_or(0, |(now, before)| now - before);
-        Impact { terms, ready: self.watch.lowest().own }
+        Impact { terms, ready: self.watch.lowest().by_readyz }
     }
 }
 
 impl Measurements {
     fn add(&mut self, (took, outcome, impact): Run) {
-        self.took.push(took);
+        self.durations.push(took);
         self.impacts.push(impact);
         self.gaps.extend(outcome.gaps());
         self.puts += outcome.puts;
@@ -135,7 +135,7 @@ impl Measurements {
         let worst = |of: fn(&Impact) -> i64| self.impacts.iter().map(of).min().unwrap_or_default();
         vec![
             name.to_owned(),
-            several(&self.took),
+            format_durations(&self.durations),
             at(0.5),
             at(0.99),
             beside(self.longest(), baseline.longest()),

@@ -13,20 +13,20 @@ use super::{
     common::{
         SECONDS,
         etcd::Binary,
-        in_process::{AfterStep, brisk, drive, runtime, settled},
+        in_process::{AfterStep, drive, fast_policy, runtime, settled},
         leader::{lead_by_oldest, lead_by_youngest},
         load::Load,
         readiness::Watch,
         up::Up,
     },
     machine,
-    measurements::{AROUND, Impact, PAUSE, RATE, Rows, Run, under_load},
+    measurements::{Impact, LOAD_MARGIN, PAUSE, RATE, Rows, Run, under_load},
     report::Report,
     runs,
 };
 
 /// The certificate lifetime for the renewal measurement, short enough for certificates to expire during it.
-const LIFE: Duration = Duration::from_secs(30);
+const LIFETIME: Duration = Duration::from_secs(30);
 
 struct Change {
     name: &'static str,
@@ -130,7 +130,7 @@ fn one_run(binary: &Binary, rows: &mut Rows) {
 fn renewal(binary: &Binary) -> Run {
     let up = Up::prepare(binary, 3);
     up.write_spec(&format!("{{size: 3, version: {}}}", binary.version));
-    let policy = || Policy { leaf_life: LIFE, ..brisk() };
+    let policy = || Policy { leaf_life: LIFETIME, ..fast_policy() };
     let go_on = |_: &_, _: &_, _: &_| AfterStep::Continue;
     let term = |world: &World| {
         let reports = world.incarnations.iter().filter_map(|one| one.report.as_ref());
@@ -142,11 +142,11 @@ fn renewal(binary: &Binary) -> Run {
     let load = Load::secured(Arc::new(move || urls.clone()), up.dir().join("tls"), RATE);
     let watch = Watch::begin(&up);
     let began = Instant::now();
-    let ended = |_: &World, _: &Decision| began.elapsed() > LIFE + AROUND;
-    let after = runtime.block_on(drive(&up, policy(), LIFE * 3, go_on, ended));
+    let ended = |_: &World, _: &Decision| began.elapsed() > LIFETIME + LOAD_MARGIN;
+    let after = runtime.block_on(drive(&up, policy(), LIFETIME * 3, go_on, ended));
     let took = began.elapsed();
     let terms = i64::try_from(term(&after) - term(&before)).unwrap_or_default();
-    let impact = Impact { terms, ready: watch.lowest().own };
+    let impact = Impact { terms, ready: watch.lowest().by_readyz };
     (took, load.finish(), impact)
 }
 

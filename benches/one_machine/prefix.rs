@@ -27,14 +27,14 @@ const BATCH: usize = 128;
 const VALUE_BYTES: [usize; 2] = [256, 2048];
 const PREFIX: &str = "/app/";
 /// The aim for a restore from etcd's history, as a multiple of the time for the transactions.
-const AIM: f64 = 2.0;
+const TARGET_RATIO: f64 = 2.0;
 
 pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let Some(binary) = versions.last() else { return };
     report.paragraph("### Restoring a prefix");
     report.paragraph(&format!(
         "etcd {}, three members, {KEYS} deleted keys. The baseline writes them from memory, in one transaction of \
-         {BATCH} after another. A restore also reads and compares them, and should take at most {AIM} times as long. \
+         {BATCH} after another. A restore also reads and compares them, and should take at most {TARGET_RATIO} times as long. \
          Before: {}.",
         binary.version,
         machine::busy()

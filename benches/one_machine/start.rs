@@ -21,9 +21,9 @@ const SPLIT: Duration = Duration::from_millis(900);
 
 /// The duration of one start, and its phases according to the members' logs.
 struct Start {
-    whole: Duration,
+    total: Duration,
     /// The time until the first member campaigns.
-    stands: Duration,
+    first_campaign: Duration,
     /// The time from the first campaign until a leader is elected.
     election: Duration,
     /// The time from the election until the status shows three ready members.
@@ -40,16 +40,16 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
     let mut rows = Vec::new();
     for binary in versions {
         let mut starts: Vec<_> = (0..RUNS).map(|_| once(binary)).collect();
-        starts.sort_by_key(|start| start.whole);
+        starts.sort_by_key(|start| start.total);
         let times = |of: fn(&Start) -> Duration| starts.iter().map(of).collect::<Vec<_>>();
         let part = |of| format!("{} ({})", s(quantile(&times(of), 0.5)), s(quantile(&times(of), 1.0)));
-        let whole = times(|start| start.whole);
+        let whole = times(|start| start.total);
         let all: Vec<_> = whole.iter().map(|time| format!("{:.1}", time.as_secs_f64())).collect();
         rows.push(vec![
             binary.version.to_string(),
             s(quantile(&whole, 0.5)),
             format!("{} – {}", s(whole[0]), s(whole[RUNS - 1])),
-            part(|start| start.stands),
+            part(|start| start.first_campaign),
             part(|start| start.election),
             part(|start| start.ready),
             starts.iter().filter(|start| start.election > SPLIT).count().to_string(),
@@ -81,8 +81,8 @@ fn once(binary: &Binary) -> Start {
     let first = |needle| text.lines().filter(|line| line.contains(needle)).map(time).min().expect(needle);
     let (stood, won) = (first(" is starting a new election at term "), first(" became leader at term "));
     Start {
-        whole: elapsed(began, ready),
-        stands: elapsed(began, stood),
+        total: elapsed(began, ready),
+        first_campaign: elapsed(began, stood),
         election: elapsed(stood, won),
         ready: elapsed(won, ready),
     }

@@ -63,7 +63,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         for (fault, (_, tally)) in FAULTS.iter().zip(rows.changes) {
             budget.lost += tally.lost;
             if fault.replaces {
-                budget.replaced.extend(tally.took);
+                budget.replaced.extend(tally.durations);
             }
         }
     }

@@ -35,7 +35,7 @@ const PREFIX: &str = "/registrator/";
 
 struct Bench {
     // Declared first, so that the process is dropped before the directory that holds its log.
-    program: Option<RegistratorProcess>,
+    registrator: Option<RegistratorProcess>,
     engine: Engine,
     registry: Registry,
     etcd: Cluster,
@@ -45,7 +45,7 @@ impl Bench {
     async fn new() -> Self {
         let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
         let registry = Registry::connect(&etcd.members[0].client_url).await;
-        Self { program: None, engine: Engine::start(etcd.folder.path()), registry, etcd }
+        Self { registrator: None, engine: Engine::start(etcd.temp_dir.path()), registry, etcd }
     }
 
     /// Starts the registrator with this many running containers. Returns the time until all are registered.
@@ -58,9 +58,9 @@ impl Bench {
         let uri =
             format!("etcd://{}/registrator", self.etcd.members[0].client_url.trim_start_matches("http://"));
         let began = Instant::now();
-        self.program = Some(RegistratorProcess::start(
+        self.registrator = Some(RegistratorProcess::start(
             program,
-            self.etcd.folder.path(),
+            self.etcd.temp_dir.path(),
             &self.engine.host(),
             &[&uri],
             &[],
@@ -78,7 +78,7 @@ impl Bench {
     }
 
     fn memory(&self) -> String {
-        format!("{:.1} MiB", self.program.as_ref().unwrap().memory("VmHWM") as f64 / 1024.0)
+        format!("{:.1} MiB", self.registrator.as_ref().unwrap().memory("VmHWM") as f64 / 1024.0)
     }
 }
 

@@ -65,7 +65,7 @@ pub fn quantile<T: Copy + Ord + Default>(values: &[T], part: f64) -> T {
 }
 
 /// Formats up to three durations as a list, and more as the median and the range.
-pub fn several(times: &[Duration]) -> String {
+pub fn format_durations(times: &[Duration]) -> String {
     match (times.iter().min(), times.iter().max()) {
         (Some(least), Some(most)) if times.len() > 3 => {
             format!("{} ({} – {})", s(quantile(times, 0.5)), s(*least), s(*most))

@@ -90,7 +90,7 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             request(&args.which, Request::Join(JoinRequest::Abandon), &args.wait).await
         }
         Command::Backup(args) => Box::pin(backup::run(&args, cli.log_format)).await,
-        Command::Restore(args) => match (args.prefix.prefix(), args.which.target.place()) {
+        Command::Restore(args) => match (args.prefix.prefix(), args.which.target.location()) {
             (Some(prefix), _) => Box::pin(on_keys(KeyCommand::Restore(&args, prefix))).await,
             (None, Local(_) | Hosts(_)) => Box::pin(restore(&args.which.target.dir, &args)).await,
             (None, Kubernetes) => {
@@ -100,7 +100,7 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Usage(args) => Box::pin(on_keys(KeyCommand::Usage(&args))).await,
         Command::Diff(args) => Box::pin(on_keys(KeyCommand::Diff(&args))).await,
         Command::ReadBackup(args) => Box::pin(keys::pod::run(&args)).await,
-        Command::Recover(args) => match args.which.target.place() {
+        Command::Recover(args) => match args.which.target.location() {
             Local(folder) if !folder.record().exists() => Err(CommandError::no_cluster(&folder)),
             Local(folder) => {
                 let wanted = cluster_dir::read_manifest(&folder, None)?;
@@ -112,14 +112,14 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             }
             Kubernetes => Box::pin(recover::run(KubernetesRestorer::open(&args.which).await?, &args)).await,
         },
-        Command::Explain { which, output } => match which.target.place() {
+        Command::Explain { which, output } => match which.target.location() {
             Local(folder) => explain::run(existing(&folder)?, output).await,
             Hosts(folder) => explain::run(&Admin::open(folder)?, output).await,
             Kubernetes => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
         },
         Command::Report(args) => Box::pin(report::run(&args, build)).await,
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
-        Command::Export { which, to } => match which.target.place() {
+        Command::Export { which, to } => match which.target.location() {
             Local(folder) => Box::pin(export::of_local(existing(&folder)?)).await?.write(&to),
             Hosts(folder) => Box::pin(export::of_hosts(&Admin::open(folder)?)).await?.write(&to),
             Kubernetes => {
@@ -129,7 +129,7 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Validate { file, output } => manifest::validate(&file, output),
         Command::Crds { plural } => crds(plural.as_deref()),
         Command::Operator(args) => Box::pin(operator::run(args, cli.log_format)).await,
-        Command::Down { dir, wipe, yes } => match dir.place() {
+        Command::Down { dir, wipe, yes } => match dir.location() {
             Hosts(folder) => hosts::down(&Admin::open(folder)?, wipe, yes).await,
             _ => down::run(&dir, wipe, yes).await,
         },
@@ -154,8 +154,8 @@ async fn request(which: &ClusterArgs, request: Request, wait: &WaitArgs) -> Resu
 }
 
 async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
-    let which = command.which();
-    match which.target.place() {
+    let which = command.cluster_args();
+    match which.target.location() {
         Local(folder) => keys::run(Direct::new(existing(&folder)?, folder.root()), command).await,
         Hosts(folder) => {
             let admin = Admin::open(folder)?;
@@ -170,7 +170,7 @@ async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
 
 /// Runs `quorate up`. A new cluster has no directory yet, so its manifest selects local mode or hosts.
 async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
-    let (file, on_hosts) = (args.file.as_deref(), matches!(args.dir.place(), Hosts(_)));
+    let (file, on_hosts) = (args.file.as_deref(), matches!(args.dir.location(), Hosts(_)));
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
@@ -189,13 +189,13 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
 
 /// Runs `quorate restore` in local mode or on hosts. For a new cluster, the manifest selects the platform.
 async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
-    if let (Hosts(folder), None) = (dir.place(), &args.file) {
+    if let (Hosts(folder), None) = (dir.location(), &args.file) {
         let admin = Admin::open(folder)?;
         return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
     }
     let wanted = cluster_dir::read_manifest(&ClusterDir::new(&dir.dir), args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
-    match matches!(dir.place(), Hosts(_)) || manifest::hosts(&wanted.0, file)?.is_some() {
+    match matches!(dir.location(), Hosts(_)) || manifest::hosts(&wanted.0, file)?.is_some() {
         true => hosts::restore_new(dir, args, file, &wanted).await,
         false => {
             restore::run(

@@ -36,7 +36,7 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
         confirm(&format!("all members and their data will be DELETED\n{DURING_MIGRATION}"), yes)?;
     }
     if Lock::is_held(&folder) {
-        requests::ask(&folder.down_request(), Timestamp::now())?;
+        requests::write_request(&folder.down_request(), Timestamp::now())?;
     }
     let _lock = take_lock(&folder).await?;
     // If `quorate up` was killed, its members are still running.

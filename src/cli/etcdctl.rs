@@ -29,13 +29,13 @@ pub fn become_etcdctl(mut args: impl Iterator<Item = OsString>) -> Result<(), Co
     }
     let missing =
         || CommandError::new(ExitCode::NotFound, "cannot find etcdctl in PATH; run it by its full path");
-    let program = program().ok_or_else(missing)?;
+    let program = find_etcdctl().ok_or_else(missing)?;
     let error = command(&program, &args.collect::<Vec<_>>()).exec();
     Err(CommandError::failed(format!("cannot run {}: {error}", program.display())))
 }
 
 /// Returns the first etcdctl in `PATH` that is not this binary.
-fn program() -> Option<PathBuf> {
+fn find_etcdctl() -> Option<PathBuf> {
     let file = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
     let own = file(Path::new("/proc/self/exe"));
     env::split_paths(&env::var_os("PATH")?)

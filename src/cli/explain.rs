@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use quorate_engine::{Clients, look};
+use quorate_engine::{Clients, observe_world};
 use quorate_plan as plan;
 use quorate_plan::{
     Decision, Policy, RULES, Ruling,
@@ -33,7 +33,7 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
     let (observed, shown) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let compared = shown.map(|status| compared(&status));
-    let mut world = look(observed, &mut clients, Policy::default(), compared).await;
+    let mut world = observe_world(observed, &mut clients, Policy::default(), compared).await;
     plan::server_only::restrict(&mut world);
     let now = Timestamp::now();
     let Ruling { rule, decision } = plan::apply_rules(&world, now);

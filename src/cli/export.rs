@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use quorate_hosts::{
     hosts::{
         admin::Admin,
-        host_dir::{AGENT, PROGRAMS},
+        host_dir::{AGENT, ETCD_BINARY_DIR},
     },
     process::{cluster_dir::ClusterDir, tls::read_authorities},
 };
@@ -183,7 +183,7 @@ async fn build(
                 let copy = there(format!("install -o quorate /dev/stdin {home}/start.sh"));
                 let start = there(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
                 (
-                    format!("{PROGRAMS}/{}/etcd", member.version).into(),
+                    format!("{ETCD_BINARY_DIR}/{}/etcd", member.version).into(),
                     vec![format!("{copy} <{name}.sh"), there(stop), start],
                 )
             }

@@ -10,7 +10,7 @@ use quorate_member::{
     Addresses,
     guard::{
         self, Setup,
-        protocol::{ASSIGNMENT, Assignment, CERTIFICATES, GUARD_PORT, POD_FOLDER, VOLUME},
+        protocol::{ASSIGNMENT, Assignment, CERTIFICATES, GUARD_PORT, POD_DIR, VOLUME},
     },
 };
 use quorate_telemetry::logs::{self, LogFormat, LogWriter};
@@ -30,7 +30,7 @@ pub struct RunArgs {
     #[arg(long, default_value = VOLUME, value_name = "DIR")]
     volume: PathBuf,
     /// A directory that lasts for the lifetime of the Pod.
-    #[arg(long, default_value = POD_FOLDER, value_name = "DIR")]
+    #[arg(long, default_value = POD_DIR, value_name = "DIR")]
     pod_folder: PathBuf,
     /// The directory with the member's certificates.
     #[arg(long, default_value = CERTIFICATES, value_name = "DIR")]
@@ -73,7 +73,7 @@ impl RunArgs {
             listen_metrics_url: self.metrics_listen.unwrap_or(usual.listen_metrics_url),
             ..usual
         };
-        let everywhere = SocketAddr::new(guard::everywhere(self.pod_ip), GUARD_PORT);
+        let everywhere = SocketAddr::new(guard::wildcard_address(self.pod_ip), GUARD_PORT);
         Setup {
             assignment: self.assignment,
             etcd: self.etcd,

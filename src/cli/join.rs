@@ -13,7 +13,7 @@ pub(super) async fn inspect_source<'m>(
     local: bool,
 ) -> Result<(Joiner<'m>, Inspection, Access), CommandError> {
     let spec = manifest.spec.join().cloned().unwrap_or_default();
-    let access = Access::from_folders(&spec)?;
+    let access = Access::from_dirs(&spec)?;
     let old = Inspection::of(&spec.endpoints, &access).await?;
     Ok((
         Joiner { name: &manifest.name, spec: &manifest.spec, password: ensure_password(folder)?, local },

@@ -9,7 +9,7 @@ use super::table;
 
 /// The line templates while an operation is in progress, and while the cluster is idle.
 const BUSY: &str = "{spinner} {wide_msg}";
-const CALM: &str = "{wide_msg}";
+const IDLE_TEMPLATE: &str = "{wide_msg}";
 /// The header starts with a blank line. When the terminal echoes `^C`, the view shifts by one line and its
 /// first line stays on the screen.
 const HEAD: &str = " \n{wide_msg}";
@@ -28,7 +28,7 @@ impl LiveView {
     pub(super) fn new() -> Self {
         let lines = MultiProgress::with_draw_target(ProgressDrawTarget::stderr());
         let head = lines.add(line(HEAD));
-        let work = lines.add(line(CALM));
+        let work = lines.add(line(IDLE_TEMPLATE));
         Self { lines, head, members: BTreeMap::new(), work }
     }
 
@@ -67,7 +67,7 @@ impl LiveView {
             }
             None => {
                 self.work.disable_steady_tick();
-                set_template(&self.work, CALM);
+                set_template(&self.work, IDLE_TEMPLATE);
                 let calm =
                     status.get(ConditionType::Progressing).map_or("", |member| member.message.as_str());
                 self.work.set_message(calm.to_owned());

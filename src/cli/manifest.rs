@@ -144,7 +144,7 @@ pub(super) fn warn(manifest: &Manifest, file: &Path) {
 /// makes unsafe. These are not errors, because the manifest of an existing cluster must stay valid.
 fn risks(manifest: &Manifest) -> Vec<String> {
     let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return Vec::new() };
-    let mut risks = member::unfit(&desired.options, desired.version);
+    let mut risks = member::incompatibilities(&desired.options, desired.version);
     if let Some(why) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
         risks
             .push(format!("{why}; it is not turned on, and a cluster that already has it is open to anyone"));

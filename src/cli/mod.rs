@@ -145,7 +145,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         which: ClusterArgs,
         /// The desired number of members: 3, 5, 7 or 9.
-        #[arg(allow_negative_numbers = true, value_parser = whole)]
+        #[arg(allow_negative_numbers = true, value_parser = parse_size)]
         size: i64,
         /// Whether and how long to wait for the new size.
         #[command(flatten)]
@@ -423,7 +423,7 @@ pub struct JoinArgs {
     wait: WaitArgs,
 }
 
-fn whole(text: &str) -> Result<i64, &'static str> {
+fn parse_size(text: &str) -> Result<i64, &'static str> {
     text.parse().map_err(|_| "expected a whole number: 3, 5, 7 or 9")
 }
 

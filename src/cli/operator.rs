@@ -76,7 +76,7 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let mut signals = StopSignals::listen()?;
     let metrics = Arc::new(Metrics::of_operator());
     let health = Arc::new(Health::default());
-    let addresses = args.http.map_or(http::everywhere(PORT).to_vec(), |address| vec![address]);
+    let addresses = args.http.map_or(http::wildcard_addresses(PORT).to_vec(), |address| vec![address]);
     let listener = TcpListener::bind(&*addresses).await.map_err(|error| {
         let asked = args.http.map_or(format!("port {PORT}"), |address| format!("--http {address}"));
         CommandError::failed(format!("cannot listen on {asked}: {error}; choose another address with --http"))

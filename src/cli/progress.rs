@@ -37,11 +37,11 @@ impl Progress {
 
     /// Shows the current activity, with `done` out of `total` as a percentage.
     pub(super) fn show(&self, what: &'static str, done: u64, total: u64) {
-        self.say(progress_text(what, done, total));
+        self.set_message(progress_text(what, done, total));
     }
 
     /// Shows `text` unless it is already shown.
-    pub(super) fn say(&self, text: String) {
+    pub(super) fn set_message(&self, text: String) {
         if std::mem::replace(&mut *self.last_text.lock(), text.clone()) != text {
             match &self.line {
                 Some(line) => line.set_message(text),

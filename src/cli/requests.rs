@@ -14,7 +14,7 @@ use super::{
 impl Target {
     /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
     pub(super) async fn client(&self, name: Option<&str>) -> Result<Box<dyn Client>, CommandError> {
-        Ok(match self.place() {
+        Ok(match self.location() {
             Location::Local(folder) => Box::new(folder),
             Location::Hosts(folder) => Box::new(Admin::open(folder)?),
             Location::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
@@ -37,7 +37,7 @@ pub(super) async fn run(
     let receipt = Receipt { rotated, ..client.submit(&request, args).await? };
     exit::print(&format!("{}\n", confirmation(&request, &receipt, args.wait)))?;
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
-    for line in receipt.remark.clone().into_iter().chain(warnings) {
+    for line in receipt.note.clone().into_iter().chain(warnings) {
         exit::print(&format!("{line}\n"))?;
     }
     let Some(deadline) = args.deadline() else { return Ok(()) };

@@ -31,7 +31,7 @@ pub(super) fn clear(target: &Target) {
     for entry in temporary.into_iter().flatten().flatten().filter(|entry| is_used_temporary(&entry.path())) {
         WorkDir::clear_if_abandoned(entry.path());
     }
-    match target.place() {
+    match target.location() {
         Location::Local(folder) => clear_abandoned(&folder),
         Location::Hosts(folder) => WorkDir::clear_if_abandoned(folder.scratch()),
         Location::Kubernetes => {}

@@ -57,7 +57,7 @@ impl Dir {
     ///
     /// If the default directory does not exist, the agent's directory is tried, so that commands work on a
     /// host.
-    pub(super) fn place(&self) -> Location {
+    pub(super) fn location(&self) -> Location {
         let unnamed = self.dir == Path::new(DEFAULT_DIR) && !self.dir.is_dir();
         HostDir::at(if unnamed { Path::new(AGENT) } else { &self.dir })
             .map_or_else(|| Location::Local(ClusterDir::new(&self.dir)), Location::Hosts)
@@ -66,8 +66,8 @@ impl Dir {
 
 impl Target {
     /// Returns where the cluster is.
-    pub(super) fn place(&self) -> Location {
-        if self.on_kubernetes { Location::Kubernetes } else { self.dir.place() }
+    pub(super) fn location(&self) -> Location {
+        if self.on_kubernetes { Location::Kubernetes } else { self.dir.location() }
     }
 
     /// Returns a client for the API server that the flags select. Makes no API call.
@@ -243,7 +243,7 @@ mod tests {
             ("quorate scale 5", false),
             ("kubectl-quorate scale 5 --wait", true),
         ] {
-            assert_eq!(matches!(target(line).place(), Location::Kubernetes), kubernetes, "{line}");
+            assert_eq!(matches!(target(line).location(), Location::Kubernetes), kubernetes, "{line}");
         }
     }
 

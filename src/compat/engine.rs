@@ -19,7 +19,7 @@ pub async fn look(
     policy: Policy,
     divergence: Option<Divergence>,
 ) -> World {
-    (&engine::look((&observed).into(), clients, policy, divergence).await).into()
+    (&engine::observe_world((&observed).into(), clients, policy, divergence).await).into()
 }
 
 /// The reconciler of one cluster.
@@ -68,7 +68,7 @@ impl<P: Platform> Engine<P> {
 
     /// Waits for `rest`, or until the cluster changes.
     pub async fn rest(&self, rest: Duration) {
-        self.0.rest(rest).await;
+        self.0.wait(rest).await;
     }
 
     /// Runs [`Platform::ensure`].
@@ -93,7 +93,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the step was rejected or its response was lost.
     pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        self.0.carry_out(&world.into(), step).await
+        self.0.execute(&world.into(), step).await
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure.

@@ -38,7 +38,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let member = current::incarnation(&current::Facts {
         member: facts.member,
         pod: facts.pod,
-        claim: facts.claim,
+        pvc: facts.claim,
         guard: facts.guard,
         guard_blocker: facts.guard.and_then(|guard| blocker(guard.why.as_ref()?)),
         clock_offset: facts.ahead,

@@ -27,7 +27,7 @@ pub fn auth_changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
 
 /// Returns when the voters' data was last found to be the same.
 pub fn agreed(world: &World) -> Option<Timestamp> {
-    plan::comparison::agreed(&world.into())
+    plan::comparison::last_match(&world.into())
 }
 
 /// Returns the comparison of the voters' data that is due, if any.

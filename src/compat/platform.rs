@@ -129,7 +129,7 @@ impl<P: Platform> engine::Platform for Adapter<P> {
         self.0.refuse_restore(refusal).await
     }
 
-    fn hand_out(&self, store: &Arc<AuthStore>, world: &quorate_plan::World) {
+    fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &quorate_plan::World) {
         self.0.hand_out(store, &world.into());
     }
 
@@ -162,7 +162,7 @@ macro_rules! implement_released {
             }
 
             fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
-                engine::Platform::hand_out(self, store, &world.into());
+                engine::Platform::distribute_credentials(self, store, &world.into());
             }
 
             async fn changed(&self) {

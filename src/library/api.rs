@@ -17,7 +17,9 @@ pub mod cluster {
 
 /// Renders the CRDs as YAML for `kubectl apply`.
 pub mod crds {
-    pub use quorate_api::crds::{PLURALS, definition, definitions, render, render_one};
+    pub use quorate_api::crds::{
+        PLURALS, all_crds as definitions, cluster_crd as definition, render, render_one,
+    };
 }
 
 /// Reads manifests: the same YAML or JSON that `kubectl apply` accepts.

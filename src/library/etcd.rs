@@ -10,7 +10,7 @@ pub use quorate_etcd::{
 /// Classifies failed calls, with one table for etcd 3.5, 3.6 and 3.7. This module does no I/O.
 pub mod class {
     pub use quorate_etcd::class::{
-        Class, ErrorPattern as Sign, RawError as Answer, Row, Scope, TABLE, bare, classify,
+        Class, ErrorPattern as Sign, RawError as Answer, Row, Scope, TABLE, classify, strip_component as bare,
     };
 }
 
@@ -23,6 +23,6 @@ pub mod http {
 /// Snapshots in the format of `etcdctl snapshot save`: the database, followed by its SHA-256 checksum.
 pub mod snapshot {
     pub use quorate_etcd::snapshot::{
-        Checksum as Sum, HASH, Snapshot, SnapshotError, check_room, private, save,
+        Checksum as Sum, HASH, Snapshot, SnapshotError, check_free_space as check_room, private, save,
     };
 }

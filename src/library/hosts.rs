@@ -10,7 +10,9 @@ pub mod access {
 /// The operations behind the commands for a multi-host cluster.
 pub mod admin {
     pub use crate::compat::hosts::losses;
-    pub use quorate_hosts::hosts::admin::{Admin, Installation, Survey, take_in, take_in_with};
+    pub use quorate_hosts::hosts::admin::{
+        Admin, Installation, Survey, adopt as take_in, adopt_with as take_in_with,
+    };
 }
 
 /// The host agent, `quorate host run`.
@@ -33,7 +35,7 @@ pub mod changes {
 
 /// The directory of an agent or an administrator.
 pub mod folder {
-    pub use quorate_hosts::hosts::host_dir::{AGENT, HostDir as HostFolder, PROGRAMS};
+    pub use quorate_hosts::hosts::host_dir::{AGENT, ETCD_BINARY_DIR as PROGRAMS, HostDir as HostFolder};
 }
 
 /// Reads the end of a member's logs, in local mode and on hosts.

@@ -96,7 +96,7 @@ pub mod controllers {
         /// Pure functions that decide what a member's PVC and Pod need.
         pub mod plan {
             pub use quorate_kubernetes::controllers::member::plan::{
-                MemberPlan, decide, in_doubt, time_to_bind,
+                MemberPlan, decide, needs_live_read as in_doubt, time_to_bind,
             };
         }
 
@@ -168,12 +168,13 @@ pub mod incarnation {
 /// The labels, annotations and names that identify the objects of a cluster.
 pub mod labels {
     pub use quorate_kubernetes::labels::{
-        ALONE, APP_INSTANCE, APP_MANAGED_BY, APP_NAME, BACKUP_CONTAINER, BACKUP_OF, CHANGED_IN_PLACE,
-        CHECK_BACKUPS, CLUSTER, CLUSTER_UID, CONTAINER, FINGERPRINT, FORMED, FORMER_DATA_OF, IMAGE_PULL,
-        IN_SERVICE, INIT_CONTAINER, JOIN, JOIN_REQUEST, MANAGER, MEMBER, OPERATOR_IMAGE, OWN, RECORDS,
-        REPLACE, REPLACE_DATA, REPLACE_DATA_REFUSED, REPLACES, RESTART, RESTART_ALL, RESTORED, RESULT, RETRY,
-        ROTATE, SAFE_TO_EVICT, SCHEDULED, SERIAL, TRANSPORT, VERSION, authority_secret, client_secret,
-        client_service, issued_client_secret, issued_secret, login_secret, member_secret, peer_service,
+        APP_INSTANCE, APP_MANAGED_BY, APP_NAME, BACKUP_CONTAINER, BACKUP_OF, CHANGED_IN_PLACE, CHECK_BACKUPS,
+        CLUSTER, CLUSTER_UID, CONTAINER, FINGERPRINT, FORMED, FORMER_DATA_OF, IMAGE_PULL, IN_SERVICE,
+        INIT_CONTAINER, JOIN, JOIN_REQUEST, MANAGER, MEMBER, OPERATOR_IMAGE, RECORDS, REPLACE, REPLACE_DATA,
+        REPLACE_DATA_REFUSED, REPLACES, RESERVED as OWN, RESTART, RESTART_ALL, RESTORED, RESULT, RETRY,
+        ROTATE, SAFE_TO_EVICT, SCHEDULED, SERIAL, SOLE_VOLUME as ALONE, TRANSPORT, VERSION, authority_secret,
+        client_secret, client_service, issued_client_secret, issued_secret, login_secret, member_secret,
+        peer_service,
     };
 }
 
@@ -218,11 +219,12 @@ pub mod render {
     pub use quorate_kubernetes::render::{
         Certificate, CertificateSpec, DEFAULT_MODE, ImagePull, InPlaceFields, RenderContext as Surroundings,
         SecretData as Held, StoreTask, assignment, authority_secret, backup_pod, budget, certificate_names,
-        certificates, check, check_service, claim, claim_metadata, claims_go_with, client_secret,
-        client_service, client_urls, data_request, differ_in_place, difference, fingerprint, first_data,
-        ignored, ignored_of_service, image, issued_sides, literal, login_secret, member_secret, member_spec,
-        names_of_all, not_applied, owners_to_wait, peer_domain, peer_service, pod, pod_fingerprint, program,
-        recorder, scheduled_backup, store_pod, succeeds, told_client_listen, transport_annotation,
+        certificates, check, check_service, client_secret, client_service, client_urls, data_request,
+        deletes_pvcs_with as claims_go_with, differ_in_place, difference, etcd_path as program,
+        existing_client_listen as told_client_listen, fingerprint, first_data, ignored, ignored_of_service,
+        image, issued_sides, literal, login_secret, member_secret, member_spec, not_applied, owners_to_wait,
+        peer_domain, peer_service, pod, pod_fingerprint, pvc as claim, pvc_metadata as claim_metadata,
+        recorder, scheduled_backup, shared_names as names_of_all, store_pod, succeeds, transport_annotation,
         user_secret, warnings, without_user,
     };
 }
@@ -248,7 +250,7 @@ pub mod tls {
 #[doc(hidden)]
 pub mod upkeep {
     pub use quorate_kubernetes::controllers::member::plan::{
-        MemberPlan as Upkeep, decide, in_doubt, time_to_bind,
+        MemberPlan as Upkeep, decide, needs_live_read as in_doubt, time_to_bind,
     };
 }
 

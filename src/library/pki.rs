@@ -2,5 +2,5 @@
 
 pub use quorate_pki::{
     Authorities, Authority, Certificate, Entries, ExternalCertificate, Issued, Password, PkiError, Request,
-    SecretKey, USER_FILES, UserCredentials, blocks, bundle, in_use, kept, seal, unseal,
+    SecretKey, USER_FILES, UserCredentials, blocks, bundle, in_use, seal, stored_certificate as kept, unseal,
 };

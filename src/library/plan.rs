@@ -14,7 +14,8 @@ pub use quorate_plan::{
 /// etcd users and roles: their current state, their desired state, and the changes between the two.
 pub mod auth {
     pub use quorate_plan::auth::{
-        ADMIN, AccessLevel as May, AuthChange, AuthStore, CLIENT, OWN, Permission, ROOT, UserState, Users,
+        ADMIN, AccessLevel as May, AuthChange, AuthStore, CLIENT, Permission, ROLE_PREFIX as OWN, ROOT,
+        UserState, Users,
     };
 }
 
@@ -27,7 +28,7 @@ pub mod backups {
 pub mod certificates {
     pub use quorate_plan::certificates::{
         Authority, BACKDATED, Certificates, DesiredLeaf as WantedLeaf, Leaf, LeafFacts, Source,
-        StoredCertificate as Kept, awaited, leaf_due, made, renewal,
+        StoredCertificate as Kept, awaited, issued_at as made, leaf_due, renewal,
     };
 }
 
@@ -51,7 +52,8 @@ pub mod divergence {
 /// Finds evidence about a member's data in the last lines of its log.
 pub mod evidence {
     pub use quorate_plan::evidence::{
-        V2_DATA, lines_before, of_a_difference, of_a_full_disk, of_corruption, shorten, telling_line,
+        V2_DATA, exit_cause as telling_line, lines_before, of_corruption,
+        reports_divergence as of_a_difference, reports_full_disk as of_a_full_disk, shorten,
     };
 }
 
@@ -62,7 +64,7 @@ pub mod hosts {
 
 /// Migration of an existing etcd cluster.
 pub mod join {
-    pub use quorate_plan::join::{CLAIM, Join, JoinPhase, JoinRequest, LEADER};
+    pub use quorate_plan::join::{CLAIM_KEY as CLAIM, Join, JoinPhase, JoinRequest, LEADER};
 }
 
 /// Database maintenance: the tasks that the spec enables, and the measurements that they rely on.
@@ -107,7 +109,7 @@ pub mod status {
     pub use crate::compat::plan::{describe, in_service};
     pub use quorate_plan::status::{
         ASLEEP, AT_RISK, AUTH_READY, CertificatesStatus, ClusterStatus, Condition, ConditionType, JOINED,
-        MemberStatus, OperationStatus, Reason, Role, SideStatus, amount, blind,
+        MemberStatus, OperationStatus, Reason, Role, SideStatus, amount, unobserved as blind,
     };
 
     /// The backup conditions.
@@ -131,13 +133,17 @@ pub mod transport {
 /// A path of 38b947e. Use `plan::version`.
 #[doc(hidden)]
 pub mod upgrade {
-    pub use quorate_plan::version::{asks_cluster_version, asks_raft_snapshots};
+    pub use quorate_plan::version::{
+        should_query_cluster_version as asks_cluster_version,
+        should_query_raft_snapshots as asks_raft_snapshots,
+    };
 }
 
 /// The supported etcd versions, and the upgrades and downgrades between them.
 pub mod version {
     pub use quorate_plan::version::{
-        DEFAULT_VERSION, EtcdVersion, LOWEST_VERSION, Minor, TransitionError, VersionError,
-        asks_cluster_version, asks_raft_snapshots, floor, transition,
+        DEFAULT_VERSION, EtcdVersion, LOWEST_VERSION, Minor, TransitionError, VersionError, floor,
+        should_query_cluster_version as asks_cluster_version,
+        should_query_raft_snapshots as asks_raft_snapshots, transition,
     };
 }

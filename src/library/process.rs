@@ -46,7 +46,7 @@ pub mod manifest {
 /// Request files, through which commands ask a running cluster for a restart, a replacement, a CA rotation or
 /// a shutdown.
 pub mod requests {
-    pub use quorate_hosts::process::requests::{ask, restarted_since};
+    pub use quorate_hosts::process::requests::{restarted_since, write_request as ask};
 }
 
 /// Replaces the data in a cluster directory with restored data, safely across crashes.

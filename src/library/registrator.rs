@@ -27,8 +27,8 @@ pub mod container {
 /// Computes the transactions that bring etcd to the desired state.
 pub mod diff {
     pub use quorate_registrator::diff::{
-        DesiredKey as Wanted, Difference, Entries, MOST_OPERATIONS, Mirror, ObservedKey as Seen, OnConflict,
-        Operation, Owner, applied, difference, holds,
+        DesiredKey as Wanted, Difference, Entries, MAX_OPERATIONS as MOST_OPERATIONS, Mirror,
+        ObservedKey as Seen, OnConflict, Operation, Owner, applied, difference, has_value as holds,
     };
 }
 

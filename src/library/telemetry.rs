@@ -14,7 +14,7 @@ pub mod health {
 
 /// The HTTP server for `/metrics`, `/healthz` and `/readyz`.
 pub mod http {
-    pub use quorate_telemetry::http::{Monitored as Program, everywhere, serve};
+    pub use quorate_telemetry::http::{Monitored as Program, serve, wildcard_addresses as everywhere};
 }
 
 /// Logging to stderr, as text or JSON.

@@ -8,9 +8,9 @@ use quorate_backup::log::{Mark, SegmentName};
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
-use super::{ask, manifests, put, restore, restored, succeeds, with};
+use super::{manifests, put, restore, restored, succeeds, with, with_client};
 use crate::{
-    bad_input::{ends, says, wait_for},
+    bad_input::{assert_contains_all, assert_exit_code, wait_for},
     common::{
         etcd::{binary, http_status, wait_until},
         up::Up,
@@ -90,16 +90,17 @@ async fn write(client: &mut Client) -> i64 {
 
 /// Returns all keys and the current revision.
 fn now(up: &Up) -> (Vec<keys::Key>, i64) {
-    let all = ask(up, async |client| client.get("", Some(GetOptions::new().with_prefix())).await.unwrap());
+    let all =
+        with_client(up, async |client| client.get("", Some(GetOptions::new().with_prefix())).await.unwrap());
     (all.kvs().iter().map(Into::into).collect(), all.header().unwrap().revision())
 }
 
 fn point_in_time_recovery(minor: Minor) {
     let store = tempfile::tempdir().unwrap();
     let (up, url) = (recorded(minor, store.path()), store.path().display().to_string());
-    let early = ask(&up, write);
+    let early = with_client(&up, write);
     let options = GetOptions::new().with_prefix().with_revision(early);
-    let with_lease = ask(&up, async |client| client.get("", Some(options)).await.unwrap());
+    let with_lease = with_client(&up, async |client| client.get("", Some(options)).await.unwrap());
     let with_lease: Vec<keys::Key> = with_lease.kvs().iter().map(Into::into).collect();
     wait_until("the lease expires", || now(&up).1 > early);
     // The recorder watches the leader. Kill the leader twice, so that the recorder must resume on another member.
@@ -122,17 +123,19 @@ fn point_in_time_recovery(minor: Minor) {
     wait_until("a later mark is stored", || {
         marks(store.path()).iter().any(|mark| mark.time > moment.parse().unwrap())
     });
-    ask(&up, async |client| client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap());
+    with_client(&up, async |client| {
+        client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap()
+    });
     // This backup is later than the target time, so it must not be used.
     up.succeed(&["backup", "--skip-verification"]);
     wait_recorded(store.path(), last + 1);
 
     let (found, said) = restored(&up, &url, &moment);
     assert_eq!(found, before);
-    says(&said, &["plus the change log", &format!("up to revision {last}, recorded at ")]);
+    assert_contains_all(&said, &["plus the change log", &format!("up to revision {last}, recorded at ")]);
     let (found, said) = restored(&up, &url, &early.to_string());
     assert_eq!(found, with_lease);
-    says(&said, &[&format!("up to revision {early}, ")]);
+    assert_contains_all(&said, &[&format!("up to revision {early}, ")]);
 }
 
 #[test]
@@ -167,14 +170,14 @@ fn gaps_in_the_change_log_are_reported() {
     let late = put(&up, "late");
     up.run();
     wait_recorded(&store, late);
-    let said = ends(&restore(&up, &url, &["--at", &between]), 3);
-    says(&said, &["the recorder was down or delayed", &format!("revisions {late} to {late}")]);
+    let said = assert_exit_code(&restore(&up, &url, &["--at", &between]), 3);
+    assert_contains_all(&said, &["the recorder was down or delayed", &format!("revisions {late} to {late}")]);
     assert_eq!(restored(&up, &url, &late.to_string()).0.len(), 2);
 
     // Revisions that are compacted while the recorder is down cannot be recorded.
     up.kill();
     let (lost, compacted) = (put(&up, "lost"), put(&up, "compacted"));
-    ask(&up, async |client| {
+    with_client(&up, async |client| {
         client.compact(compacted, Some(CompactionOptions::new().with_physical())).await.unwrap()
     });
     up.run();
@@ -185,14 +188,17 @@ fn gaps_in_the_change_log_are_reported() {
     assert_eq!(manifests(&store).len(), 2, "the change log continues from a new backup");
     let end = put(&up, "end");
     wait_recorded(&store, end);
-    let said = ends(&restore(&up, &url, &["--at", &lost.to_string()]), 3);
-    says(&said, &[&format!("the change log has a gap between revisions {late} and {end}"), "--nearest"]);
+    let said = assert_exit_code(&restore(&up, &url, &["--at", &lost.to_string()]), 3);
+    assert_contains_all(
+        &said,
+        &[&format!("the change log has a gap between revisions {late} and {end}"), "--nearest"],
+    );
     let said =
         succeeds(&restore(&Up::prepare(&up.binary, 3), &url, &["--at", &lost.to_string(), "--nearest"]));
-    says(&said, &[&format!("up to revision {late}"), "nearest earlier point"]);
+    assert_contains_all(&said, &[&format!("up to revision {late}"), "nearest earlier point"]);
     assert_eq!(restored(&up, &url, "latest").0.len(), 5);
-    says(
-        &ends(&restore(&up, &url, &["--at", "4711"]), 3),
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, &url, &["--at", "4711"]), 3),
         &[&format!("nothing was recorded after revision {end}")],
     );
 
@@ -203,5 +209,5 @@ fn gaps_in_the_change_log_are_reported() {
     bytes[2] ^= 1;
     fs::write(&file, bytes).unwrap();
     let new = Up::prepare(&up.binary, 3);
-    says(&ends(&restore(&new, &url, &[]), 1), &["is damaged", "SHA-256"]);
+    assert_contains_all(&assert_exit_code(&restore(&new, &url, &[]), 1), &["is damaged", "SHA-256"]);
 }

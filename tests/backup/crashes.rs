@@ -10,7 +10,7 @@ use quorate_backup::layout::BackupLocation;
 use quorate_plan::version::Minor;
 use quorate_util::files;
 
-use super::{ask, fill, manifests, put, retention::aged};
+use super::{fill, manifests, put, retention::backdated_copy, with_client};
 use crate::{
     common::{SECONDS, etcd::binary, up::Up},
     formats::keys,
@@ -20,7 +20,7 @@ use crate::{
 fn backed_up(store: &Path) -> (Up, BackupLocation) {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    ask(&up, fill);
+    with_client(&up, fill);
     up.succeed(&["backup", "--to", store.to_str().unwrap()]);
     (up, manifests(store).remove(0).0)
 }
@@ -37,7 +37,7 @@ fn kill_at(up: &Up, arguments: &[&str], call: &str, path: Option<&str>) {
         &format!("--inject=/^{call}:signal=KILL"),
     ]);
     strace.args(path.map(|path| format!("--trace-path={path}")));
-    let output = strace.arg(&up.program).args(arguments).arg("--dir").arg(up.dir()).output().unwrap();
+    let output = strace.arg(&up.quorate).args(arguments).arg("--dir").arg(up.dir()).output().unwrap();
     assert_eq!(output.status.signal(), Some(9), "{call} {path:?}: {output:?}");
 }
 
@@ -48,20 +48,20 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     let back_up = ["backup", "--to", store.path().to_str().unwrap()];
     // The timeline's directory also holds marks, whose names do not start with a year.
     let folders = || {
-        let names = files::names(first.life().as_ref()).unwrap().into_iter();
+        let names = files::names(first.timeline_dir().as_ref()).unwrap().into_iter();
         names.filter(|name| name.starts_with("20")).collect::<Vec<_>>()
     };
     let newest =
-        || BackupLocation::of_folder(&format!("{}/{}", first.life(), folders().pop().unwrap())).unwrap();
+        || BackupLocation::of_dir(&format!("{}/{}", first.timeline_dir(), folders().pop().unwrap())).unwrap();
 
-    let old = aged(&first, 1);
+    let old = backdated_copy(&first, 1);
     kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
     assert_eq!(files::names(old.folder.as_ref()).unwrap(), ["snapshot.db"], "retention");
     // Kill during the upload.
     kill_at(&up, &back_up, "rename", None);
-    aged(&newest(), 2);
+    backdated_copy(&newest(), 2);
     // A kill between the snapshot and the manifest leaves this state. No system call identifies that moment.
-    fs::remove_file(aged(&first, 3).manifest()).unwrap();
+    fs::remove_file(backdated_copy(&first, 3).manifest()).unwrap();
     assert_eq!((manifests(store.path()).len(), folders().len()), (2, 6));
     up.succeed(&back_up);
     assert_eq!((manifests(store.path()).len(), folders().len()), (3, 4), "{:?}", folders());
@@ -72,9 +72,9 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
 fn a_killed_restore_leaves_the_old_data_or_the_new() {
     let store = tempfile::tempdir().unwrap();
     let (mut up, place) = backed_up(store.path());
-    let new = ask(&up, keys::all);
+    let new = with_client(&up, keys::all);
     put(&up, "later");
-    let old = ask(&up, keys::all);
+    let old = with_client(&up, keys::all);
     let (etcd, port) = (up.binary.path.display().to_string(), up.port.to_string());
     let restore =
         ["restore", "--yes", "--from", store.path().to_str().unwrap(), "--etcd", &etcd, "--port", &port];
@@ -87,7 +87,7 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
     kill_at(&up, &restore, "rename", Some(&made));
     up.run();
     up.wait_ready(3);
-    assert_eq!(ask(&up, keys::all), old);
+    assert_eq!(with_client(&up, keys::all), old);
 
     // Kill after the commit, when the new members are in place but their record is not. Then kill `up` while
     // the other members join.
@@ -101,5 +101,5 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
     }
     up.run();
     up.wait_ready(3);
-    assert_eq!(ask(&up, keys::all), new);
+    assert_eq!(with_client(&up, keys::all), new);
 }

@@ -42,7 +42,7 @@ fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<EtcdBinaries>) 
 fn a_backup_waits_for_a_frozen_member() {
     let folder = tempfile::tempdir().unwrap();
     let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
-    let job = job(&store, folder.path(), Some(EtcdBinaries::beside(&binary(Minor::V3_6).path).unwrap()));
+    let job = job(&store, folder.path(), Some(EtcdBinaries::locate(&binary(Minor::V3_6).path).unwrap()));
     etcd.freeze();
     let outcome = thread::scope(|scope| {
         scope.spawn(|| {

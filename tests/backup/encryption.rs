@@ -13,14 +13,13 @@ use quorate_plan::version::Minor;
 use serde_json::Value;
 
 use super::{
-    ask,
     continuous::{log, wait_recorded},
     manifests, restore,
-    retention::aged,
-    succeeds,
+    retention::backdated_copy,
+    succeeds, with_client,
 };
 use crate::{
-    bad_input::{ends, says, wait_for},
+    bad_input::{assert_contains_all, assert_exit_code, wait_for},
     common::{
         SECONDS,
         etcd::{binary, wait_until},
@@ -75,7 +74,7 @@ fn policy(store: &Path, more: &str) -> String {
 }
 
 fn write(up: &Up, key: &str, value: &str) -> i64 {
-    ask(up, async |client| client.put(key, value, None).await.unwrap().header().unwrap().revision())
+    with_client(up, async |client| client.put(key, value, None).await.unwrap().header().unwrap().revision())
 }
 
 /// Does something that restarts the recorder, and waits until the new recorder has caught up.
@@ -98,7 +97,7 @@ fn restored(up: &Up, from: &str, flags: &[&str]) -> Vec<keys::Key> {
     succeeds(&restore(&new, from, flags));
     new.run();
     new.wait("a member is serving", SECONDS(90), |status| status.ready_members > 0);
-    ask(&new, keys::all)
+    with_client(&new, keys::all)
 }
 
 #[test]
@@ -112,13 +111,13 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let plain = write(&up, "public", "readable");
     configure(&mut up, &policy(&store, "compression: none"));
     wait_recorded(&store, plain);
-    let while_plain = ask(&up, keys::all);
+    let while_plain = with_client(&up, keys::all);
 
     // A log of encrypted segments continues a plain backup, also after a restart.
     let recipients = format!("encryption: {{recipients: [{}, {}]}}", first.recipient, second.recipient);
     configure(&mut up, &policy(&store, &recipients));
     let hidden = write(&up, SECRET, SECRET);
-    let (early, at_first) = (ask(&up, keys::all), {
+    let (early, at_first) = (with_client(&up, keys::all), {
         std::thread::sleep(SECONDS(1));
         Timestamp::now().to_string()
     });
@@ -136,23 +135,23 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
         for (flags, cause) in
             [(&[][..], "no private key was given"), (&["--identity", &stranger.file], "other keys")]
         {
-            let said = ends(&restore(up, url, &[&["--yes", "--nearest"], flags].concat()), 3);
+            let said = assert_exit_code(&restore(up, url, &[&["--yes", "--nearest"], flags].concat()), 3);
             assert!(said.contains(cause) && !said.contains("damaged"), "{said}");
             let output = up.command(&[&["backup", "verify"], flags].concat());
-            says(&ends(&output, 3), &["a private key is missing or wrong"]);
+            assert_contains_all(&assert_exit_code(&output, 3), &["a private key is missing or wrong"]);
             assert!(!String::from_utf8_lossy(&output.stdout).contains("FAILED"), "{output:?}");
         }
     };
     refuses_without_key(&up);
 
     // Every backup is encrypted and verified, whichever store it goes to.
-    says(&up.succeed(&["backup", "--to", other.to_str().unwrap()]), &["verified  yes"]);
+    assert_contains_all(&up.succeed(&["backup", "--to", other.to_str().unwrap()]), &["verified  yes"]);
     assert_eq!(containing(&other, SECRET), [] as [PathBuf; 0]);
     configure(&mut up, &policy(&store, &format!("compression: zstd, {recipients}")));
-    says(&up.succeed(&["backup"]), &["verified  yes"]);
+    assert_contains_all(&up.succeed(&["backup"]), &["verified  yes"]);
     let (place, manifest) = manifests(&store).pop().unwrap();
     assert_eq!(manifest.hash_kv, None, "a hash would confirm a guess of the data");
-    says(&up.succeed(&["backup", "list"]), &["ENCODING", "plain", "zstd+age", "restorable"]);
+    assert_contains_all(&up.succeed(&["backup", "list"]), &["ENCODING", "plain", "zstd+age", "restorable"]);
     up.wait("the store check finds the backup", SECONDS(60), |status| {
         let newest = status.backup.as_ref().filter(|backup| backup.place == place.folder);
         status.is("BackedUp") && newest.is_some_and(|backup| backup.restorable.is_some())
@@ -167,8 +166,8 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     succeeds(&by_hand.arg(up.binary.path.with_file_name("etcdutl")).current_dir(&dir).output().unwrap());
     assert!(!containing(&dir.path().join("by-hand/member/snap"), SECRET).is_empty());
     assert!(manifest.size < fs::metadata(dir.path().join("by-hand.db")).unwrap().len() / 2);
-    says(&ends(&restore(&up, &snapshot, &[]), 3), &["no private key was given"]);
-    assert_eq!(restored(&up, &snapshot, &["--identity", &first.file]), ask(&up, keys::all));
+    assert_contains_all(&assert_exit_code(&restore(&up, &snapshot, &[]), 3), &["no private key was given"]);
+    assert_eq!(restored(&up, &snapshot, &["--identity", &first.file]), with_client(&up, keys::all));
 
     // After encryption is turned off, the same timeline continues.
     write(&up, "encrypted", "");
@@ -176,13 +175,13 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let last = write(&up, "compressed", "");
     configure(&mut up, &policy(&store, ""));
     wait_recorded(&store, last);
-    assert!(manifests(&store).len() == 2 && log(&store).iter().all(|name| name.life == place.life()));
+    assert!(manifests(&store).len() == 2 && log(&store).iter().all(|name| name.life == place.timeline_dir()));
     assert_eq!(
         restored(&up, url, &["--identity", &stranger.file, "--identity", &first.file]),
-        ask(&up, keys::all)
+        with_client(&up, keys::all)
     );
     let report = up.succeed(&["backup", "verify", "--identity", &first.file]);
-    says(&report, &[&format!("{plain}-{}", hidden + 1), &format!("{}-{last}", hidden + 2)]);
+    assert_contains_all(&report, &[&format!("{plain}-{}", hidden + 1), &format!("{}-{last}", hidden + 2)]);
     assert_eq!(report.lines().filter(|line| line.ends_with("ok")).count(), 4, "{report}");
 
     // Damage is called damage, and the older backup with the log takes over.
@@ -192,16 +191,19 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
         damaged[40] ^= 1;
         fs::write(&file, damaged).unwrap();
         let output = up.command(&["backup", "verify", "--identity", &first.file]);
-        ends(&output, 1);
-        says(&String::from_utf8_lossy(&output.stdout), &["FAILED", &format!("{file} is damaged")]);
+        assert_exit_code(&output, 1);
+        assert_contains_all(
+            &String::from_utf8_lossy(&output.stdout),
+            &["FAILED", &format!("{file} is damaged")],
+        );
         let said = succeeds(&restore(&Up::prepare(&up.binary, 3), url, &["--identity", &first.file]));
-        says(&said, &["because it is damaged", &format!("up to revision {last}")]);
+        assert_contains_all(&said, &["because it is damaged", &format!("up to revision {last}")]);
         fs::write(&file, intact).unwrap();
     }
 
     // Retention needs no key, and leaves nothing of an encrypted backup.
-    let old = aged(&manifests(&other).remove(0).0, 1);
-    says(
+    let old = backdated_copy(&manifests(&other).remove(0).0, 1);
+    assert_contains_all(
         &up.succeed(&["backup", "--to", other.to_str().unwrap(), "--keep", "1d"]),
         &["1 older than 1d deleted"],
     );
@@ -209,20 +211,26 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
 
     // A private key in the wrong place is refused without being repeated.
     let private = first.private();
-    let said = ends(&restore(&up, url, &["--identity", &private]), 3);
+    let said = assert_exit_code(&restore(&up, url, &["--identity", &private]), 3);
     assert!(said.contains("not the key itself") && !said.contains(&private), "{said}");
     up.write_manifest(&format!(
         "{{size: 3, {}}}",
         policy(&store, &format!("encryption: {{recipients: [{private}]}}"))
     ));
-    let said = ends(&up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]), 3);
+    let said = assert_exit_code(
+        &up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]),
+        3,
+    );
     assert!(said.contains("never put the private key") && !said.contains(&private), "{said}");
     let mut mistyped = first.recipient.clone().into_bytes();
     mistyped[20] = if mistyped[20] == b'q' { b'p' } else { b'q' };
     let mistyped = format!("encryption: {{recipients: [{}]}}", String::from_utf8(mistyped).unwrap());
     up.write_manifest(&format!("{{size: 3, {}}}", policy(&store, &mistyped)));
-    says(
-        &ends(&up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]), 3),
+    assert_contains_all(
+        &assert_exit_code(
+            &up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]),
+            3,
+        ),
         &["checksum"],
     );
     assert!(!up.log().contains(&private));
@@ -263,7 +271,7 @@ fn total_loss(minor: Minor) {
     up.wait_ready(3);
     wait_for(&up, "AuthReady", "True", &[]);
     wait_for(&up, "Recording", "True", &[]);
-    says(&up.succeed(&["backup"]), &["verified  yes"]);
+    assert_contains_all(&up.succeed(&["backup"]), &["verified  yes"]);
     let revision = write(&up, "key", SECRET);
     write(&up, "key", "last");
     up.interrupt();
@@ -281,7 +289,7 @@ fn total_loss(minor: Minor) {
     });
     assert_eq!(value, b"last", "with the certificate and the CA of the lost cluster");
     assert_eq!(ensure_password(&ClusterDir::new(new.dir())).unwrap(), password);
-    says(&new.log(), &["taken from the backup: peer CA, client CA, admin password"]);
+    assert_contains_all(&new.log(), &["taken from the backup: peer CA, client CA, admin password"]);
     let state = ["record.yaml", "status.yaml"].map(|name| fs::read_to_string(new.dir().join(name)).unwrap());
     assert!(!(state.concat() + &new.log()).contains(&key.private()));
     let timeline = up.status().cluster_id.unwrap();
@@ -309,10 +317,10 @@ fn total_loss(minor: Minor) {
             None,
             "a copy must not trust the same certificates"
         );
-        let programs = EtcdBinaries::beside(&up.binary.path).unwrap();
+        let programs = EtcdBinaries::locate(&up.binary.path).unwrap();
         let past = PastState::open(&origin, &programs, dir.path(), &|_, _, _| {}).await.unwrap();
         assert_eq!(past.revision(), revision);
         assert_eq!(past.client().current_hash_kv().await.unwrap().0, revision, "only root may ask for this");
-        past.end().await.unwrap();
+        past.stop().await.unwrap();
     });
 }

@@ -42,7 +42,7 @@ pub fn client(etcd: &Etcd) -> MemberClient {
 pub struct History {
     pub dir: TempDir,
     pub minor: Minor,
-    pub place: BackupLocation,
+    pub location: BackupLocation,
     pub revision: i64,
     pub keys: Keys,
 }
@@ -66,7 +66,7 @@ impl History {
             cluster_id,
             time,
         );
-        let mut history = Self { dir, minor, place, revision: 1, keys: Keys::new() };
+        let mut history = Self { dir, minor, location: place, revision: 1, keys: Keys::new() };
         history.apply(&changes);
         runtime.block_on(async {
             for &(id, ttl) in leases {
@@ -81,8 +81,8 @@ impl History {
             "format": 1, "time": time, "sha256": sum.of_all(), "size": bytes.len(), "revision": 2,
             "highestRevision": 2, "etcdVersion": binary(minor).version, "clusterId": cluster_id, "verified": time,
         });
-        fs::write(absolute(&history.place.manifest()), manifest.to_string()).unwrap();
-        fs::create_dir(absolute(&SegmentName::folder(history.place.life()))).unwrap();
+        fs::write(absolute(&history.location.manifest()), manifest.to_string()).unwrap();
+        fs::create_dir(absolute(&SegmentName::dir(history.location.timeline_dir()))).unwrap();
         history
     }
 
@@ -91,12 +91,12 @@ impl History {
     }
 
     pub fn snapshot(&self) -> PathBuf {
-        absolute(&self.place.snapshot())
+        absolute(&self.location.snapshot())
     }
 
     /// Appends a segment with these revisions, and the TTLs of these leases.
     pub fn record(&mut self, leases: &[(i64, i64)], revisions: impl IntoIterator<Item = Vec<Change>>) {
-        let (first, start) = (self.revision + 1, self.place.time.as_millisecond());
+        let (first, start) = (self.revision + 1, self.location.time.as_millisecond());
         let revisions = revisions.into_iter().map(|changes| {
             self.apply(&changes);
             Revision { revision: self.revision, time: start + self.revision, changes, late: false }
@@ -104,7 +104,8 @@ impl History {
         let leases = leases.iter().map(|&(id, time)| Lease { id, time }).collect();
         let segment = Segment { revisions: revisions.collect(), leases };
         let time = Timestamp::from_millisecond(start + self.revision).unwrap();
-        let name = SegmentName { life: self.place.life().into(), first, last: self.revision, time };
+        let name =
+            SegmentName { life: self.location.timeline_dir().into(), first, last: self.revision, time };
         fs::write(absolute(&name.key()), segment.write()).unwrap();
     }
 
@@ -154,8 +155,8 @@ pub fn restore(
     let (url, at) = (from.display().to_string(), at.map(RecoveryTarget::Revision));
     let source = Source { own: "_/demo".into(), url, cluster: None, at, seen: None };
     let (programs, name) =
-        (EtcdBinaries::beside(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
-    let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.folder };
+        (EtcdBinaries::locate(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
+    let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.dir };
     runtime().block_on(async {
         Origin::find(&source, &[]).await?.restore(&programs, &seed, None, on_progress).await
     })

@@ -39,7 +39,7 @@ fn a_member_bootstraps_from_a_backup() {
     guard.assignment.restores = Some(source);
     let forming = admission(ClusterState::New, std::slice::from_ref(&guard));
     guard.start();
-    assert_eq!(guard.tell(&forming).0, 200);
+    assert_eq!(guard.request_start(&forming).0, 200);
     let says = |guard: &Guard, words: &str| {
         let why = || guard.state().and_then(|state| state.why).unwrap_or_default();
         wait_until(words, || why().contains(words));
@@ -65,7 +65,7 @@ fn a_member_bootstraps_from_a_backup() {
     assert_eq!(held(&guard), before);
     assert!(!guard.volume.join(".restore").exists());
     let restored = guard.state().unwrap().restored.unwrap();
-    crate::bad_input::says(&restored, &[&url, "revision: 8400000000", "leases: 1 restored"]);
+    crate::bad_input::assert_contains_all(&restored, &[&url, "revision: 8400000000", "leases: 1 restored"]);
 
     // After the restore, the member restarts on its own data and does not read the backup again.
     guard.stop();

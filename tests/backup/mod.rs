@@ -30,7 +30,7 @@ use quorate_backup::layout::{BackupLocation, Manifest};
 use quorate_plan::version::Minor;
 
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{SECONDS, etcd::binary, in_process::runtime, up::Up},
     formats::keys,
 };
@@ -46,13 +46,13 @@ async fn fill(client: &mut Client) {
 }
 
 /// Runs an operation with a client of the cluster.
-fn ask<T>(up: &Up, question: impl AsyncFnOnce(&mut Client) -> T) -> T {
+fn with_client<T>(up: &Up, question: impl AsyncFnOnce(&mut Client) -> T) -> T {
     runtime().block_on(async { question(&mut keys::client(&up.dir()).await).await })
 }
 
 /// Writes a key and returns its revision.
 fn put(up: &Up, key: &str) -> i64 {
-    ask(up, async |client| client.put(key, "", None).await.unwrap().header().unwrap().revision())
+    with_client(up, async |client| client.put(key, "", None).await.unwrap().header().unwrap().revision())
 }
 
 /// Writes the manifest of a three-member cluster with these additional spec fields.
@@ -73,7 +73,7 @@ fn restored(up: &Up, from: &str, at: &str) -> (Vec<keys::Key>, String) {
     let said = succeeds(&restore(&new, from, &["--at", at]));
     new.run();
     new.wait("a member is serving", SECONDS(90), |status| status.ready_members > 0);
-    (ask(&new, keys::all), said)
+    (with_client(&new, keys::all), said)
 }
 
 /// Returns the backup manifests under a directory with their locations, oldest first.
@@ -107,7 +107,10 @@ fn reports_are_available_as_json(up: &Up, url: &str) {
     let json = |arguments: &[&str]| -> serde_json::Value {
         serde_json::from_str(&up.succeed(&[arguments, &["--store", url, "-o", "json"]].concat())).unwrap()
     };
-    says(&ends(&up.command(&["backup", "--store", url, "--timeout", "0"]), 5), &["was canceled"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["backup", "--store", url, "--timeout", "0"]), 5),
+        &["was canceled"],
+    );
     let taken = json(&["backup", "--timeout", "5m"]);
     let listed = json(&["backup", "list"]);
     let (backup, range) = (&listed["backups"][0], &listed["ranges"][0]);
@@ -142,7 +145,7 @@ fn back_up_and_restore(minor: Minor) {
     let store = tempfile::tempdir().unwrap();
     let url = store.path().join("some where").display().to_string();
     let said = up.succeed(&["backup", "--to", &url]);
-    says(&said, &["verified  yes", &url]);
+    assert_contains_all(&said, &["verified  yes", &url]);
     let [(place, manifest)] = &manifests(store.path())[..] else { panic!("{said}") };
     assert_eq!(place.time, manifest.time);
     assert_eq!(Some(manifest.cluster_id.to_string()), up.status().cluster_id);
@@ -152,12 +155,18 @@ fn back_up_and_restore(minor: Minor) {
     );
     let data = fs::read(format!("/{}", place.snapshot())).unwrap();
     assert_eq!(data.len() as u64, manifest.size);
-    says(&up.succeed(&["backup", "list", "--from", &url]), &["demo", &manifest.revision.to_string(), "yes"]);
-    says(&up.succeed(&["backup", "list", "--from", &format!("file://{url}/_/demo")]), &["yes"]);
+    assert_contains_all(
+        &up.succeed(&["backup", "list", "--from", &url]),
+        &["demo", &manifest.revision.to_string(), "yes"],
+    );
+    assert_contains_all(
+        &up.succeed(&["backup", "list", "--from", &format!("file://{url}/_/demo")]),
+        &["yes"],
+    );
 
     let mut new = Up::prepare(&binary(minor), 3);
     let said = succeeds(&restore(&new, &url, &[]));
-    says(&said, &["NOSPACE", "leases    1 restored", "0000000000000abc", "quorate up"]);
+    assert_contains_all(&said, &["NOSPACE", "leases    1 restored", "0000000000000abc", "quorate up"]);
     new.run();
     new.wait_ready(3);
     reports_are_available_as_json(&new, &format!("{url}/../other"));

@@ -10,12 +10,12 @@ use std::{
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
-use super::{ask, fill, put, restore, succeeds, with};
+use super::{fill, put, restore, succeeds, with, with_client};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{
         etcd::binary,
-        in_process::{folders, runtime},
+        in_process::{member_dirs, runtime},
         up::{Up, processes_below},
     },
     formats::keys,
@@ -54,41 +54,50 @@ fn a_cluster_is_recovered_from_its_last_member() {
         fill(&mut client).await;
         keys::all(&mut client).await
     });
-    says(&ends(&recover(&up, &["--yes"]), 1), &["another `quorate up` is already running in"]);
+    assert_contains_all(
+        &assert_exit_code(&recover(&up, &["--yes"]), 1),
+        &["another `quorate up` is already running in"],
+    );
     up.kill();
-    says(&ends(&recover(&up, &["--yes"]), 3), &["cluster demo: it still has a quorum", "`quorate backup`"]);
+    assert_contains_all(
+        &assert_exit_code(&recover(&up, &["--yes"]), 3),
+        &["cluster demo: it still has a quorum", "`quorate backup`"],
+    );
     // Remove the stale status of the killed `up`.
     fs::remove_file(up.dir().join("status.yaml")).unwrap();
     up.run();
     up.wait_ready(3);
     let names = up.names();
     assert_eq!(up.interrupt(), Some(0));
-    says(
-        &ends(&recover(&up, &["--yes"]), 3),
+    assert_contains_all(
+        &assert_exit_code(&recover(&up, &["--yes"]), 3),
         &["3 of 3 members still have their data", "start them with `quorate up`"],
     );
 
     up.delete_data(&names[0]);
     fs::remove_dir_all(up.member_dir(&names[1])).unwrap();
-    let old = folders(&up.dir());
-    let said = ends(&recover(&up, &[]), 3);
-    says(
+    let old = member_dirs(&up.dir());
+    let said = assert_exit_code(&recover(&up, &[]), 3);
+    assert_contains_all(
         &said,
         &[&names[0], "1 unknown (member directory missing)", &format!("{} (revision ", names[2]), "--yes"],
     );
-    says(
-        &ends(&recover(&up, &["--yes", "--member", &names[0]]), 4),
+    assert_contains_all(
+        &assert_exit_code(&recover(&up, &["--yes", "--member", &names[0]]), 4),
         &[&names[0], "no member with that name has usable data"],
     );
-    says(&ends(&recover(&up, &["--yes", "--timeout", "0s"]), 5), &["data was not changed"]);
+    assert_contains_all(
+        &assert_exit_code(&recover(&up, &["--yes", "--timeout", "0s"]), 5),
+        &["data was not changed"],
+    );
     killed(&up, &names[2]);
-    assert_eq!(folders(&up.dir()), old, "no data was changed");
+    assert_eq!(member_dirs(&up.dir()), old, "no data was changed");
     let said = succeeds(&recover(&up, &["--yes"]));
-    says(&said, &[&format!("the data of member {}", names[2]), "old data  moved to"]);
+    assert_contains_all(&said, &[&format!("the data of member {}", names[2]), "old data  moved to"]);
     assert_eq!(processes_below(&up.dir()), [0; 0], "no etcd process is left");
     up.run();
     up.wait_ready(3);
-    assert!(ask(&up, keys::all) == before);
+    assert!(with_client(&up, keys::all) == before);
 
     // A new cluster can be restored from that data directory, as from the data directory of any etcd.
     let kept = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
@@ -97,11 +106,14 @@ fn a_cluster_is_recovered_from_its_last_member() {
     succeeds(&restore(&new, data.to_str().unwrap(), &[]));
     new.run();
     new.wait_ready(3);
-    assert!(ask(&new, keys::all) == before);
+    assert!(with_client(&new, keys::all) == before);
 
     let survivor = up.names().remove(0);
-    let said = ends(&restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]), 1);
-    says(&said, &["etcd is still running on", &survivor, "stop it first"]);
+    let said = assert_exit_code(
+        &restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]),
+        1,
+    );
+    assert_contains_all(&said, &["etcd is still running on", &survivor, "stop it first"]);
     assert!(Path::new(&new.dir()).join("members").exists());
 }
 
@@ -115,7 +127,7 @@ fn writes_that_are_only_in_the_survivors_wal_are_recovered() {
         up.wait_ready(3);
         up.kill();
         (0..20).for_each(|number| _ = put(&up, &format!("key-{number:02}")));
-        let before = ask(&up, keys::all);
+        let before = with_client(&up, keys::all);
         // The next entry records in the log that the earlier entries are committed.
         put(&up, "last");
         up.names().iter().for_each(|name| up.signal_member(name, Signal::KILL));
@@ -123,6 +135,6 @@ fn writes_that_are_only_in_the_survivors_wal_are_recovered() {
         succeeds(&recover(&up, &["--yes"]));
         up.run();
         up.wait_ready(3);
-        assert!(ask(&up, keys::all).starts_with(&before), "{minor}");
+        assert!(with_client(&up, keys::all).starts_with(&before), "{minor}");
     }
 }

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::history::{History, client, delete, files_below, put, restore};
 use crate::{
-    bad_input::{Mounted, says},
+    bad_input::{Mounted, assert_contains_all},
     common::{
         SECONDS,
         etcd::{Etcd, binary, freeze, wait_until},
@@ -134,9 +134,9 @@ fn a_replay_that_would_fill_the_disk_is_refused() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
     history.record(&[], [vec![put("second", 0)]]);
     let seed = history.seed();
-    let _mounted = Mounted::new(&seed.folder, "size=100m");
+    let _mounted = Mounted::new(&seed.dir, "size=100m");
     let error = restore(&history.store(), None, Minor::V3_6, &seed, &|_, _, _| {}).unwrap_err();
-    says(&error.to_string(), &["not enough space in", seed.folder.to_str().unwrap()]);
+    assert_contains_all(&error.to_string(), &["not enough space in", seed.dir.to_str().unwrap()]);
 }
 
 #[test]
@@ -146,8 +146,11 @@ fn a_snapshot_of_a_newer_etcd_is_refused() {
         for minor in [Minor::V3_5, Minor::V3_6] {
             let seed = history.seed();
             let error = restore(&from, None, minor, &seed, &|_, _, _| {}).unwrap_err().to_string();
-            says(&error, &["written by etcd 3.7", &format!("newer than etcd {minor}"), "spec.version"]);
-            assert!(!seed.folder.join("data").exists());
+            assert_contains_all(
+                &error,
+                &["written by etcd 3.7", &format!("newer than etcd {minor}"), "spec.version"],
+            );
+            assert!(!seed.dir.join("data").exists());
         }
     }
     let older = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);

@@ -7,12 +7,11 @@ use quorate_plan::{status::ClusterStatus, version::Minor};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{
-    ask,
     continuous::{log, marks, policy, recorded, wait_recorded},
-    manifests, put, restore, restored, serve, succeeds, with,
+    manifests, put, restore, restored, serve, succeeds, with, with_client,
 };
 use crate::{
-    bad_input::{ends, says, wait_for},
+    bad_input::{assert_contains_all, assert_exit_code, wait_for},
     common::{
         HANG_TIMEOUT,
         etcd::{binary, wait_until},
@@ -44,7 +43,7 @@ fn the_change_log_is_flushed_before_the_members_stop() {
     wait_for(&up, "Recording", "False", &["the cluster is asleep"]);
     assert_eq!((&*reason("False"), recorded()), ("Asleep", Some(revision)));
     up.wait("the status has the range", HANG_TIMEOUT, |status| restorable_until(status) == Some(revision));
-    says(&up.succeed(&["status"]), &["RESTORABLE FROM", &format!("1-{revision}")]);
+    assert_contains_all(&up.succeed(&["status"]), &["RESTORABLE FROM", &format!("1-{revision}")]);
     with(&up, &policy(store.path()));
     reason("True");
 
@@ -73,7 +72,7 @@ fn a_store_that_loses_data_is_noticed() {
     wait_until("a new base backup is verified", || {
         store.exists() && manifests(&store).first().is_some_and(|(_, manifest)| manifest.verified.is_some())
     });
-    assert_eq!(restored(&up, &url, "latest").0, ask(&up, keys::all));
+    assert_eq!(restored(&up, &url, "latest").0, with_client(&up, keys::all));
 
     // Without a recorder, the status reports the loss until the next backup.
     with(&up, &policy(&store).replace(", continuous: true", ""));
@@ -92,26 +91,32 @@ fn a_damaged_backup_is_passed_over_only_if_the_log_makes_up_for_it() {
     put(&up, "first");
     up.succeed(&["backup"]);
     put(&up, "second");
-    let before = ask(&up, keys::all);
+    let before = with_client(&up, keys::all);
     assert_eq!(up.interrupt(), Some(0));
     let (newest, _) = manifests(store.path()).pop().unwrap();
     let bytes = fs::read(newest.snapshot()).unwrap();
 
     fs::write(newest.snapshot(), &bytes[..100]).unwrap();
-    says(&up.succeed(&["backup", "list"]), &["DAMAGED"]);
-    says(&ends(&restore(&up, &url, &[]), 3), &["will be REPLACED", "because it is damaged"]);
+    assert_contains_all(&up.succeed(&["backup", "list"]), &["DAMAGED"]);
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, &url, &[]), 3),
+        &["will be REPLACED", "because it is damaged"],
+    );
     // This damage shows only once the snapshot has been downloaded.
     let mut flipped = bytes;
     flipped[5000] ^= 1;
     fs::write(newest.snapshot(), flipped).unwrap();
     let (found, said) = restored(&up, &url, "latest");
     assert_eq!(found, before);
-    says(&said, &["because it is damaged", "plus the change log"]);
+    assert_contains_all(&said, &["because it is damaged", "plus the change log"]);
 
-    fs::remove_dir_all(format!("{}/log", newest.life())).unwrap();
+    fs::remove_dir_all(format!("{}/log", newest.timeline_dir())).unwrap();
     let new = Up::prepare(&up.binary, 3);
-    says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db is damaged", "--nearest"]);
-    says(&succeeds(&restore(&new, &url, &["--nearest"])), &["nearest earlier point"]);
+    assert_contains_all(
+        &assert_exit_code(&restore(&new, &url, &[]), 1),
+        &["snapshot.db is damaged", "--nearest"],
+    );
+    assert_contains_all(&succeeds(&restore(&new, &url, &["--nearest"])), &["nearest earlier point"]);
 }
 
 #[test]
@@ -121,7 +126,7 @@ fn a_point_between_backups_and_a_later_etcd_version_are_refused() {
     let store = tempfile::tempdir().unwrap();
     let url = store.path().to_str().unwrap();
     let back_up = || up.succeed(&["backup", "--to", url, "--skip-verification"]);
-    let prompt = |flags: &[&str]| ends(&restore(&up, url, flags), 3);
+    let prompt = |flags: &[&str]| assert_exit_code(&restore(&up, url, flags), 3);
     put(&up, "first");
     back_up();
     let idle = Timestamp::now().to_string();
@@ -129,19 +134,34 @@ fn a_point_between_backups_and_a_later_etcd_version_are_refused() {
     let (between, busy) = (put(&up, "second").to_string(), Timestamp::now().to_string());
     put(&up, "third");
     back_up();
-    says(&prompt(&["--at", &idle]), &["will be REPLACED", "the store has a newer backup, of revision 4"]);
+    assert_contains_all(
+        &prompt(&["--at", &idle]),
+        &["will be REPLACED", "the store has a newer backup, of revision 4"],
+    );
     for at in [&between, &busy] {
-        says(&prompt(&["--at", at]), &["is in a gap", "to restore revision 2 of", "--nearest"]);
-        says(&prompt(&["--at", at, "--nearest"]), &["will be REPLACED", "nearest earlier point"]);
+        assert_contains_all(
+            &prompt(&["--at", at]),
+            &["is in a gap", "to restore revision 2 of", "--nearest"],
+        );
+        assert_contains_all(
+            &prompt(&["--at", at, "--nearest"]),
+            &["will be REPLACED", "nearest earlier point"],
+        );
     }
     // A Unix time is no revision, and the present is later than the last backup.
     for at in ["1798270395", "-1ms"] {
-        says(&prompt(&["--at", at]), &["cannot be reached: nothing was recorded after revision 4"]);
+        assert_contains_all(
+            &prompt(&["--at", at]),
+            &["cannot be reached: nothing was recorded after revision 4"],
+        );
     }
-    says(&up.succeed(&["backup", "list", "--from", url]), &["restorable", "gap", "no parent"]);
+    assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["restorable", "gap", "no parent"]);
 
     let older = Up::prepare(&binary(Minor::V3_5), 3);
-    says(&ends(&restore(&older, url, &[]), 3), &[&format!("set spec.version to {}", up.binary.version)]);
+    assert_contains_all(
+        &assert_exit_code(&restore(&older, url, &[]), 3),
+        &[&format!("set spec.version to {}", up.binary.version)],
+    );
 }
 
 #[test]
@@ -155,8 +175,11 @@ fn a_time_at_which_the_recorder_was_suspended_is_refused() {
     std::thread::sleep(Duration::from_secs(4));
     signal(Signal::CONT);
     wait_recorded(store.path(), revisions[1]);
-    let said = ends(&restore(&up, &url, &["--yes", "--at", &moment]), 3);
-    says(&said, &["was down or delayed", &format!("revisions {} to {}", revisions[0], revisions[1])]);
+    let said = assert_exit_code(&restore(&up, &url, &["--yes", "--at", &moment]), 3);
+    assert_contains_all(
+        &said,
+        &["was down or delayed", &format!("revisions {} to {}", revisions[0], revisions[1])],
+    );
 }
 
 #[test]
@@ -175,5 +198,8 @@ fn recover_advises_a_restore_when_the_change_log_is_ahead_of_the_survivor() {
     let _ = fs::remove_dir_all(&data);
     fs::rename(&old, &data).unwrap();
     let output = up.command(&["recover", "--yes", "--etcd", up.binary.path.to_str().unwrap()]);
-    says(&ends(&output, 0), &[&format!("up to revision {last}"), "5 revisions AHEAD", "you will LOSE"]);
+    assert_contains_all(
+        &assert_exit_code(&output, 0),
+        &[&format!("up to revision {last}"), "5 revisions AHEAD", "you will LOSE"],
+    );
 }

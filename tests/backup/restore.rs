@@ -9,12 +9,12 @@ use std::{
 
 use quorate_plan::version::Minor;
 
-use super::{ask, fill, manifests, put, restore, succeeds, with};
+use super::{fill, manifests, put, restore, succeeds, with, with_client};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{
         etcd::{binary, wait_until},
-        in_process::{folders, runtime},
+        in_process::{member_dirs, runtime},
         up::{Up, processes_below},
     },
     formats::keys,
@@ -39,33 +39,36 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
     up.write_spec(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.run();
     up.wait_ready(3);
-    ask(&up, fill);
+    with_client(&up, fill);
     etcdctl(&up, &["auth", "enable"]);
-    let before = ask(&up, keys::all);
+    let before = with_client(&up, keys::all);
     let store = tempfile::tempdir().unwrap();
     let url = store.path().display().to_string();
     up.succeed(&["backup", "--to", &url]);
     assert_eq!(manifests(store.path())[0].1.authentication, Some(true));
     etcdctl(&up, &["del", "", "--prefix"]);
 
-    let (members, id) = (folders(&up.dir()), up.status().cluster_id);
+    let (members, id) = (member_dirs(&up.dir()), up.status().cluster_id);
     assert_eq!(up.interrupt(), Some(0));
-    says(&ends(&restore(&up, &url, &[]), 3), &["all data of cluster demo", "moved aside", "--yes"]);
-    assert_eq!(folders(&up.dir()), members, "no data was changed");
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, &url, &[]), 3),
+        &["all data of cluster demo", "moved aside", "--yes"],
+    );
+    assert_eq!(member_dirs(&up.dir()), members, "no data was changed");
     let said = succeeds(&restore(&up, &url, &["--yes"]));
-    says(&said, &["authentication is enabled", "old data  moved to"]);
+    assert_contains_all(&said, &["authentication is enabled", "old data  moved to"]);
     up.run();
     up.wait_ready(3);
-    assert_eq!(ask(&up, keys::all), before);
+    assert_eq!(with_client(&up, keys::all), before);
     assert_ne!(up.status().cluster_id, id);
     let kept: Vec<_> = fs::read_dir(up.dir().join("replaced")).unwrap().collect();
-    assert_eq!(folders(&kept[0].as_ref().unwrap().path()), members, "the old data is kept");
-    assert!(folders(&up.dir()).iter().all(|name| !members.contains(name)), "no member name is reused");
+    assert_eq!(member_dirs(&kept[0].as_ref().unwrap().path()), members, "the old data is kept");
+    assert!(member_dirs(&up.dir()).iter().all(|name| !members.contains(name)), "no member name is reused");
 
     // A second restore, while the cluster is running, also raises the revision above that of the first.
     let first = revision(&up);
     let said = succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
-    says(&said, &["old data  moved to", "done: "]);
+    assert_contains_all(&said, &["old data  moved to", "done: "]);
     up.wait_ready(3);
     assert!(revision(&up) > first + 900_000_000, "{first}");
 }
@@ -78,14 +81,14 @@ fn revision(up: &Up) -> i64 {
 }
 
 /// Returns the path of a file in the staging directory of a restore, if the file exists.
-fn made(up: &Up, file: &str) -> Option<PathBuf> {
+fn staged_file(up: &Up, file: &str) -> Option<PathBuf> {
     let members = fs::read_dir(up.dir().join(".restore/members")).ok()?;
     members.flatten().map(|member| member.path().join(file)).find(|path| path.exists())
 }
 
 /// Returns the member directories and the cluster record, which together identify the data.
 fn state(up: &Up) -> (Vec<String>, String) {
-    (folders(&up.dir()), fs::read_to_string(up.dir().join("record.yaml")).unwrap())
+    (member_dirs(&up.dir()), fs::read_to_string(up.dir().join("record.yaml")).unwrap())
 }
 
 #[test]
@@ -105,13 +108,16 @@ fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
             let prompt = String::from_utf8_lossy(&output.stderr).into_owned();
             output.status.code() == Some(3) && prompt.contains("will be REPLACED")
         });
-        let before = ask(&up, keys::all);
+        let before = with_client(&up, keys::all);
         put(&up, "mistake");
-        says(&ends(&restore(&up, &url, &["--yes", "--timeout", "0s"]), 5), &["data was not changed"]);
+        assert_contains_all(
+            &assert_exit_code(&restore(&up, &url, &["--yes", "--timeout", "0s"]), 5),
+            &["data was not changed"],
+        );
         assert_eq!(up.status().cluster_id, Some(id));
         succeeds(&restore(&up, &url, &["--yes", "--at", &revision.to_string(), "--timeout", "5m"]));
         up.wait_ready(3);
-        assert_eq!(ask(&up, keys::all), before, "round {round}");
+        assert_eq!(with_client(&up, keys::all), before, "round {round}");
     }
 }
 
@@ -119,13 +125,13 @@ fn the_change_log_continues_after_a_restore_of_a_running_cluster() {
 fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    ask(&up, fill);
+    with_client(&up, fill);
     let elsewhere = tempfile::tempdir().unwrap();
     let place = |name: &str| elsewhere.path().join(name);
     let good = place("good.db");
     etcdctl(&up, &["snapshot", "save", good.to_str().unwrap()]);
     etcdctl(&up, &["put", "later", "than the snapshot"]);
-    let before = ask(&up, keys::all);
+    let before = with_client(&up, keys::all);
     assert_eq!(up.interrupt(), Some(0));
     let old = state(&up);
 
@@ -138,11 +144,11 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
         ("copy.db", &bytes[..bytes.len() - 32]),
     ] {
         fs::write(place(name), content).unwrap();
-        let said = ends(&restore(&up, place(name).to_str().unwrap(), &["--yes"]), 1);
-        says(&said, &[name, "is not a complete snapshot", "Nothing was changed"]);
+        let said = assert_exit_code(&restore(&up, place(name).to_str().unwrap(), &["--yes"]), 1);
+        assert_contains_all(&said, &[name, "is not a complete snapshot", "Nothing was changed"]);
     }
-    says(
-        &ends(&restore(&up, place("none.db").to_str().unwrap(), &["--yes"]), 4),
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, place("none.db").to_str().unwrap(), &["--yes"]), 4),
         &["none.db", "no backups found"],
     );
     assert_eq!(state(&up), old);
@@ -156,12 +162,12 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     up.wait_ready(3);
     // A failed restore does not disturb a running cluster.
     let processes = up.processes();
-    says(
-        &ends(&restore(&up, place("flipped.db").to_str().unwrap(), &["--yes"]), 1),
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, place("flipped.db").to_str().unwrap(), &["--yes"]), 1),
         &["Nothing was changed"],
     );
     killed_at(&up, &good, "data/member/snap/db");
-    assert_eq!(ask(&up, keys::all), before);
+    assert_eq!(with_client(&up, keys::all), before);
     assert!(processes.iter().all(|process| up.processes().contains(process)), "no member was restarted");
     up.kill();
 
@@ -171,7 +177,7 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     assert_eq!(processes_below(&up.dir().join(".restore")), [0; 0]);
     up.run();
     up.wait_ready(3);
-    let after = ask(&up, keys::all);
+    let after = with_client(&up, keys::all);
     assert_eq!(after.len() + 1, before.len(), "only the key written after the snapshot is missing");
 }
 
@@ -187,7 +193,7 @@ fn killed_at(up: &Up, from: &Path, point: &str) {
         .spawn()
         .unwrap();
     let began = Instant::now();
-    while made(up, point).is_none() {
+    while staged_file(up, point).is_none() {
         assert!(began.elapsed() < Duration::from_secs(60), "{point} was not created");
         assert!(child.try_wait().unwrap().is_none(), "the restore exited before it created {point}");
     }

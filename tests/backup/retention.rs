@@ -7,7 +7,7 @@ use quorate_plan::version::Minor;
 
 use super::{manifests, put};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{etcd::binary, up::Up},
 };
 
@@ -21,10 +21,10 @@ fn copy(place: &BackupLocation, to: &str) -> String {
 }
 
 /// Creates a copy of a backup that is dated to the given day of January 2020.
-pub fn aged(place: &BackupLocation, day: u8) -> BackupLocation {
-    let folder = format!("{}/2020-01-{day:02}T00-00-00.000Z", place.life());
+pub fn backdated_copy(place: &BackupLocation, day: u8) -> BackupLocation {
+    let folder = format!("{}/2020-01-{day:02}T00-00-00.000Z", place.timeline_dir());
     copy(place, &folder);
-    BackupLocation::of_folder(&folder).unwrap()
+    BackupLocation::of_dir(&folder).unwrap()
 }
 
 #[test]
@@ -37,27 +37,31 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     let there = |path: &String| Path::new(path).exists();
     up.succeed(&["backup", "--to", url, "--skip-verification"]);
     let (young, _) = manifests(store.path()).remove(0);
-    let old = aged(&young, 1);
+    let old = backdated_copy(&young, 1);
     // Retention must keep backups with another cluster ID or name, and directories that are not backups.
     let others = [
         old.folder.replace(&old.cluster_id.to_string(), "abc"),
         old.folder.replace("/demo/", "/demo2/"),
-        format!("{}/notes", old.life()),
+        format!("{}/notes", old.timeline_dir()),
     ];
     let others = others.map(|folder| copy(&young, &folder));
 
-    says(&ends(&up.command(&["backup", "--to", url, "--keep", "14"]), 2), &["such as 36h, 14d or 2w"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["backup", "--to", url, "--keep", "14"]), 2),
+        &["such as 36h, 14d or 2w"],
+    );
     let back_up = || up.succeed(&["backup", "--to", url, "--keep", "14d"]);
-    says(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
+    assert_contains_all(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
     assert!(!there(&old.folder) && others.iter().all(there) && there(&young.manifest()));
 
     // With a change log, retention keeps the last verified backup before the cutoff and all later segments.
     let (verified, _) = manifests(store.path()).pop().unwrap();
-    let backups = [aged(&verified, 1), aged(&verified, 2), aged(&young, 3)].map(|place| place.manifest());
+    let backups = [backdated_copy(&verified, 1), backdated_copy(&verified, 2), backdated_copy(&young, 3)]
+        .map(|place| place.manifest());
     put(&up, "later");
-    fs::create_dir(SegmentName::folder(old.life())).unwrap();
+    fs::create_dir(SegmentName::dir(old.timeline_dir())).unwrap();
     let log = [revision, revision + 1]
-        .map(|last| SegmentName { life: old.life().into(), first: last, last, time: old.time }.key());
+        .map(|last| SegmentName { life: old.timeline_dir().into(), first: last, last, time: old.time }.key());
     log.iter().for_each(|segment| fs::write(segment, "").unwrap());
     back_up();
     assert_eq!(

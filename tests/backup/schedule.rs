@@ -4,9 +4,9 @@ use std::fs;
 
 use quorate_plan::version::Minor;
 
-use super::{ask, fill, manifests, put, with};
+use super::{fill, manifests, put, with, with_client};
 use crate::{
-    bad_input::{ends, lives, message, says, wait_for},
+    bad_input::{assert_contains_all, assert_exit_code, member_processes, message, wait_for},
     common::{etcd::binary, up::Up},
     formats::keys,
 };
@@ -15,9 +15,9 @@ use crate::{
 fn up_takes_scheduled_backups_and_reports_the_result() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    ask(&up, fill);
-    let members = lives(&up);
-    says(&ends(&up.command(&["backup"]), 4), &["no spec.backup"]);
+    with_client(&up, fill);
+    let members = member_processes(&up);
+    assert_contains_all(&assert_exit_code(&up.command(&["backup"]), 4), &["no spec.backup"]);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("store");
     let store = format!("store: {{url: 'file://{}', path: store}}", folder.path().display());
@@ -42,19 +42,19 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
         (&shown.place, shown.revision, shown.bytes),
         (&place.folder, manifest.revision, manifest.size as i64)
     );
-    assert_eq!(lives(&up), members, "the cluster was not disturbed");
+    assert_eq!(member_processes(&up), members, "the cluster was not disturbed");
 
     // A new cluster bootstraps from the backup, on its first start only.
     let mut new = Up::prepare(&up.binary, 3);
     with(&new, &format!("bootstrap: {{from: {{{store}, cluster: prod/demo}}}}"));
     new.run();
     assert_eq!(new.join(), Some(4), "no empty cluster is created instead");
-    says(&new.log(), &["no backups of cluster prod/demo found, only of demo"]);
+    assert_contains_all(&new.log(), &["no backups of cluster prod/demo found, only of demo"]);
     with(&new, &format!("bootstrap: {{from: {{{store}, at: '{}'}}}}", shown.time));
     new.run();
     new.wait_ready(3);
-    assert_eq!(ask(&new, keys::all), ask(&up, keys::all));
-    says(&message(&new.status(), "Restored"), &[&place.folder, "leases: 1 restored"]);
+    assert_eq!(with_client(&new, keys::all), with_client(&up, keys::all));
+    assert_contains_all(&message(&new.status(), "Restored"), &[&place.folder, "leases: 1 restored"]);
     let revision = put(&new, "later");
     assert_eq!(new.interrupt(), Some(0));
     new.run();

@@ -72,7 +72,7 @@ impl Fixture {
         let before = self.temporary_etcds();
         let mut child = Command::new(wrapper[0])
             .args(&wrapper[1..])
-            .arg(&self.up.program)
+            .arg(&self.up.quorate)
             .args(arguments)
             .env("QUORATE_ETCD", self.dir.path().join("etcd"))
             .env("QUORATE_DIR", self.up.dir())
@@ -98,7 +98,7 @@ impl Fixture {
 const DIRECT: &[&str] = &["env", "--default-signal=HUP"];
 
 /// Sends a signal, waits until the command and its etcd have exited, and returns the exit code.
-fn end((mut child, etcd): (Child, i32), signal: Signal) -> Option<i32> {
+fn stop_with((mut child, etcd): (Child, i32), signal: Signal) -> Option<i32> {
     kill_process(Pid::from_child(&child), signal).unwrap();
     let code = child.wait().unwrap().code();
     wait_until("the temporary etcd exits", || fs::read_link(format!("/proc/{etcd}/cwd")).is_err());
@@ -118,7 +118,11 @@ fn no_signal_leaves_data_behind() {
     ] {
         let running = stage.start(DIRECT, arguments);
         assert!(stage.scratch().iter().all(|dir| dir.metadata().unwrap().permissions().mode() & 0o077 == 0));
-        assert_eq!((end(running, signal), stage.scratch()), (Some(1), vec![]), "{arguments:?} {signal:?}");
+        assert_eq!(
+            (stop_with(running, signal), stage.scratch()),
+            (Some(1), vec![]),
+            "{arguments:?} {signal:?}"
+        );
     }
 
     let mut live = stage.start(&["nohup"], VERIFY);
@@ -130,7 +134,7 @@ fn no_signal_leaves_data_behind() {
     symlink(&other, link).unwrap();
     let kept = stage.scratch();
     for arguments in [VERIFY, DIFF, RESTORE] {
-        assert_eq!(end(stage.start(DIRECT, arguments), Signal::KILL), None);
+        assert_eq!(stop_with(stage.start(DIRECT, arguments), Signal::KILL), None);
         assert_eq!(stage.scratch().len(), kept.len() + 1, "{arguments:?} removes what its predecessor left");
     }
     assert!(
@@ -138,5 +142,5 @@ fn no_signal_leaves_data_behind() {
     );
     assert_eq!((stage.scratch(), stage.temporary_etcds()), (kept, vec![live.1]));
     assert!(other.join("kept").exists() && live.0.try_wait().unwrap().is_none());
-    assert_eq!(end(live, Signal::INT), Some(1));
+    assert_eq!(stop_with(live, Signal::INT), Some(1));
 }

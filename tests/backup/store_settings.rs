@@ -6,7 +6,7 @@ use quorate_backup::store::Store;
 
 use super::stores::{count, empty_bucket, open};
 use crate::{
-    bad_input::says,
+    bad_input::assert_contains_all,
     common::{cloud::settings, in_process::runtime, ports::free_port},
 };
 
@@ -26,7 +26,7 @@ fn a_mistyped_url_does_not_become_a_directory() {
     ];
     let settings = settings(&empty_bucket().0);
     for (url, cause) in cases {
-        says(&Store::open(url, &settings).expect_err(url).to_string(), &[url, cause]);
+        assert_contains_all(&Store::open(url, &settings).expect_err(url).to_string(), &[url, cause]);
     }
     for url in ["s3", "s3/etcd", "./s3:/etcd", "./~", "backups-10:00", "a//b", "FILE:///mnt/some where"] {
         Store::open(url, &settings).expect(url);
@@ -38,13 +38,16 @@ fn the_scheme_may_be_in_capitals() {
     let (url, requests) = empty_bucket();
     let store = Store::open("S3://backups/Etcd", &settings(&url)).unwrap();
     assert!(runtime().block_on(store.list()).unwrap().is_empty());
-    says(&requests.try_recv().unwrap(), &["GET /backups?", "prefix=Etcd"]);
+    assert_contains_all(&requests.try_recv().unwrap(), &["GET /backups?", "prefix=Etcd"]);
 }
 
 #[test]
 fn an_unreachable_endpoint_is_named() {
     let url = format!("http://127.0.0.1:{}", free_port());
-    says(&count(&url, &[]).unwrap_err(), &["s3://backups", &format!("no response from {url}"), "refused"]);
+    assert_contains_all(
+        &count(&url, &[]).unwrap_err(),
+        &["s3://backups", &format!("no response from {url}"), "refused"],
+    );
 }
 
 #[test]
@@ -55,9 +58,9 @@ fn virtual_hosted_requests_name_the_bucket_once() {
     for host in ["localhost", "backups.localhost"] {
         let endpoint = proxy.replace("127.0.0.1", host);
         assert_eq!(count(&proxy, &[style, ("AWS_ENDPOINT", &endpoint)]), Ok(0));
-        says(&requests.try_recv().unwrap(), &["GET http://backups.localhost:"]);
+        assert_contains_all(&requests.try_recv().unwrap(), &["GET http://backups.localhost:"]);
     }
-    says(&open(&proxy, &[style]).unwrap_err().to_string(), &[style.0, "host name"]);
+    assert_contains_all(&open(&proxy, &[style]).unwrap_err().to_string(), &[style.0, "host name"]);
 }
 
 /// Only opens the store, which sends no request.
@@ -72,7 +75,7 @@ fn unsupported_google_credentials_are_explained() {
         settings.retain(|(name, _)| name != "GOOGLE_BEARER_TOKEN");
         settings.push((name.into(), value.into()));
         let said = Store::open("gs://backups", &settings).expect_err(name).to_string();
-        says(&said, &["Workload Identity Federation", "service account"]);
+        assert_contains_all(&said, &["Workload Identity Federation", "service account"]);
     }
 }
 

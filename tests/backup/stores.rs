@@ -19,16 +19,16 @@ use jiff::Timestamp;
 use quorate_backup::store::{Store, StoreError};
 use quorate_plan::version::Minor;
 
-use super::{ask, fill, manifests, restore, restored};
+use super::{fill, manifests, restore, restored, with_client};
 use crate::{
-    bad_input::{Mounted, ends, lives, says, wait_for},
+    bad_input::{Mounted, assert_contains_all, assert_exit_code, member_processes, wait_for},
     common::{
         cloud::{Cloud, LOOPBACK, settings},
         etcd::binary,
         in_process::runtime,
         load::{Load, RATE},
         old::certificates,
-        up::{Up, program},
+        up::{Up, quorate_path},
     },
     formats::keys,
 };
@@ -60,21 +60,24 @@ fn object_stores_keep_backups() {
     for (cloud, url, missing) in stores {
         up.environment = cloud.settings();
         let said = up.succeed(&["backup", "--to", url]);
-        says(&said, &[&format!("{url}/_/demo/"), "verified  yes"]);
-        says(&up.succeed(&["backup", "list", "--from", url]), &["demo", "yes", url]);
+        assert_contains_all(&said, &[&format!("{url}/_/demo/"), "verified  yes"]);
+        assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["demo", "yes", url]);
         assert!(restored(&up, url, "latest").0 == before);
         // The snapshot can also be used by itself, like a file from `etcdctl snapshot save`.
         let file = format!("{}/snapshot.db", said.split_whitespace().nth(1).unwrap());
-        says(&ends(&restore(&up, &file, &["--at", "7"]), 1), &[&file, "holds a single point in time"]);
-        says(
-            &ends(&up.command(&["backup", "--to", missing]), 1),
+        assert_contains_all(
+            &assert_exit_code(&restore(&up, &file, &["--at", "7"]), 1),
+            &[&file, "holds a single point in time"],
+        );
+        assert_contains_all(
+            &assert_exit_code(&up.command(&["backup", "--to", missing]), 1),
             &[missing, "does not exist", "check the URL, and that the bucket"],
         );
     }
     up.environment = cloud.settings();
     drop(cloud);
-    let said = ends(&up.command(&["backup", "--to", "s3://backups"]), 1);
-    says(&said, &["s3://backups", "refused"]);
+    let said = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
+    assert_contains_all(&said, &["s3://backups", "refused"]);
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
 }
 
@@ -107,8 +110,8 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
     let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    ask(&up, fill);
-    let (members, load) = (lives(&up), Load::start(&up.dir(), RATE));
+    with_client(&up, fill);
+    let (members, load) = (member_processes(&up), Load::start(&up.dir(), RATE));
     up.environment = cloud.settings();
 
     // Neither moto nor versitygw expires tokens, so this endpoint returns the response of S3.
@@ -118,7 +121,7 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
                     <Token-0>a-secret-token</Token-0></Error>";
         let _ = write!(client, "HTTP/1.1 400 Bad Request\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     }));
-    let said = ends(&up.command(&["backup", "--to", "s3://backups"]), 1);
+    let said = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
     let status = wait_for(&up, "BackedUp", "False", &["s3://backups", "token has expired"]);
     assert!(!format!("{said}{status:?}").contains("a-secret-token"), "{said}");
 
@@ -130,10 +133,13 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
             trickle(&server, &client);
         });
     }));
-    says(&ends(&up.command(&["backup", "--to", "s3://backups"]), 0), &["uploading (100 %)", "verifying"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 0),
+        &["uploading (100 %)", "verifying"],
+    );
     let place = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap().place;
     let outcome = load.finish();
-    assert_eq!((outcome.rejected, outcome.lost, lives(&up)), (0, 0, members));
+    assert_eq!((outcome.rejected, outcome.lost, member_processes(&up)), (0, 0, members));
     up.environment = cloud.settings();
     assert!(restored(&up, &format!("{place}/snapshot.db"), "latest").0.len() >= 90);
 }
@@ -154,7 +160,7 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     let file = |name: &str| keys.path().join(name).display().to_string();
     fs::write(file("token"), "of-the-pod").unwrap();
     let list = |authority: Option<String>| {
-        let mut command = Command::new(program());
+        let mut command = Command::new(quorate_path());
         command.args(["backup", "list", "--from", "s3://backups"]).env_clear();
         command.envs([
             ("AWS_ENDPOINT", &cloud.url),
@@ -168,8 +174,11 @@ fn a_store_under_tls_is_used_with_the_identity_of_the_platform() {
     let backup = buckets.path().join("backups/a/demo/cdf8/2026-12-19T10-00-00.000Z");
     fs::create_dir_all(&backup).unwrap();
     fs::write(backup.join("manifest.json"), "").unwrap();
-    says(&ends(&list(Some(file("ca.crt"))), 0), &["a/demo", "manifest.json is damaged"]);
-    says(&ends(&list(None), 1), &["listing s3://backups", "certificate"]);
+    assert_contains_all(
+        &assert_exit_code(&list(Some(file("ca.crt"))), 0),
+        &["a/demo", "manifest.json is damaged"],
+    );
+    assert_contains_all(&assert_exit_code(&list(None), 1), &["listing s3://backups", "certificate"]);
 }
 
 /// Opens the S3 store at a loopback URL, with additional settings.
@@ -211,10 +220,13 @@ pub fn empty_bucket() -> (String, mpsc::Receiver<String>) {
 /// The command must reach the store and find it empty.
 #[track_caller]
 fn assert_no_backups(url: &str, variables: &[(&str, &str)]) {
-    let mut command = Command::new(program());
+    let mut command = Command::new(quorate_path());
     command.args(["backup", "list", "--from", "s3://backups"]).env_clear();
     command.envs(settings(url).into_iter().filter(|(name, _)| !name.contains("PROXY")));
-    says(&ends(&command.envs(variables.iter().copied()).output().unwrap(), 4), &["no backups found"]);
+    assert_contains_all(
+        &assert_exit_code(&command.envs(variables.iter().copied()).output().unwrap(), 4),
+        &["no backups found"],
+    );
 }
 
 #[test]
@@ -222,9 +234,9 @@ fn requests_go_through_the_configured_proxy() {
     let ((store, direct), (proxy, proxied)) = (empty_bucket(), empty_bucket());
     let expected = [&format!("GET {store}/backups?"), "user-agent: quorate/"];
     assert_eq!(count(&store, &[("AWS_PROXY_URL", &proxy), ("AWS_PROXY_EXCLUDES", "")]), Ok(0));
-    says(&proxied.try_recv().unwrap(), &expected);
+    assert_contains_all(&proxied.try_recv().unwrap(), &expected);
     assert_no_backups(&store, &[("HTTP_PROXY", &proxy)]);
-    says(&proxied.try_recv().unwrap(), &expected);
+    assert_contains_all(&proxied.try_recv().unwrap(), &expected);
     assert!(direct.try_recv().is_err());
 
     assert_no_backups(&store, &[("HTTP_PROXY", &proxy), ("NO_PROXY", LOOPBACK)]);
@@ -234,7 +246,10 @@ fn requests_go_through_the_configured_proxy() {
 #[test]
 fn plain_http_needs_permission_but_no_system_cas() {
     let (store, requests) = empty_bucket();
-    says(&count(&store, &[("AWS_ALLOW_HTTP", "false")]).unwrap_err(), &["plain HTTP", "AWS_ALLOW_HTTP"]);
+    assert_contains_all(
+        &count(&store, &[("AWS_ALLOW_HTTP", "false")]).unwrap_err(),
+        &["plain HTTP", "AWS_ALLOW_HTTP"],
+    );
     assert!(requests.try_recv().is_err());
     assert_no_backups(&store, &[("AWS_ALLOW_HTTP", "1"), ("SSL_CERT_FILE", "/dev/null")]);
 }
@@ -291,7 +306,7 @@ fn a_store_under_tls_is_trusted_with_its_ca_in_the_settings() {
     let cloud = Cloud::versitygw_under_tls(buckets.path(), keys.path());
     let file = keys.path().join("ca.crt").display().to_string();
     let ca = fs::read_to_string(&file).unwrap();
-    says(&count(&cloud.url, &[]).unwrap_err(), &["UnknownIssuer", "ca.crt"]);
+    assert_contains_all(&count(&cloud.url, &[]).unwrap_err(), &["UnknownIssuer", "ca.crt"]);
     assert_eq!(count(&cloud.url, &[("ca.crt", ca.trim_end())]), Ok(0));
     assert_no_backups(&cloud.url, &[("AWS_CA_BUNDLE", &file), ("SSL_CERT_FILE", "/dev/null")]);
 
@@ -299,7 +314,7 @@ fn a_store_under_tls_is_trusted_with_its_ca_in_the_settings() {
         fs::copy(keys.path().join(format!("ca.{kind}")), keys.path().join(format!("tls.{kind}"))).unwrap();
     }
     let cloud = Cloud::versitygw_under_tls(buckets.path(), keys.path());
-    says(&count(&cloud.url, &[("ca.crt", &ca)]).unwrap_err(), &["CA:FALSE"]);
+    assert_contains_all(&count(&cloud.url, &[("ca.crt", &ca)]).unwrap_err(), &["CA:FALSE"]);
     assert_eq!(count(&cloud.url, &[("AWS_ALLOW_INVALID_CERTIFICATES", "true")]), Ok(0));
 }
 
@@ -331,8 +346,8 @@ fn an_invalid_setting_is_rejected_by_name() {
         let said = Store::open(&format!("{scheme}://backups"), &settings).expect_err(name).to_string();
         assert!(said.contains(name) && !said.contains("secret"), "{said}");
     }
-    says(&Store::open("s3://back`ups", &settings(&url)).unwrap_err().to_string(), &["bucket"]);
-    says(&open(&url, &[("AWS_TIMEOUT", "soon")]).unwrap_err().to_string(), &["soon"]);
+    assert_contains_all(&Store::open("s3://back`ups", &settings(&url)).unwrap_err().to_string(), &["bucket"]);
+    assert_contains_all(&open(&url, &[("AWS_TIMEOUT", "soon")]).unwrap_err().to_string(), &["soon"]);
     // Settings for other kinds of store are ignored.
     open(&url, &[("GOOGLE_BASE_URL", ""), ("AWS_UNKNOWN_URL", ""), ("ca.crt", "")]).unwrap();
 }
@@ -343,7 +358,7 @@ fn a_wrong_key_is_reported() {
     let cloud = Cloud::moto(&[("INITIAL_NO_AUTH_ACTION_COUNT", "1")]);
     let store = Store::open("s3://backups", &cloud.settings()).unwrap();
     let error = runtime().block_on(store.list()).unwrap_err().to_string();
-    says(&error, &["listing s3://backups", "Access Key Id you provided does not exist"]);
+    assert_contains_all(&error, &["listing s3://backups", "Access Key Id you provided does not exist"]);
     assert!(!error.contains("testtest"), "{error}");
 }
 
@@ -370,7 +385,7 @@ fn a_full_bucket_is_listed_completely() {
     settings.push(("AWS_SECRET_ACCESS_KEY".into(), "another".into()));
     let store = Store::open("s3://backups", &settings).unwrap();
     let error = runtime().block_on(store.list()).unwrap_err().to_string();
-    says(&error, &["listing s3://backups", "signature"]);
+    assert_contains_all(&error, &["listing s3://backups", "signature"]);
 }
 
 #[test]
@@ -386,26 +401,35 @@ fn an_invalid_store_url_is_rejected() {
 fn a_folder_that_is_full_read_only_or_damaged_is_reported() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    ask(&up, fill);
+    with_client(&up, fill);
     let store = tempfile::tempdir().unwrap();
     let url = store.path().display().to_string();
     let mounted = Mounted::new(store.path(), "size=16k");
-    says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "No space left on device"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["backup", "--to", &url]), 1),
+        &[&url, "No space left on device"],
+    );
     assert!(manifests(store.path()).is_empty(), "no backup was stored");
     drop(mounted);
     let mounted = Mounted::new(store.path(), "ro");
-    says(&ends(&up.command(&["backup", "--to", &url]), 1), &[&url, "Read-only file system"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["backup", "--to", &url]), 1),
+        &[&url, "Read-only file system"],
+    );
     drop(mounted);
     up.succeed(&["backup", "--to", &url, "--skip-verification"]);
     let (place, manifest) = manifests(store.path()).remove(0);
     assert_eq!(manifest.verified, None);
-    says(&up.succeed(&["backup", "list", "--from", &url]), &["NO"]);
+    assert_contains_all(&up.succeed(&["backup", "list", "--from", &url]), &["NO"]);
     let file = format!("/{}", place.snapshot());
     let data = fs::read(&file).unwrap();
     for (damaged, words) in [(flipped(&data), "SHA-256"), (data[..data.len() / 2].to_vec(), "bytes")] {
         fs::write(&file, damaged).unwrap();
         let new = Up::prepare(&up.binary, 3);
-        says(&ends(&restore(&new, &url, &[]), 1), &["snapshot.db", words, "no usable backup"]);
+        assert_contains_all(
+            &assert_exit_code(&restore(&new, &url, &[]), 1),
+            &["snapshot.db", words, "no usable backup"],
+        );
         assert!(!Path::new(&new.dir()).join(".restore").exists(), "the staging directory is removed");
     }
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");

@@ -12,20 +12,19 @@ use quorate_plan::version::Minor;
 use tokio::time::Instant;
 
 use super::{
-    ask,
     bucket::Bucket,
     fill,
     history::{History, files_below, put},
-    restore, restored, succeeds,
+    restore, restored, succeeds, with_client,
 };
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{
         SECONDS,
         cloud::settings,
         etcd::binary,
         in_process::runtime,
-        up::{Up, program},
+        up::{Up, quorate_path},
     },
     formats::keys,
 };
@@ -36,17 +35,17 @@ const URL: &str = "s3://backups/etcd";
 fn cluster(bucket: &Bucket) -> Up {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
-    ask(&up, fill);
+    with_client(&up, fill);
     up.environment = settings(&bucket.url);
     up
 }
 
 /// Takes a backup, which must be verified, listed as such, and restorable.
 fn assert_backup_works(up: &Up) {
-    says(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
-    says(&up.succeed(&["backup", "list", "--from", URL]), &["demo", "yes"]);
+    assert_contains_all(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
+    assert_contains_all(&up.succeed(&["backup", "list", "--from", URL]), &["demo", "yes"]);
     let (found, said) = restored(up, URL, "latest");
-    assert!(found == ask(up, keys::all));
+    assert!(found == with_client(up, keys::all));
     assert!(!said.contains("NOT VERIFIED"), "{said}");
 }
 
@@ -92,7 +91,7 @@ fn an_unreadable_directory_in_a_store_is_ignored() {
     let (dir, new) = (history.dir.path(), Up::prepare(&binary(Minor::V3_6), 3));
     // root can read any directory, so it runs the commands as another user, who needs copies of the files.
     let etcdutl = new.binary.path.with_file_name("etcdutl");
-    let files = [&program(), &new.binary.path, &etcdutl, &new.dir().join("cluster.yaml")];
+    let files = [&quorate_path(), &new.binary.path, &etcdutl, &new.dir().join("cluster.yaml")];
     succeeds(&Command::new("cp").args(files).arg(dir).output().unwrap());
     let is_root = rustix::process::geteuid().is_root();
     if is_root {
@@ -109,7 +108,7 @@ fn an_unreadable_directory_in_a_store_is_ignored() {
         }
         succeeds(&command.output().unwrap())
     };
-    says(&run(&["backup", "list"]), &["demo", "yes"]);
+    assert_contains_all(&run(&["backup", "list"]), &["demo", "yes"]);
     run(&[
         "restore",
         "--dir",
@@ -138,7 +137,7 @@ fn the_cost_of_finding_an_early_revision_does_not_grow_with_the_log() {
         }
         let mut new = Up::prepare(&binary(Minor::V3_6), 3);
         new.environment = settings(&bucket.url);
-        says(&succeeds(&restore(&new, URL, &["--at", "10"])), &["revision 10"]);
+        assert_contains_all(&succeeds(&restore(&new, URL, &["--at", "10"])), &["revision 10"]);
         bucket.state().listings
     });
     assert_eq!(listings[0], listings[1]);
@@ -154,9 +153,12 @@ fn a_bucket_with_object_lock_names_the_setting_that_it_needs() {
         lacks_checksum.then_some((400, "InvalidRequest", message))
     });
     let mut up = cluster(&bucket);
-    says(&ends(&up.command(&["backup", "--to", URL]), 1), &["AWS_CHECKSUM_ALGORITHM=sha256"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["backup", "--to", URL]), 1),
+        &["AWS_CHECKSUM_ALGORITHM=sha256"],
+    );
     up.environment.push(("AWS_CHECKSUM_ALGORITHM".into(), "sha256".into()));
-    says(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
+    assert_contains_all(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
 }
 
 #[test]
@@ -189,5 +191,5 @@ fn a_request_that_the_store_does_not_implement_is_not_retried() {
         move |_, _| first.lock().unwrap().take()
     });
     let store = Store::open(URL, &settings(&bucket.url)).unwrap();
-    says(&runtime().block_on(store.list()).unwrap_err().to_string(), &["NotImplemented"]);
+    assert_contains_all(&runtime().block_on(store.list()).unwrap_err().to_string(), &["NotImplemented"]);
 }

@@ -15,12 +15,11 @@ use quorate_util::{files, yaml};
 use serde_json::{Value, json};
 
 use super::{
-    ask,
     continuous::{policy, recorded, wait_recorded},
-    manifests, put, restore, restored, serve, succeeds, with,
+    manifests, put, restore, restored, serve, succeeds, with, with_client,
 };
 use crate::{
-    bad_input::{ends, says, wait_for},
+    bad_input::{assert_contains_all, assert_exit_code, wait_for},
     common::{
         etcd::{binary, wait_until},
         guard::{Guard, admission},
@@ -51,7 +50,7 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     guard.assignment.restores = serde_json::from_value(json!({ "own": "_/demo", "url": url })).unwrap();
     guard.start();
     assert_eq!(guard.request("GET /lineage", &[], "").unwrap().0, 404);
-    assert_eq!(guard.tell(&admission(ClusterState::New, std::slice::from_ref(&guard))).0, 200);
+    assert_eq!(guard.request_start(&admission(ClusterState::New, std::slice::from_ref(&guard))).0, 200);
     guard.wait_ready();
     let lineage: Lineage = serde_json::from_str(&guard.request("GET /lineage", &[], "").unwrap().1).unwrap();
     assert_eq!(lineage.flags(), [format!("--parent={}@{branch}", id(&production))]);
@@ -76,28 +75,34 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     drill.succeed(&["down", "--wipe"]);
 
     wait_recorded(&store.path().join("_/demo").join(&own), write(&production, "/orders/", 20));
-    let (orders, moment) = (ask(&production, keys::all), Timestamp::now().to_string());
+    let (orders, moment) = (with_client(&production, keys::all), Timestamp::now().to_string());
     std::thread::sleep(std::time::Duration::from_millis(5));
     put(&production, "/mistake");
     assert_eq!(production.interrupt(), Some(0));
-    says(
+    assert_contains_all(
         &production.succeed(&["backup", "list"]),
         &[&copy, &format!("copied from {own} at revision {branch}")],
     );
 
     // A new cluster has no history of its own to follow.
     let new = Up::prepare(&production.binary, 3);
-    says(
-        &ends(&restore(&new, &url, &[]), 3),
+    assert_contains_all(
+        &assert_exit_code(&restore(&new, &url, &[]), 3),
         &["several timelines could be meant", "--timeline", &own, &copy],
     );
-    says(&ends(&restore(&new, &url, &["--timeline", "abc"]), 4), &["timeline abc not found", &own]);
-    says(&succeeds(&restore(&new, &url, &["--timeline", &copy])), &[&format!("/{copy}/")]);
+    assert_contains_all(
+        &assert_exit_code(&restore(&new, &url, &["--timeline", "abc"]), 4),
+        &["timeline abc not found", &own],
+    );
+    assert_contains_all(&succeeds(&restore(&new, &url, &["--timeline", &copy])), &[&format!("/{copy}/")]);
 
     // The command finds the cluster's port by itself.
     let etcd = &production.binary.path.display().to_string();
     let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
-    says(&said, &[&format!("replaces  timeline {own}"), &format!(" --port {}", production.port)]);
+    assert_contains_all(
+        &said,
+        &[&format!("replaces  timeline {own}"), &format!(" --port {}", production.port)],
+    );
     // No decision depends on the message, so the first backup still records what the restore did.
     assert!(has_added_field());
     let mut record = record();
@@ -105,15 +110,21 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     *record.pointer_mut("/restored/message").unwrap() = random.clone().into();
     fs::write(&path, yaml::to_string(&record).unwrap()).unwrap();
     serve(&mut production);
-    assert_eq!(ask(&production, keys::all), orders, "{said}");
+    assert_eq!(with_client(&production, keys::all), orders, "{said}");
     wait_for(&production, "Restored", "True", &[&random]);
     let successor = id(&production);
     wait_for(&production, "BackedUp", "True", &[&successor]);
-    says(&production.succeed(&["backup", "list"]), &[&format!("restored from {own} at revision")]);
+    assert_contains_all(
+        &production.succeed(&["backup", "list"]),
+        &[&format!("restored from {own} at revision")],
+    );
     // Only its ancestry leads from the restored cluster to the time before the restore, and past the drill.
     let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
-    says(&said, &[&format!("parent    timeline {own}"), &format!("replaces  timeline {successor}")]);
-    assert_eq!(ask(&production, keys::all), orders, "{said}");
+    assert_contains_all(
+        &said,
+        &[&format!("parent    timeline {own}"), &format!("replaces  timeline {successor}")],
+    );
+    assert_eq!(with_client(&production, keys::all), orders, "{said}");
 }
 
 #[test]
@@ -121,7 +132,7 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
     let store = tempfile::tempdir().unwrap();
     let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
     write(&up, "key-", 50);
-    let (before, lost) = (ask(&up, keys::all), id(&up));
+    let (before, lost) = (with_client(&up, keys::all), id(&up));
     up.succeed(&["down", "--wipe"]);
     up.join();
 
@@ -129,15 +140,18 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
     wait_for(&up, "BackedUp", "True", &["does not descend from", &lost]);
     let new = Up::prepare(&up.binary, 3);
     for cluster in [&new, &up] {
-        says(&ends(&restore(cluster, &url, &["--yes"]), 3), &["several timelines", &lost, &id(&up)]);
+        assert_contains_all(
+            &assert_exit_code(&restore(cluster, &url, &["--yes"]), 3),
+            &["several timelines", &lost, &id(&up)],
+        );
     }
     succeeds(&restore(&up, &url, &["--yes", "--timeline", &lost]));
-    assert_eq!(ask(&up, keys::all), before);
+    assert_eq!(with_client(&up, keys::all), before);
 
     // The restored cluster succeeds the lost one, and has a backup of its own.
     let restored = id(&up);
     wait_for(&up, "BackedUp", "True", &[&restored]);
-    says(&up.succeed(&["backup", "list"]), &[&format!("restored from {lost} at revision 51")]);
+    assert_contains_all(&up.succeed(&["backup", "list"]), &[&format!("restored from {lost} at revision 51")]);
 }
 
 #[test]
@@ -150,21 +164,21 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     with(&up, &format!("{}, {from}", policy(&store)));
     up.run();
     assert_eq!(up.join(), Some(4), "the store may be a volume that is not mounted");
-    says(&up.log(), &["the path does not exist"]);
+    assert_contains_all(&up.log(), &["the path does not exist"]);
 
     // The backups of another cluster in the same store are not this cluster's.
     let other = store.join("_/other/cdf8/2026-01-01T00-00-00.000Z");
     fs::create_dir_all(&other).unwrap();
     fs::write(other.join("manifest.json"), "{}").unwrap();
     serve(&mut up);
-    says(&up.log(), &["starting empty"]);
+    assert_contains_all(&up.log(), &["starting empty"]);
     wait_for(&up, "Recording", "True", &[]);
     write(&up, "key-", 5);
-    let before = ask(&up, keys::all);
+    let before = with_client(&up, keys::all);
     up.succeed(&["down", "--wipe"]);
     up.join();
     serve(&mut up);
-    assert_eq!(ask(&up, keys::all), before);
+    assert_eq!(with_client(&up, keys::all), before);
     up.succeed(&["down", "--wipe"]);
     up.join();
 
@@ -204,21 +218,24 @@ fn a_cluster_that_is_rolled_back_starts_a_new_timeline() {
     put(&up, "/heartbeat");
     with(&up, &policy(&store));
     wait_for(&up, "Recording", "True", &[]);
-    says(&up.log(), &["starting a new timeline"]);
+    assert_contains_all(&up.log(), &["starting a new timeline"]);
     write(&up, "/later/", 10);
-    let kept = ask(&up, keys::all);
+    let kept = with_client(&up, keys::all);
     assert_eq!(up.interrupt(), Some(0));
-    says(
+    assert_contains_all(
         &up.succeed(&["backup", "list"]),
         &[&format!("{first}-2"), &format!("rolled back to {first} at revision {shared}")],
     );
     assert_eq!(restored(&up, &url, "latest").0, kept);
-    says(
-        &ends(&restore(&up, &url, &["--at", &undone.to_string()]), 3),
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, &url, &["--at", &undone.to_string()]), 3),
         &["--nearest", &format!("revision {shared} of")],
     );
     let abandoned = restore(&up, &url, &["--at", &undone.to_string(), "--timeline", &first]);
-    says(&ends(&abandoned, 3), &["will be REPLACED", &format!("up to revision {undone}")]);
+    assert_contains_all(
+        &assert_exit_code(&abandoned, 3),
+        &["will be REPLACED", &format!("up to revision {undone}")],
+    );
 
     // This time, the cluster is behind the end of the log.
     copy(&saved, &up.dir());

@@ -6,9 +6,9 @@ use quorate_backup::{EtcdBinaries, Job, layout::Owner, store::Store};
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 
-use super::{manifests, put, restore, restored, retention::aged};
+use super::{manifests, put, restore, restored, retention::backdated_copy};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{etcd::binary, in_process::runtime, up::Up},
 };
 
@@ -24,10 +24,10 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
     };
     let (_, other, _) = cluster_with("other");
     let (up, good, path) = cluster_with("own");
-    let (url, old) = (path.to_str().unwrap(), aged(&good, 1));
+    let (url, old) = (path.to_str().unwrap(), backdated_copy(&good, 1));
 
     // This etcdutl ignores the requested snapshot and restores the other cluster's data.
-    let mut programs = EtcdBinaries::beside(&up.binary.path).unwrap();
+    let mut programs = EtcdBinaries::locate(&up.binary.path).unwrap();
     let script = format!(
         "#!/bin/sh\nshift 3\nexec {:?} snapshot restore {:?} \"$@\"\n",
         programs.etcdutl,
@@ -44,16 +44,25 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
         let job = Job { store, owner, programs: Some(programs), scratch: folder.path(), keep: Some("1h") };
         job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {}).await.unwrap()
     });
-    says(&outcome.proven().unwrap_err(), &["NOT VERIFIED", "does not match the cluster's data"]);
+    assert_contains_all(
+        &outcome.proven().unwrap_err(),
+        &["NOT VERIFIED", "does not match the cluster's data"],
+    );
     assert_eq!(manifests(&path).len(), 3, "nothing was deleted");
-    says(
+    assert_contains_all(
         &restored(&up, url, "latest").1,
         &[&good.folder, "skipped the backup of", "because it failed verification"],
     );
 
     // A damaged manifest does not prevent listing or restoring the other backups.
     fs::write(good.manifest(), "{").unwrap();
-    says(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
-    says(&ends(&restore(&up, url, &[]), 3), &["manifest.json is damaged", "--nearest"]);
-    says(&ends(&restore(&up, url, &["--nearest"]), 3), &["will be REPLACED", &old.folder]);
+    assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, url, &[]), 3),
+        &["manifest.json is damaged", "--nearest"],
+    );
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, url, &["--nearest"]), 3),
+        &["will be REPLACED", &old.folder],
+    );
 }

@@ -9,7 +9,7 @@ use super::{
     manifests, put,
 };
 use crate::{
-    bad_input::{ends, says, wait_for},
+    bad_input::{assert_contains_all, assert_exit_code, wait_for},
     common::{
         etcd::binary,
         up::{self, Up},
@@ -36,10 +36,10 @@ fn every_damaged_or_missing_object_fails_the_check() {
         let etcd = up.binary.path.to_str().unwrap();
         let output =
             up::command(&[&["backup", "verify", "--from", url, "--etcd", etcd], flags].concat(), None);
-        (ends(&output, code), String::from_utf8_lossy(&output.stdout).into_owned())
+        (assert_exit_code(&output, code), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     let (progress, report) = verify(&[], 0);
-    says(&progress, &["fetching", "verifying", "replaying"]);
+    assert_contains_all(&progress, &["fetching", "verifying", "replaying"]);
     assert_eq!(report.lines().filter(|line| line.ends_with("ok")).count(), 4, "{report}");
     verify(&["--timeline", "abc"], 4);
     verify(&["--of", "other"], 4);
@@ -56,10 +56,10 @@ fn every_damaged_or_missing_object_fails_the_check() {
         let mut damaged = intact.clone();
         damaged[intact.len() / 2] ^= 1;
         fs::write(&file, damaged).unwrap();
-        says(&verify(&[], 1).1, &["FAILED", &format!("{file} is damaged")]);
+        assert_contains_all(&verify(&[], 1).1, &["FAILED", &format!("{file} is damaged")]);
         verify(&["--latest"], i32::from(needed_for_latest));
         fs::remove_file(&file).unwrap();
-        says(&verify(&[], 1).1, &["FAILED"]);
+        assert_contains_all(&verify(&[], 1).1, &["FAILED"]);
         fs::write(&file, intact).unwrap();
     }
     assert_eq!(manifests(store.path()), backups, "no backup was marked as bad");

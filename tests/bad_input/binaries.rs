@@ -10,7 +10,7 @@ use std::{
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
-use super::{ends, manifest_of, says, wait_for};
+use super::{assert_contains_all, assert_exit_code, manifest_of, wait_for};
 use crate::common::{
     etcd::{Binary, binary},
     up::Up,
@@ -46,21 +46,28 @@ fn an_unusable_binary_is_reported_with_a_fix() {
     fs::create_dir(&empty).unwrap();
     let wanted = folder.path().join("demo.yaml");
     fs::write(&wanted, manifest_of("demo", "{size: 3, version: 3.6.16}")).unwrap();
-    let start = |programs: &[&Path], path: &Path| ends(&up_with(&dir, &wanted, programs, path), 1);
+    let start =
+        |programs: &[&Path], path: &Path| assert_exit_code(&up_with(&dir, &wanted, programs, path), 1);
 
-    says(&start(&[], &empty), &["no etcd binary found:", "--etcd PATH", "QUORATE_ETCD", "PATH"]);
+    assert_contains_all(
+        &start(&[], &empty),
+        &["no etcd binary found:", "--etcd PATH", "QUORATE_ETCD", "PATH"],
+    );
     // A file named etcd in PATH that is not executable is skipped, as in a shell.
     fs::write(empty.join("etcd"), "").unwrap();
-    says(&start(&[], &empty), &["no etcd binary found:"]);
+    assert_contains_all(&start(&[], &empty), &["no etcd binary found:"]);
 
     let missing = folder.path().join("no-such-etcd");
     let cannot_run = format!("cannot run {}", missing.display());
-    says(&start(&[&missing], &empty), &[&cannot_run, "No such file", "--etcd"]);
+    assert_contains_all(&start(&[&missing], &empty), &[&cannot_run, "No such file", "--etcd"]);
     let other = script(folder.path(), "other", "#!/bin/sh\necho hello\n");
-    says(&start(&[&other], &empty), &["other is not etcd", "\"hello\"", "--etcd"]);
-    says(&start(&[Path::new("/bin/true")], &empty), &["/bin/true is not etcd", "--etcd"]);
+    assert_contains_all(&start(&[&other], &empty), &["other is not etcd", "\"hello\"", "--etcd"]);
+    assert_contains_all(&start(&[Path::new("/bin/true")], &empty), &["/bin/true is not etcd", "--etcd"]);
     let old = script(folder.path(), "old", "#!/bin/sh\necho etcd Version: 3.4.30\n");
-    says(&start(&[&old], &empty), &["old: etcd 3.4.30 is not supported", "3.5, 3.6 and 3.7", "--etcd"]);
+    assert_contains_all(
+        &start(&[&old], &empty),
+        &["old: etcd 3.4.30 is not supported", "3.5, 3.6 and 3.7", "--etcd"],
+    );
     assert!(!dir.join("members").exists() || fs::read_dir(dir.join("members")).unwrap().next().is_none());
 }
 
@@ -70,8 +77,8 @@ fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     let wanted = up.dir().with_file_name("demo.yaml");
     // Request a later version first. No member exists yet, so going back to 3.5 is not a downgrade.
     fs::write(&wanted, manifest_of("other", "{size: 5, version: 3.7.0}")).unwrap();
-    let said = ends(&up_with(&up.dir(), &wanted, &[&up.binary.path], Path::new("/usr/bin")), 1);
-    says(
+    let said = assert_exit_code(&up_with(&up.dir(), &wanted, &[&up.binary.path], Path::new("/usr/bin")), 1);
+    assert_contains_all(
         &said,
         &[
             "no etcd binary found for version 3.7.0",

@@ -5,7 +5,9 @@ use std::{fs, time::Duration};
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
-use super::{Mounted, STATUS_TIMEOUT, ends, lives, manifest_of, says, wait_for};
+use super::{
+    Mounted, STATUS_TIMEOUT, assert_contains_all, assert_exit_code, manifest_of, member_processes, wait_for,
+};
 use crate::common::{
     etcd::binary,
     up::{Up, command},
@@ -18,12 +20,12 @@ fn files_of_a_running_cluster_that_are_lost_or_damaged() {
     a_second_up_is_rejected(&up);
     a_missing_or_damaged_record(&up);
     a_missing_or_damaged_member_file(&up);
-    at_the_next_start(&mut up);
+    damage_before_a_restart(&mut up);
 }
 
 fn a_second_up_is_rejected(up: &Up) {
-    let said = ends(&up.command(&["up"]), 1);
-    says(
+    let said = assert_exit_code(&up.command(&["up"]), 1);
+    assert_contains_all(
         &said,
         &[
             "another `quorate up` is already running in",
@@ -36,7 +38,7 @@ fn a_second_up_is_rejected(up: &Up) {
 
 /// Without the cluster record, the reconciler makes no changes until the record is restored.
 fn a_missing_or_damaged_record(up: &Up) {
-    let was = lives(up);
+    let was = member_processes(up);
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
@@ -51,7 +53,7 @@ fn a_missing_or_damaged_record(up: &Up) {
     wait_for(up, "Ready", "False", &["record.yaml is damaged", "line 1", "restore it from a copy"]);
     fs::write(&record, &text).unwrap();
     up.wait_ready(3);
-    assert_eq!(lives(up), was, "no member was restarted or replaced");
+    assert_eq!(member_processes(up), was, "no member was restarted or replaced");
     assert!(up.log().contains("record.yaml is missing"), "the error is also logged");
 }
 
@@ -59,7 +61,7 @@ fn a_missing_or_damaged_record(up: &Up) {
 fn a_missing_or_damaged_member_file(up: &Up) {
     let victim = up.follower();
     let other = up.names().into_iter().find(|name| *name != victim && *name != up.leader()).unwrap();
-    let was = lives(up);
+    let was = member_processes(up);
     let file = up.member_dir(&victim).join("member.yaml");
     let text = fs::read_to_string(&file).unwrap();
     let advice = format!("quorate replace {victim}");
@@ -82,7 +84,7 @@ fn a_missing_or_damaged_member_file(up: &Up) {
     std::thread::sleep(Duration::from_secs(3));
     fs::write(&file, text).unwrap();
     up.wait_ready(3);
-    let changed: Vec<_> = lives(up).into_iter().zip(was).filter(|(now, was)| now != was).collect();
+    let changed: Vec<_> = member_processes(up).into_iter().zip(was).filter(|(now, was)| now != was).collect();
     assert_eq!(changed.len(), 1, "only the killed member was restarted: {changed:?}");
     // The member can be replaced on request even if its file is unreadable.
     fs::write(&file, "ports: nonsense").unwrap();
@@ -91,20 +93,26 @@ fn a_missing_or_damaged_member_file(up: &Up) {
     assert!(!up.member_dir(&victim).exists());
 }
 
-fn at_the_next_start(up: &mut Up) {
+fn damage_before_a_restart(up: &mut Up) {
     up.kill();
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
-    let said = ends(&up.command(&["up"]), 1);
-    says(&said, &["record.yaml is missing, but the directory has members", "quorate down --wipe"]);
+    let said = assert_exit_code(&up.command(&["up"]), 1);
+    assert_contains_all(
+        &said,
+        &["record.yaml is missing, but the directory has members", "quorate down --wipe"],
+    );
     fs::write(&record, "serial: {").unwrap();
-    says(&ends(&up.command(&["up"]), 1), &["record.yaml is damaged", "restore it from a copy"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["up"]), 1),
+        &["record.yaml is damaged", "restore it from a copy"],
+    );
     fs::write(&record, text).unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, manifest_of("demo", "{size: 3, version: 3.5.1}")).unwrap();
-    says(
-        &ends(&up.command(&["up", "-f", &file.path().display().to_string()]), 3),
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["up", "-f", &file.path().display().to_string()]), 3),
         &["spec.version", "to 3.5.1: moving between", "choose 3.5.32 or later"],
     );
     // The same mistake in the stored manifest must not keep the cluster down.
@@ -127,6 +135,9 @@ fn a_read_only_directory_is_reported_with_a_fix() {
     let said = [&dir, &below].map(|dir| command(&["up", "-f", &file.display().to_string()], Some(dir)));
     drop(mounted);
     for said in said {
-        says(&ends(&said, 1), &[&dir.display().to_string(), "remount the file system read-write"]);
+        assert_contains_all(
+            &assert_exit_code(&said, 1),
+            &[&dir.display().to_string(), "remount the file system read-write"],
+        );
     }
 }

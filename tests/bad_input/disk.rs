@@ -9,7 +9,7 @@ use std::{
 
 use quorate_plan::version::Minor;
 
-use super::{Mounted, STATUS_TIMEOUT, ends, ids, says};
+use super::{Mounted, STATUS_TIMEOUT, assert_contains_all, assert_exit_code, ids};
 use crate::common::{
     etcd::binary,
     load::{Load, RATE, connect},
@@ -49,12 +49,12 @@ fn a_full_disk_is_reported_and_survived() {
             }
         });
     }
-    says(&up.log(), &["free some space", "Quorate resumes automatically"]);
+    assert_contains_all(&up.log(), &["free some space", "Quorate resumes automatically"]);
     // Leave time for a wrong decision.
     std::thread::sleep(Duration::from_secs(5));
     let shown = up.command(&["status"]);
     if !shown.status.success() {
-        says(&ends(&shown, 1), &["has not written a status yet", "check its log"]);
+        assert_contains_all(&assert_exit_code(&shown, 1), &["has not written a status yet", "check its log"]);
     }
     // Members may serve again with space that others released, and the status may report that. If there is
     // no space to write a new status, the old one must not keep reporting the cluster as available.

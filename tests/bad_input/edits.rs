@@ -4,7 +4,7 @@ use std::fs;
 
 use quorate_plan::version::Minor;
 
-use super::{STATUS_TIMEOUT, ends, lives, manifest_of, says, wait_for};
+use super::{STATUS_TIMEOUT, assert_contains_all, assert_exit_code, manifest_of, member_processes, wait_for};
 use crate::common::{etcd::binary, up::Up, users::user};
 
 const REST: &str = "storage: {volumeClaimTemplate: {spec: {resources: {requests: {storage: 2Gi}}}}}, bootstrap: {token: prod-1}, \
@@ -21,7 +21,7 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     // spec.storage is not applied in local mode, which the status reports.
     let before = wait_for(&up, "SpecApplied", "False", &["spec.storage is not applied in local mode"]);
     up.wait("3 ready members", STATUS_TIMEOUT, |status| status.ready_members == 3 && status.is("Available"));
-    let was = lives(&up);
+    let was = member_processes(&up);
 
     let spec = |text: &str| manifest_of("demo", text);
     let smaller = REST.replace("2Gi", "1Gi");
@@ -61,19 +61,28 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
             .condition("SpecApplied")
             .is_some_and(|one| one.message.starts_with("spec.storage is not applied"))
     });
-    assert_eq!(lives(&up), was, "no member was restarted or replaced");
+    assert_eq!(member_processes(&up), was, "no member was restarted or replaced");
 
     // Invalid sizes on the command line.
     let text = fs::read_to_string(&manifest).unwrap();
-    says(&ends(&up.command(&["scale", "4"]), 3), &["spec.size: 4", "use 3 or 5"]);
-    says(&ends(&up.command(&["scale", "--", "-3"]), 3), &["spec.size: -3", "use 3, 5, 7 or 9"]);
-    says(&ends(&up.command(&["scale", "three"]), 2), &["three", "expected a whole number: 3, 5, 7 or 9"]);
+    assert_contains_all(&assert_exit_code(&up.command(&["scale", "4"]), 3), &["spec.size: 4", "use 3 or 5"]);
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["scale", "--", "-3"]), 3),
+        &["spec.size: -3", "use 3, 5, 7 or 9"],
+    );
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["scale", "three"]), 2),
+        &["three", "expected a whole number: 3, 5, 7 or 9"],
+    );
     assert_eq!(fs::read_to_string(&manifest).unwrap(), text);
     // A valid size in a manifest that has another error.
     let spoilt = text.replace(&format!("version: {version}"), "version: 3.7.3");
     fs::write(&manifest, &spoilt).unwrap();
-    let said = ends(&up.command(&["scale", "5", "--wait"]), 3);
-    says(&said, &["cluster.yaml: line 5", "spec.version", "to 3.7.3: a minor version cannot be skipped"]);
+    let said = assert_exit_code(&up.command(&["scale", "5", "--wait"]), 3);
+    assert_contains_all(
+        &said,
+        &["cluster.yaml: line 5", "spec.version", "to 3.7.3: a minor version cannot be skipped"],
+    );
     assert_eq!(fs::read_to_string(&manifest).unwrap(), spoilt);
     fs::write(&manifest, text).unwrap();
 
@@ -82,14 +91,14 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     let file = up.dir().with_file_name("wanted.yaml");
     for (text, words) in cases.iter().filter(|(text, _)| !text.contains("name: other")) {
         fs::write(&file, text).unwrap();
-        let said = ends(&up.command(&["up", "-f", &file.display().to_string()]), 3);
+        let said = assert_exit_code(&up.command(&["up", "-f", &file.display().to_string()]), 3);
         let words: Vec<_> = words.iter().filter(|word| !word.starts_with("cluster.yaml")).copied().collect();
-        says(&said, &words);
+        assert_contains_all(&said, &words);
     }
     fs::write(&file, manifest_of("other", &good)).unwrap();
-    let said = ends(&up.command(&["up", "-f", &file.display().to_string()]), 3);
-    says(&said, &["belongs to cluster demo", "the manifest is for cluster other", "--dir"]);
-    assert_eq!(lives(&up), was, "the members keep running without `up`");
+    let said = assert_exit_code(&up.command(&["up", "-f", &file.display().to_string()]), 3);
+    assert_contains_all(&said, &["belongs to cluster demo", "the manifest is for cluster other", "--dir"]);
+    assert_eq!(member_processes(&up), was, "the members keep running without `up`");
 }
 
 #[test]

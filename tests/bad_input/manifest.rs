@@ -2,7 +2,7 @@
 
 use std::{fs, process::Output};
 
-use super::{ends, manifest_of, says};
+use super::{assert_contains_all, assert_exit_code, manifest_of};
 use crate::common::up::command;
 
 #[test]
@@ -47,10 +47,10 @@ fn a_bad_manifest_is_rejected_with_field_position_and_fix() {
     let dir = folder.path().join("cluster");
     for (text, words) in cases {
         fs::write(&file, text).unwrap();
-        let by_validate = ends(&run("validate", &file, &dir), 3);
-        says(&by_validate, &["bad.yaml: "]);
-        says(&by_validate, words);
-        assert_eq!(ends(&run("up", &file, &dir), 3), by_validate);
+        let by_validate = assert_exit_code(&run("validate", &file, &dir), 3);
+        assert_contains_all(&by_validate, &["bad.yaml: "]);
+        assert_contains_all(&by_validate, words);
+        assert_eq!(assert_exit_code(&run("up", &file, &dir), 3), by_validate);
         assert!(!dir.exists(), "a refused manifest leaves nothing behind");
     }
 }
@@ -60,12 +60,18 @@ fn a_missing_or_unreadable_manifest_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let (dir, file) = (folder.path().join("cluster"), folder.path().join("nowhere.yaml"));
     for verb in ["validate", "up"] {
-        says(&ends(&run(verb, &file, &dir), 4), &["nowhere.yaml does not exist", "-f"]);
+        assert_contains_all(
+            &assert_exit_code(&run(verb, &file, &dir), 4),
+            &["nowhere.yaml does not exist", "-f"],
+        );
     }
     fs::write(&file, b"kind: \xff\n").unwrap();
-    says(&ends(&run("validate", &file, &dir), 3), &["UTF-8"]);
-    says(&ends(&run("validate", folder.path(), &dir), 1), &["directory"]);
-    says(&ends(&command(&["up"], Some(&dir)), 4), &["cluster.yaml does not exist", "-f"]);
+    assert_contains_all(&assert_exit_code(&run("validate", &file, &dir), 3), &["UTF-8"]);
+    assert_contains_all(&assert_exit_code(&run("validate", folder.path(), &dir), 1), &["directory"]);
+    assert_contains_all(
+        &assert_exit_code(&command(&["up"], Some(&dir)), 4),
+        &["cluster.yaml does not exist", "-f"],
+    );
 }
 
 #[test]
@@ -78,7 +84,10 @@ fn common_encodings_and_line_endings_are_accepted() {
         let dir = tempfile::tempdir().unwrap();
         // `up` records the accepted spec and then fails, because it has no etcd binary.
         let arguments = ["up", "-f", &file.display().to_string(), "--etcd", "/bin/true"];
-        says(&ends(&command(&arguments, Some(dir.path())), 1), &["/bin/true is not etcd"]);
+        assert_contains_all(
+            &assert_exit_code(&command(&arguments, Some(dir.path())), 1),
+            &["/bin/true is not etcd"],
+        );
         let record = fs::read_to_string(dir.path().join("record.yaml")).unwrap();
         record.lines().filter(|line| !line.starts_with("uid: ")).map(str::to_owned).collect::<Vec<_>>()
     };
@@ -102,7 +111,10 @@ fn common_encodings_and_line_endings_are_accepted() {
         ("  size", "\tsize", "line 8, column 1: found a tab in the indentation"),
     ] {
         fs::write(&file, text.replacen(plain, typed, 1)).unwrap();
-        says(&ends(&run("validate", &file, folder.path()), 3), &["saved.yaml: ", words]);
+        assert_contains_all(
+            &assert_exit_code(&run("validate", &file, folder.path()), 3),
+            &["saved.yaml: ", words],
+        );
     }
 }
 
@@ -112,10 +124,10 @@ fn a_flag_that_this_version_does_not_know_is_a_warning() {
     let file = folder.path().join("flag.yaml");
     let args = "etcd: {extraArgs: {experimental-compact-hash-check-time: 1h}}";
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.7.3, {args}}}"))).unwrap();
-    let warned = ends(&run("validate", &file, folder.path()), 0);
-    says(&warned, &["warning", "etcd 3.7 does not support", "use compact-hash-check-time"]);
+    let warned = assert_exit_code(&run("validate", &file, folder.path()), 0);
+    assert_contains_all(&warned, &["warning", "etcd 3.7 does not support", "use compact-hash-check-time"]);
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.6.16, {args}}}"))).unwrap();
-    assert_eq!(ends(&run("validate", &file, folder.path()), 0), "");
+    assert_eq!(assert_exit_code(&run("validate", &file, folder.path()), 0), "");
 }
 
 #[test]
@@ -126,9 +138,12 @@ fn an_empty_restore_point_is_a_warning() {
         let spec =
             format!("\n  size: 3\n  bootstrap:\n    from:\n      store: {{url: 's3://a'}}\n      {at}");
         fs::write(&file, manifest_of("demo", &spec)).unwrap();
-        ends(&run("validate", &file, folder.path()), 0)
+        assert_exit_code(&run("validate", &file, folder.path()), 0)
     };
-    says(&warned("at:"), &["warning: ", "line 9", "spec.bootstrap.from.at is empty", "the latest data"]);
+    assert_contains_all(
+        &warned("at:"),
+        &["warning: ", "line 9", "spec.bootstrap.from.at is empty", "the latest data"],
+    );
     assert_eq!([warned(""), warned("at: latest")], ["", ""]);
 }
 
@@ -141,7 +156,10 @@ fn spec_applied_problems_of_the_operator_are_warnings() {
         ("podTemplate: {spec: {hostname: x}}", "spec.podTemplate.spec.hostname is not applied"),
     ] {
         fs::write(&file, manifest_of("demo", &format!("{{size: 3, {spec}}}"))).unwrap();
-        says(&ends(&run("validate", &file, folder.path()), 0), &["warning: ", "room.yaml: ", words]);
+        assert_contains_all(
+            &assert_exit_code(&run("validate", &file, folder.path()), 0),
+            &["warning: ", "room.yaml: ", words],
+        );
     }
 }
 
@@ -163,12 +181,12 @@ fn rejected_etcd_options_are_reported_with_reason_and_fix() {
         ("initialCorruptionCheck: 'off'", &["spec.etcd.initialCorruptionCheck", "is not true or false"]),
     ] {
         fs::write(&file, manifest_of("demo", &format!("{{size: 3, etcd: {{{etcd}}}}}"))).unwrap();
-        says(&ends(&run("validate", &file, folder.path()), 3), words);
+        assert_contains_all(&assert_exit_code(&run("validate", &file, folder.path()), 3), words);
     }
     let storage = "{size: 3, storage: {emptyDir: {}, resizePolicy: Shrink}}";
     fs::write(&file, manifest_of("demo", storage)).unwrap();
-    says(
-        &ends(&run("validate", &file, folder.path()), 3),
+    assert_contains_all(
+        &assert_exit_code(&run("validate", &file, folder.path()), 3),
         &["spec.storage.resizePolicy", "Expand or Replace"],
     );
 }

@@ -17,7 +17,7 @@ use std::{
 
 use quorate_plan::status::ClusterStatus;
 
-use crate::common::{in_process::folders, up::Up};
+use crate::common::{in_process::member_dirs, up::Up};
 
 /// A tmpfs that is unmounted on drop.
 pub struct Mounted(PathBuf);
@@ -41,14 +41,14 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asserts the exit code of a command and returns its standard error.
 #[track_caller]
-pub fn ends(output: &Output, code: i32) -> String {
+pub fn assert_exit_code(output: &Output, code: i32) -> String {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{text}{}", String::from_utf8_lossy(&output.stdout));
     text
 }
 
 #[track_caller]
-pub fn says(text: &str, words: &[&str]) {
+pub fn assert_contains_all(text: &str, words: &[&str]) {
     for word in words {
         assert!(text.contains(word), "{word:?} is not in\n{text}");
     }
@@ -81,6 +81,6 @@ fn ids(status: &ClusterStatus) -> Vec<(String, Option<String>)> {
 }
 
 /// Returns the name and PID of each member, which change if a member is restarted or replaced.
-pub fn lives(up: &Up) -> Vec<(String, Option<i32>)> {
-    folders(&up.dir()).into_iter().map(|name| (name.clone(), up.member_pid(&name))).collect()
+pub fn member_processes(up: &Up) -> Vec<(String, Option<i32>)> {
+    member_dirs(&up.dir()).into_iter().map(|name| (name.clone(), up.member_pid(&name))).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::common::tree::{path, read, run, said};
+use crate::common::tree::{output_text, path, read, run};
 
 fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(dir).unwrap() {
@@ -17,7 +17,7 @@ fn files(dir: &Path, root: &Path, found: &mut Vec<String>) {
 #[test]
 fn generated_files_are_up_to_date() {
     let output = tempfile::tempdir().unwrap();
-    said(&run(&path("scripts/chart"), &[output.path().to_str().unwrap()])).unwrap();
+    output_text(&run(&path("scripts/chart"), &[output.path().to_str().unwrap()])).unwrap();
     let mut names = Vec::new();
     files(output.path(), output.path(), &mut names);
     assert!(names.len() >= 7, "{names:?}");

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 use crate::common::{
     kubectl,
-    tree::{Objects, objects, only, path, read, run, said},
+    tree::{Objects, objects, only, output_text, path, read, run},
 };
 
 #[test]
 fn the_crds_match_the_types_and_have_their_own_file() {
     let all = objects(&read("deploy/crds.yaml"));
     assert!(all.keys().all(|(kind, ..)| kind == "CustomResourceDefinition"));
-    for definition in api::crds::definitions().unwrap() {
+    for definition in api::crds::all_crds().unwrap() {
         let name = definition.metadata.name.clone().unwrap();
         let key = ("CustomResourceDefinition".to_owned(), String::new(), name);
         // Round-trip through JSON text, because serialization omits empty fields.
@@ -39,7 +39,7 @@ fn the_crds_match_the_types_and_have_their_own_file() {
 /// Returns the objects that an overlay renders.
 fn overlay(name: &str) -> Objects {
     let dir = path(&format!("deploy/overlays/{name}"));
-    objects(&said(&run(&kubectl::program(), &["kustomize", dir.to_str().unwrap()])).unwrap())
+    objects(&output_text(&run(&kubectl::kubectl_path(), &["kustomize", dir.to_str().unwrap()])).unwrap())
 }
 
 #[test]

@@ -8,27 +8,27 @@ use quorate_api as api;
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
-use crate::common::tree::{Objects, objects, only, read, run, said, tool};
+use crate::common::tree::{Objects, objects, only, output_text, read, run, tool};
 
 fn render(helm: &Path, values: &[&str]) -> Result<Objects, String> {
     let mut arguments = vec!["template", "quorate", "charts/quorate", "--namespace", "quorate-system"];
     for value in values {
         arguments.extend(["--set", value]);
     }
-    said(&run(helm, &arguments)).map(|text| objects(&text))
+    output_text(&run(helm, &arguments)).map(|text| objects(&text))
 }
 
 #[test]
 fn helm_lint_passes() {
     let helm = tool("helm");
-    said(&run(&helm, &["lint", "--strict", "charts/quorate"])).unwrap();
+    output_text(&run(&helm, &["lint", "--strict", "charts/quorate"])).unwrap();
 }
 
 #[test]
 fn the_crds_match_the_types_and_have_the_keep_policy() {
     let helm = tool("helm");
     let all = render(&helm, &[]).unwrap();
-    for definition in api::crds::definitions().unwrap() {
+    for definition in api::crds::all_crds().unwrap() {
         let name = definition.metadata.name.clone().unwrap();
         let mut expected = serde_json::to_value(&definition).unwrap();
         expected["metadata"]["annotations"] = json!({"helm.sh/resource-policy": "keep"});
@@ -73,7 +73,7 @@ fn releases_share_no_object_wherever_they_are_installed() {
         for (name, namespace) in releases {
             let values = format!("crds.install=false,watchNamespaces={watched}");
             let render = ["template", name, "charts/quorate", "--namespace", namespace, "--set", &values];
-            let all = objects(&said(&run(&helm, &render)).unwrap());
+            let all = objects(&output_text(&run(&helm, &render)).unwrap());
             let container = &only(&all, "Deployment")["spec"]["template"]["spec"]["containers"][0];
             let mut env = container["env"].as_array().unwrap().iter();
             let lease = env.find(|one| one["name"] == "QUORATE_LEASE_NAME").unwrap()["value"].clone();
@@ -110,7 +110,7 @@ fn the_notes_list_the_next_steps() {
     let helm = tool("helm");
     let notes = |more: &[&str]| {
         let install = ["install", "demo", "charts/quorate", "--dry-run=client", "--namespace", "etcd"];
-        said(&run(&helm, &[&install[..], more].concat())).unwrap()
+        output_text(&run(&helm, &[&install[..], more].concat())).unwrap()
     };
     let output = notes(&[]);
     for fragment in [

@@ -22,7 +22,7 @@ use super::{
 use crate::common::{etcd::binary, up::Up};
 
 /// The whole configuration, which APISIX reads at startup.
-fn everything() -> Value {
+fn full_config() -> Value {
     json!({ "key": encode("/apisix"), "range_end": encode("/apisiy") })
 }
 
@@ -31,12 +31,12 @@ fn everything() -> Value {
 fn use_and_restart(up: &Up) -> Gateway {
     let mut gateway = Gateway::new(up, "apisix");
     assert_eq!(gateway.succeed("/version", &Value::Null)["etcdserver"], up.binary.version.to_string());
-    let (status, body) = gateway.send("/v3/kv/range", &everything());
+    let (status, body) = gateway.send("/v3/kv/range", &full_config());
     assert!(matches!(status, 400 | 403), "a client that has not logged in got {status}: {body}");
 
     gateway.log_in();
     gateway.succeed("/v3/kv/put", &json!({ "key": encode("/apisix/routes/"), "value": encode("init_dir") }));
-    let loaded = gateway.succeed("/v3/kv/range", &everything());
+    let loaded = gateway.succeed("/v3/kv/range", &full_config());
     assert_eq!(loaded["kvs"][0]["value"], encode("init_dir"));
     assert_eq!(gateway.send("/v3/kv/put", &json!({ "key": encode("/other") })).0, 403);
 
@@ -68,10 +68,10 @@ fn its_requests_succeed_with_a_password_and_need_a_new_login_after_a_restart() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     start(&mut up, AUTHENTICATION, &Guide::read("apisix").users());
     let mut gateway = use_and_restart(&up);
-    let (status, body) = gateway.send("/v3/kv/range", &everything());
+    let (status, body) = gateway.send("/v3/kv/range", &full_config());
     assert!(status == 401 && body.contains("invalid auth token"), "{status}: {body}");
     gateway.log_in();
-    assert_eq!(gateway.succeed("/v3/kv/range", &everything())["count"], "1");
+    assert_eq!(gateway.succeed("/v3/kv/range", &full_config())["count"], "1");
 }
 
 #[test]
@@ -83,5 +83,5 @@ fn signed_tokens_survive_a_restart_with_server_only_tls() {
     let settings: Value = yaml::from_str(&guide.block("auth-token")).unwrap();
     let etcd = settings["spec"]["etcd"].to_string().replace("/token/key.pem", key.to_str().unwrap());
     start(&mut up, &format!("{SERVER_ONLY}, etcd: {etcd}"), &guide.users());
-    assert_eq!(use_and_restart(&up).succeed("/v3/kv/range", &everything())["count"], "1");
+    assert_eq!(use_and_restart(&up).succeed("/v3/kv/range", &full_config())["count"], "1");
 }

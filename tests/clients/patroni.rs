@@ -124,7 +124,8 @@ impl Node {
     }
 
     fn query(&self, sql: &str) -> Result<String, String> {
-        tree::said(&self.psql().args(["--command", sql]).output().unwrap()).map(|text| text.trim().to_owned())
+        tree::output_text(&self.psql().args(["--command", sql]).output().unwrap())
+            .map(|text| text.trim().to_owned())
     }
 
     fn wait_for(&self, sql: &str, expected: &str) {

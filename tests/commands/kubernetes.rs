@@ -11,7 +11,7 @@ use quorate_kubernetes::labels;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{ends, says};
+use super::{assert_contains_all, assert_exit_code};
 use crate::common::{in_process::runtime, up::command};
 
 /// An API server with one EtcdCluster, whose operator never acts.
@@ -94,12 +94,15 @@ fn cluster_without_quorum() -> Value {
 fn a_missing_operator_is_reported() {
     let server = ApiServer::start(cluster_without_quorum(), operator(0, 0));
     for line in ["scale 5 --wait", "backup --store s3://a", "restore --store s3://a --yes", "recover --yes"] {
-        says(&ends(&server.run(line), 4), &["no operator is running", "scaled to 0", "nothing was changed"]);
+        assert_contains_all(
+            &assert_exit_code(&server.run(line), 4),
+            &["no operator is running", "scaled to 0", "nothing was changed"],
+        );
     }
     assert_eq!(*server.writes.lock(), [""; 0]);
-    says(&ends(&server.run("explain"), 0), &["no operator is running"]);
-    says(
-        &ends(&server.run("scale 5"), 0),
+    assert_contains_all(&assert_exit_code(&server.run("explain"), 0), &["no operator is running"]);
+    assert_contains_all(
+        &assert_exit_code(&server.run("scale 5"), 0),
         &["no operator is running", "takes effect when an operator starts"],
     );
     assert_eq!(server.writes.lock().len(), 1);
@@ -109,17 +112,17 @@ fn a_missing_operator_is_reported() {
         [(operator(2, 0), "kubectl get pods -n system"), (json!([]), "no operator seems")]
     {
         let server = ApiServer::start(cluster_without_quorum(), deployments);
-        says(&ends(&server.run("scale 5 --wait --timeout 0s"), 5), &[words]);
+        assert_contains_all(&assert_exit_code(&server.run("scale 5 --wait --timeout 0s"), 5), &[words]);
     }
 }
 
 #[test]
 fn a_timeout_leaves_the_request_to_the_operator() {
     let server = ApiServer::start(cluster_without_quorum(), operator(2, 1));
-    let error = ends(&server.run("backup --store s3://a --timeout 1s"), 5);
-    says(&error, &["timed out after 1 s, but the operation continues"]);
-    let error = ends(&server.run("restore --store s3://a --yes --timeout 1s"), 5);
-    says(
+    let error = assert_exit_code(&server.run("backup --store s3://a --timeout 1s"), 5);
+    assert_contains_all(&error, &["timed out after 1 s, but the operation continues"]);
+    let error = assert_exit_code(&server.run("restore --store s3://a --yes --timeout 1s"), 5);
+    assert_contains_all(
         &error,
         &["the operation continues", "`kubectl annotate -n prod etcd demo quorate.dev/replace-data-`"],
     );
@@ -131,6 +134,9 @@ fn explain_and_recover_show_the_decision_of_the_operator() {
     let server = ApiServer::start(cluster_without_quorum(), operator(2, 1));
     let explained: Value = serde_json::from_slice(&server.run("explain -o json").stdout).unwrap();
     assert_eq!(explained["rule"]["name"], "wait-for-quorum");
-    let prompt = ends(&server.run("recover"), 3);
-    says(&prompt, &["demo-a (revision 40)", "demo-b (no data)", "this is 10 revisions AHEAD of the member"]);
+    let prompt = assert_exit_code(&server.run("recover"), 3);
+    assert_contains_all(
+        &prompt,
+        &["demo-a (revision 40)", "demo-b (no data)", "this is 10 revisions AHEAD of the member"],
+    );
 }

@@ -7,7 +7,7 @@ use std::{
 
 use quorate_plan::version::Minor;
 
-use super::says;
+use super::assert_contains_all;
 use crate::common::{
     etcd::{binary, wait_until},
     up::Up,
@@ -91,13 +91,13 @@ fn the_live_view_shows_the_members_and_is_cleared_on_exit() {
         work.contains(" ScaleIn: removing demo-") && !work.starts_with("ScaleIn"),
         "the line starts with a spinner: {screen}"
     );
-    says(&screen, &["○ demo-", "its clients are being drained"]);
+    assert_contains_all(&screen, &["○ demo-", "its clients are being drained"]);
     up.wait_ready(3);
     terminal.wait("the scale-in to finish", |screen| screen.contains("ready 3/3"));
 
     terminal.run(&["send-keys", "C-c"]);
     let screen = terminal.wait("`up` to exit", |screen| screen.contains("code "));
-    says(&screen, &["stopping the members", "stopped all members", "code 0"]);
+    assert_contains_all(&screen, &["stopping the members", "stopped all members", "code 0"]);
     assert!(
         !screen.contains('●')
             && !screen.contains("ready 3/3")

@@ -8,4 +8,4 @@ mod proxy;
 mod requests;
 mod running;
 
-use crate::bad_input::{ends, says};
+use crate::bad_input::{assert_contains_all, assert_exit_code};

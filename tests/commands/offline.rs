@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{ends, says};
+use super::{assert_contains_all, assert_exit_code};
 use crate::common::{etcd::binary, up::command};
 
 const COMMANDS: [&str; 14] = [
@@ -24,7 +24,7 @@ const COMMANDS: [&str; 14] = [
 
 fn text(arguments: &[&str]) -> String {
     let output = command(arguments, None);
-    assert_eq!(ends(&output, 0), "");
+    assert_eq!(assert_exit_code(&output, 0), "");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -37,23 +37,29 @@ fn printed_crds_match_the_checked_in_files() {
         assert_eq!(Some(&text(&["crds", plural])), checked_in.last());
     }
     assert_eq!(text(&["crds"]), checked_in.join("---\n"));
-    says(&ends(&command(&["crds", "pods"], None), 2), &["pods", "possible values", "etcdclusters"]);
+    assert_contains_all(
+        &assert_exit_code(&command(&["crds", "pods"], None), 2),
+        &["pods", "possible values", "etcdclusters"],
+    );
 }
 
 #[test]
 fn help_manual_and_completions_know_every_command() {
     let manual = text(&["man"]);
     let help = text(&["--help"]);
-    says(&help, &["Exit codes:", "3  refused: invalid manifest or size"]);
-    says(&manual, &[".TH quorate", "quorate\\-up(1)"]);
+    assert_contains_all(&help, &["Exit codes:", "3  refused: invalid manifest or size"]);
+    assert_contains_all(&manual, &[".TH quorate", "quorate\\-up(1)"]);
     for shell in ["bash", "zsh", "fish"] {
-        says(&text(&["completions", shell]), &COMMANDS);
+        assert_contains_all(&text(&["completions", shell]), &COMMANDS);
     }
     for name in COMMANDS {
-        says(&help, &[&format!("\n  {name} ")]);
-        says(&manual, &[&format!("quorate-{name}(1)").replace('-', "\\-")]);
+        assert_contains_all(&help, &[&format!("\n  {name} ")]);
+        assert_contains_all(&manual, &[&format!("quorate-{name}(1)").replace('-', "\\-")]);
     }
-    says(&ends(&command(&["completions", "tcl"], None), 2), &["tcl", "possible values", "bash"]);
+    assert_contains_all(
+        &assert_exit_code(&command(&["completions", "tcl"], None), 2),
+        &["tcl", "possible values", "bash"],
+    );
 }
 
 #[test]
@@ -73,9 +79,9 @@ fn a_directory_without_a_cluster_is_reported() {
         &["up"],
     ] {
         // Select the directory with QUORATE_DIR, then with --dir.
-        says(&ends(&command(arguments, Some(&dir)), 4), &[&name]);
+        assert_contains_all(&assert_exit_code(&command(arguments, Some(&dir)), 4), &[&name]);
         let flag = [arguments, &["--dir", &name]].concat();
-        says(&ends(&command(&flag, None), 4), &[&name]);
+        assert_contains_all(&assert_exit_code(&command(&flag, None), 4), &[&name]);
         assert!(!dir.exists(), "{arguments:?} created the directory");
     }
 }
@@ -93,7 +99,7 @@ fn etcd_binaries_can_be_set_in_the_environment() {
         .env("QUORATE_ETCD", programs)
         .output()
         .unwrap();
-    says(&ends(&output, 1), &["/bin/true is not etcd"]);
+    assert_contains_all(&assert_exit_code(&output, 1), &["/bin/true is not etcd"]);
 }
 
 #[test]
@@ -103,7 +109,8 @@ fn overwriting_a_different_manifest_is_reported() {
     let text = std::fs::read_to_string(file).unwrap();
     let inside = folder.path().join("cluster.yaml");
     // `up` copies the manifest and then fails, because it has no etcd binary.
-    let up = || ends(&command(&["up", "-f", file, "--etcd", "/bin/true"], Some(folder.path())), 1);
+    let up =
+        || assert_exit_code(&command(&["up", "-f", file, "--etcd", "/bin/true"], Some(folder.path())), 1);
     for (there, told) in [(None, false), (Some(text.clone()), false), (Some(text.replace('3', "5")), true)] {
         if let Some(there) = there {
             std::fs::write(&inside, there).unwrap();
@@ -125,11 +132,14 @@ fn scale_replaces_an_invalid_size() {
     let scale = || command(&["scale", "5"], Some(folder.path()));
     std::fs::write(&file, text("4")).unwrap();
     let output = scale();
-    assert_eq!(ends(&output, 0), "");
-    says(&String::from_utf8_lossy(&output.stdout), &["cluster demo: size 4 → 5"]);
+    assert_eq!(assert_exit_code(&output, 0), "");
+    assert_contains_all(&String::from_utf8_lossy(&output.stdout), &["cluster demo: size 4 → 5"]);
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text("5"));
     std::fs::write(&file, text("*n")).unwrap();
-    says(&ends(&scale(), 3), &["cluster.yaml: cannot update spec.size", "edit the file manually"]);
+    assert_contains_all(
+        &assert_exit_code(&scale(), 3),
+        &["cluster.yaml: cannot update spec.size", "edit the file manually"],
+    );
 }
 
 #[test]
@@ -137,8 +147,11 @@ fn a_dry_run_in_local_mode_creates_nothing() {
     let parent = tempfile::tempdir().unwrap();
     let (dir, manifest) = (parent.path().join("demo"), crate::common::tree::path("examples/demo.yaml"));
     let output = command(&["up", "-f", manifest.to_str().unwrap(), "--dry-run"], Some(&dir));
-    assert_eq!(ends(&output, 0), "");
-    says(&String::from_utf8_lossy(&output.stdout), &["creating cluster demo", "nothing was changed"]);
+    assert_eq!(assert_exit_code(&output, 0), "");
+    assert_contains_all(
+        &String::from_utf8_lossy(&output.stdout),
+        &["creating cluster demo", "nothing was changed"],
+    );
     assert!(!dir.exists());
 }
 
@@ -182,7 +195,7 @@ fn every_spelling_of_the_common_flags_is_accepted() {
         ("backup --keep 5m", "hours, days or weeks"),
         ("restore --prefix /a --at 1 --timeout 5m", "cannot be used with"),
     ] {
-        says(&ends(&run(line), 2), &[words]);
+        assert_contains_all(&assert_exit_code(&run(line), 2), &[words]);
     }
 }
 
@@ -194,7 +207,7 @@ fn validate_reports_as_json() {
         let head = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {name: demo}";
         std::fs::write(&file, format!("{head}\nspec: {{size: {size}}}\n")).unwrap();
         let output = command(&["validate", "-f", file.to_str().unwrap(), "-o", "json"], None);
-        ends(&output, code);
+        assert_exit_code(&output, code);
         let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(report["valid"], code == 0, "{report}");
         assert_eq!(report["errors"].to_string().contains("spec.size"), code != 0, "{report}");

@@ -10,7 +10,7 @@ use std::{
 
 use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
 
-use super::{ends, says};
+use super::{assert_contains_all, assert_exit_code};
 
 /// Reads the head of an HTTP request.
 fn head(stream: &mut impl Read) -> Option<String> {
@@ -113,8 +113,8 @@ fn the_api_server_is_reached_through_the_proxy_that_kubectl_uses() {
             // The proxy-url in the kubeconfig overrides the environment.
             false => status(&url, &[("HTTP_PROXY", "http://127.0.0.1:1"), ("NO_PROXY", "*")], &authority),
         };
-        says(&ends(&output, 4), &["no EtcdCluster found in namespace a"]);
-        says(&asked.try_recv().unwrap(), &[expected]);
+        assert_contains_all(&assert_exit_code(&output, 4), &["no EtcdCluster found in namespace a"]);
+        assert_contains_all(&asked.try_recv().unwrap(), &[expected]);
     }
 }
 
@@ -125,8 +125,8 @@ fn an_unusable_proxy_is_reported_without_its_password() {
         (format!("ftp://eve:secret@{closed}"), "must start with http://, https:// or socks5://"),
         (format!("http://eve:secret@{closed}"), &*format!("through the proxy {closed}")),
     ] {
-        let said = ends(&status(&url, &[], ""), 1);
-        says(&said, &[words]);
+        let said = assert_exit_code(&status(&url, &[], ""), 1);
+        assert_contains_all(&said, &[words]);
         assert!(!said.contains("secret"), "{said}");
     }
 }

@@ -3,7 +3,7 @@
 use quorate_hosts::process::cluster_dir::ClusterDir;
 use quorate_plan::version::Minor;
 
-use super::{ends, says};
+use super::{assert_contains_all, assert_exit_code};
 use crate::common::{HANG_TIMEOUT, etcd::binary, up::Up};
 
 #[test]
@@ -12,20 +12,26 @@ fn only_a_rotation_that_will_happen_is_reported() {
     up.wait_ready(3);
     let request = ClusterDir::new(up.dir()).rotation_request();
     let rotate = |up: &Up| up.command(&["rotate-certificates"]);
-    says(&ends(&rotate(&up), 3), &["peer TLS is disabled", "set spec.tls.client.mode to Managed"]);
+    assert_contains_all(
+        &assert_exit_code(&rotate(&up), 3),
+        &["peer TLS is disabled", "set spec.tls.client.mode to Managed"],
+    );
 
     let peer_only = "tls: {peer: {mode: Managed}, client: {mode: Disabled}}";
     up.apply(&format!("{peer_only}, paused: true"), "");
     up.wait("the pause", HANG_TIMEOUT, |status| status.is("Paused"));
-    says(&ends(&rotate(&up), 3), &["remove spec.paused"]);
+    assert_contains_all(&assert_exit_code(&rotate(&up), 3), &["remove spec.paused"]);
     assert!(!request.exists());
-    says(&up.succeed(&["restart", "--all"]), &["the request waits until you remove spec.paused"]);
+    assert_contains_all(
+        &up.succeed(&["restart", "--all"]),
+        &["the request waits until you remove spec.paused"],
+    );
 
     up.apply(peer_only, "");
     up.wait("the end of the pause", HANG_TIMEOUT, |status| !status.is("Paused"));
     up.kill();
     let said = up.succeed(&["rotate-certificates"]);
-    says(
+    assert_contains_all(
         &said,
         &["of the peer CA only", "client certificates are not rotated", "`quorate up` is not running"],
     );

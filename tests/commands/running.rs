@@ -14,7 +14,7 @@ use quorate_plan::version::Minor;
 use quorate_util::yaml;
 use serde_json::Value;
 
-use super::{ends, etcdctl, says};
+use super::{assert_contains_all, assert_exit_code, etcdctl};
 use crate::common::{etcd::binary, up::Up};
 
 #[test]
@@ -42,7 +42,7 @@ fn the_status_matches_the_crd(up: &Up) {
     let as_yaml: Value = yaml::from_str(&up.succeed(&["status", "-o", "yaml"])).unwrap();
     assert_eq!(json["members"], as_yaml["members"]);
     assert_eq!(json["conditions"], as_yaml["conditions"]);
-    let definition = serde_json::to_value(api::crds::definition().unwrap()).unwrap();
+    let definition = serde_json::to_value(api::crds::cluster_crd().unwrap()).unwrap();
     let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
     let mut mismatches = Vec::new();
     compare("status", &json, schema, &mut mismatches);
@@ -86,10 +86,16 @@ fn tables_are_plain_outside_a_terminal(up: &Up) {
     for format in ["table", "wide"] {
         let text = up.succeed(&["status", "-o", format]);
         assert!(!text.contains('\u{1b}'), "{text:?}");
-        says(&text, &[status.cluster_id.as_deref().unwrap(), "ready 3/3", "CONDITION", "AllMembersReady"]);
+        assert_contains_all(
+            &text,
+            &[status.cluster_id.as_deref().unwrap(), "ready 3/3", "CONDITION", "AllMembersReady"],
+        );
         for one in &status.members {
             let row = text.lines().find(|line| line.starts_with(&one.name)).unwrap();
-            says(row, &[one.id.as_deref().unwrap(), &one.role, &one.client_url, &one.peer_url]);
+            assert_contains_all(
+                row,
+                &[one.id.as_deref().unwrap(), &one.role, &one.client_url, &one.peer_url],
+            );
         }
     }
 }
@@ -117,7 +123,7 @@ fn tables_show_certificate_expiry(up: &Up) {
 
 fn explained_flags_are_those_of_the_processes(up: &Up) {
     let text = up.succeed(&["explain"]);
-    says(&text, &["cluster demo: the cluster matches the spec"]);
+    assert_contains_all(&text, &["cluster demo: the cluster matches the spec"]);
     let json: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
     assert_eq!(
         (json["decision"].as_str(), json["steps"].as_array().map(Vec::len)),
@@ -140,7 +146,7 @@ fn explained_flags_are_those_of_the_processes(up: &Up) {
         assert_eq!(rest(&told), rest(&running), "{name}");
         assert!(told.contains(&"--initial-cluster-state=existing"));
         for flag in told {
-            says(&text, &[flag]);
+            assert_contains_all(&text, &[flag]);
         }
     }
 }
@@ -157,7 +163,7 @@ fn a_closed_pipe_is_not_an_error(up: &Up, expected: &str) {
             .stdout(Stdio::from(writer.try_clone().unwrap()))
             .output()
             .unwrap();
-        let said = ends(&output, 0);
+        let said = assert_exit_code(&output, 0);
         assert!(said.contains(expected) && !said.contains("panicked"), "{arguments:?}: {said}");
         // Close standard error too.
         let status = Command::new(env!("CARGO_BIN_EXE_quorate"))
@@ -173,11 +179,11 @@ fn a_closed_pipe_is_not_an_error(up: &Up, expected: &str) {
 
 fn waiting_shows_progress_and_honors_the_timeout(up: &Up) {
     let late = up.command(&["scale", "5", "--wait", "--timeout", "0"]);
-    says(&ends(&late, 5), &["timed out after 0 s", "the operation continues"]);
+    assert_contains_all(&assert_exit_code(&late, 5), &["timed out after 0 s", "the operation continues"]);
     let output = up.command(&["scale", "5", "--wait"]);
-    assert_eq!(ends(&output, 0), "");
+    assert_eq!(assert_exit_code(&output, 0), "");
     let text = String::from_utf8(output.stdout).unwrap();
-    says(&text, &["cluster demo: size 5 → 5\n", "done: 5 of 5 members are ready\n"]);
+    assert_contains_all(&text, &["cluster demo: size 5 → 5\n", "done: 5 of 5 members are ready\n"]);
     assert!(!text.contains('\u{1b}'), "{text:?}");
     up.succeed(&["scale", "3"]);
     // `explain` reports a wait while a member is drained. Poll, because a single observation may miss it.
@@ -205,10 +211,13 @@ fn waiting_shows_progress_and_honors_the_timeout(up: &Up) {
 
 fn without_up_the_last_status_is_marked_as_such(up: &mut Up) {
     assert_eq!(up.interrupt(), Some(0));
-    says(&up.log(), &["stopping the members", "stopped all members"]);
+    assert_contains_all(&up.log(), &["stopping the members", "stopped all members"]);
     for arguments in [&["status"][..], &["status", "-o", "json"], &["member", "list", "-w", "json"]] {
         let output = up.command(arguments);
-        says(&ends(&output, 0), &["`quorate up` is not running in", "the last status that it wrote"]);
+        assert_contains_all(
+            &assert_exit_code(&output, 0),
+            &["`quorate up` is not running in", "the last status that it wrote"],
+        );
         let text = String::from_utf8(output.stdout).unwrap();
         assert!(!text.contains("is not running"), "the note must not be on standard output: {text}");
     }
@@ -220,12 +229,12 @@ fn without_up_the_last_status_is_marked_as_such(up: &mut Up) {
         &["restart", &name, "--wait"],
         &["replace", &name, "--wait"],
     ] {
-        says(
-            &ends(&up.command(arguments), 4),
+        assert_contains_all(
+            &assert_exit_code(&up.command(arguments), 4),
             &["`quorate up` is not running", "start it with `quorate up --dir"],
         );
     }
     let text = up.succeed(&["scale", "5"]);
-    says(&text, &["size 3 → 5", "the new size takes effect when it starts"]);
-    says(&ends(&up.command(&["explain"]), 0), &["`quorate up` is not running"]);
+    assert_contains_all(&text, &["size 3 → 5", "the new size takes effect when it starts"]);
+    assert_contains_all(&assert_exit_code(&up.command(&["explain"]), 0), &["`quorate up` is not running"]);
 }

@@ -14,7 +14,7 @@ const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 /// A clock that can be changed while the processes that use it are running.
 pub struct Clock {
     library: PathBuf,
-    folder: TempDir,
+    temp_dir: TempDir,
 }
 
 impl Clock {
@@ -23,7 +23,7 @@ impl Clock {
         let library =
             LIBRARY_DIRS.iter().map(|folder| PathBuf::from(folder).join(LIBRARY)).find(|one| one.exists());
         let library = library.expect("this test needs libfaketime (Debian: faketime)");
-        let clock = Self { library, folder: tempfile::tempdir().unwrap() };
+        let clock = Self { library, temp_dir: tempfile::tempdir().unwrap() };
         clock.set(0);
         clock
     }
@@ -31,13 +31,13 @@ impl Clock {
     /// Sets the offset from the real time, in seconds.
     pub fn set(&self, offset: i64) {
         // Replace the file atomically, because it can be read at any time.
-        let fresh = self.folder.path().join("new");
+        let fresh = self.temp_dir.path().join("new");
         fs::write(&fresh, format!("{offset:+}")).unwrap();
         fs::rename(fresh, self.file()).unwrap();
     }
 
     fn file(&self) -> PathBuf {
-        self.folder.path().join("offset")
+        self.temp_dir.path().join("offset")
     }
 
     /// Returns the environment variables that make a process use this clock.

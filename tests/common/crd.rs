@@ -17,7 +17,7 @@ pub struct Crd {
 impl Crd {
     /// Generates the CRD from the API types.
     pub fn new() -> Self {
-        let definition = crds::definition().unwrap();
+        let definition = crds::cluster_crd().unwrap();
         let schema = definition.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref();
         let schema = serde_json::to_value(schema).unwrap();
         Self { rules: compile_schema(&schema), schema, validator: Validator::new() }
@@ -32,7 +32,7 @@ impl Crd {
     }
 
     /// Returns the errors that an API server would report when `new` is created, or when it replaces `old`.
-    pub fn judge(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+    pub fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
         let mut known = self.schema.clone();
         for (name, kind) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
             known["properties"][name] = serde_json::json!({ "type": kind });

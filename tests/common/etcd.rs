@@ -108,7 +108,7 @@ pub fn freeze(pid: i32) {
 /// An etcd member, whose process may or may not be running.
 pub struct Etcd {
     pub name: String,
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub client_url: String,
     pub peer_url: String,
     pub metrics_url: String,
@@ -125,7 +125,7 @@ impl Etcd {
         let url = || format!("http://127.0.0.1:{}", free_port());
         Self {
             name: name.to_owned(),
-            folder,
+            dir: folder,
             client_url: url(),
             peer_url: url(),
             metrics_url: url(),
@@ -146,7 +146,7 @@ impl Etcd {
         let list: Vec<_> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
         let mut arguments = vec![
             format!("--name={}", self.name),
-            format!("--data-dir={}", self.folder.join("data").display()),
+            format!("--data-dir={}", self.dir.join("data").display()),
             format!("--listen-peer-urls={}", self.peer_url),
             format!("--initial-advertise-peer-urls={}", self.peer_url),
             format!("--listen-client-urls={}", self.client_url),
@@ -180,7 +180,7 @@ impl Etcd {
 
     /// Returns the path of the file that receives stdout and stderr.
     pub fn output_path(&self) -> PathBuf {
-        self.folder.join("output")
+        self.dir.join("output")
     }
 
     /// Returns the output of the process so far.
@@ -263,7 +263,7 @@ impl Drop for Etcd {
 pub struct Cluster {
     pub members: Vec<Etcd>,
     pub binary: Binary,
-    pub folder: TempDir,
+    pub temp_dir: TempDir,
 }
 
 impl Cluster {
@@ -280,12 +280,12 @@ impl Cluster {
         for member in &mut members {
             member.wait_ready();
         }
-        Self { members, binary: binary.clone(), folder }
+        Self { members, binary: binary.clone(), temp_dir: folder }
     }
 
     /// Prepares an additional member without starting it.
     pub fn prepare(&self, name: &str) -> Etcd {
-        Etcd::prepare(&self.binary, name, self.folder.path())
+        Etcd::prepare(&self.binary, name, self.temp_dir.path())
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
     MILLIS, SECONDS,
     etcd::{Binary, http_status, wait_until},
     ports::free_port,
-    up::{processes_below, program},
+    up::{processes_below, quorate_path},
 };
 
 /// One member with its guard.
@@ -72,7 +72,7 @@ impl Guard {
     pub fn start(&mut self) {
         let log = File::options().create(true).append(true).open(self.log_path()).unwrap();
         let listen = |url: &str| url.replace("localhost", "127.0.0.1");
-        let mut child = Command::new(program())
+        let mut child = Command::new(quorate_path())
             .args(["member", "run", "--listen", &self.address])
             .args(["--client-listen", &listen(&self.assignment.client_url)])
             .args(["--peer-listen", &listen(&self.assignment.peer_url)])
@@ -152,7 +152,7 @@ impl Guard {
     }
 
     /// Tells the guard to start etcd.
-    pub fn tell(&self, admission: &Admission) -> (u16, String) {
+    pub fn request_start(&self, admission: &Admission) -> (u16, String) {
         let body = serde_json::to_string(&Start { admission: admission.clone() }).unwrap();
         self.request("POST /start", &[&self.bearer()], &body).unwrap()
     }
@@ -252,7 +252,7 @@ pub fn cluster(binary: &Binary, parent: &Path) -> (Vec<Guard>, Admission) {
     let admission = admission(ClusterState::New, &guards);
     for guard in &mut guards {
         guard.start();
-        assert_eq!(guard.tell(&admission).0, 200);
+        assert_eq!(guard.request_start(&admission).0, 200);
     }
     for guard in &guards {
         guard.wait_ready();

@@ -27,7 +27,7 @@ use super::{
     in_process::runtime,
     load::{Load, Outcome},
     tree,
-    up::program,
+    up::quorate_path,
 };
 
 pub const MEMBERS: &str = "/var/lib/quorate/members";
@@ -42,11 +42,11 @@ pub struct Hosts {
     _net_lock: fs::File,
     count: usize,
     /// The `quorate` binary of the admin's machine.
-    pub program: PathBuf,
+    pub quorate: PathBuf,
     pub binary: Binary,
-    pub folder: TempDir,
+    pub temp_dir: TempDir,
     /// The host of the leading agent, and the status that it reports.
-    shown: Arc<Mutex<Option<(usize, ClusterStatus)>>>,
+    reported: Arc<Mutex<Option<(usize, ClusterStatus)>>>,
     stop: Arc<AtomicBool>,
     follower: Option<JoinHandle<()>>,
     load: RefCell<Option<Load>>,
@@ -83,10 +83,10 @@ impl Hosts {
             net,
             _net_lock,
             count,
-            program: program(),
+            quorate: quorate_path(),
             binary,
-            folder,
-            shown,
+            temp_dir: folder,
+            reported: shown,
             stop,
             follower: None,
             load,
@@ -96,7 +96,7 @@ impl Hosts {
         succeeded(
             hosts.prepared(&["up", &count.to_string()]).envs(variables.iter().copied()).output().unwrap(),
         );
-        let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.shown), Arc::clone(&hosts.stop));
+        let (dir, shown, stop) = (hosts.dir(), Arc::clone(&hosts.reported), Arc::clone(&hosts.stop));
         hosts.follower = Some(std::thread::spawn(move || runtime().block_on(follow(&dir, &shown, &stop))));
         hosts
     }
@@ -109,7 +109,7 @@ impl Hosts {
     /// Adds the symlinks of `prepare`.
     pub fn with_binaries(self) -> Self {
         let link = |from: &Path, to: String| format!("[ ! -e {0} ] || ln -s {0} {to}\n", from.display());
-        let mut script = link(&program(), "/usr/local/bin/quorate".into());
+        let mut script = link(&quorate_path(), "/usr/local/bin/quorate".into());
         for Binary { path, version } in binaries() {
             let place = format!("/usr/local/lib/quorate/etcd/{version}");
             script += &format!("mkdir -p {place}\n");
@@ -142,7 +142,7 @@ impl Hosts {
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{{spec}{version}}}\n---\n\
              apiVersion: quorate.dev/v1alpha1\nkind: EtcdHosts\nhosts:\n{hosts}"
         );
-        let path = self.folder.path().join("cluster.yaml");
+        let path = self.temp_dir.path().join("cluster.yaml");
         fs::write(&path, text).unwrap();
         path.display().to_string()
     }
@@ -193,7 +193,7 @@ impl Hosts {
     }
 
     pub fn dir(&self) -> PathBuf {
-        self.folder.path().join("admin")
+        self.temp_dir.path().join("admin")
     }
 
     pub fn address(&self, host: usize) -> String {
@@ -202,7 +202,7 @@ impl Hosts {
 
     /// Runs `quorate` on the admin's machine.
     pub fn command(&self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(&self.quorate);
         command.args(arguments).env("QUORATE_DIR", self.dir()).env_remove("QUORATE_ETCD").output().unwrap()
     }
 
@@ -211,7 +211,7 @@ impl Hosts {
     }
 
     /// Runs a command with `--wait`, then waits until the cluster is ready.
-    pub fn carry_out(&self, arguments: &[&str]) {
+    pub fn run_and_wait(&self, arguments: &[&str]) {
         self.succeed(&[arguments, &["--wait", "--timeout", "120"]].concat());
         self.wait("the cluster is ready", |status| status.is("Ready"));
     }
@@ -257,7 +257,7 @@ impl Hosts {
     }
 
     /// Applies `off`, `on`, `cut` or `reconnect` to each of the hosts.
-    pub fn turn(&self, verb: &str, hosts: &[usize]) {
+    pub fn switch(&self, verb: &str, hosts: &[usize]) {
         hosts.iter().for_each(|host| _ = self.script(&[verb, &host.to_string()]));
     }
 
@@ -275,7 +275,7 @@ impl Hosts {
     }
 
     /// Starts a plain etcd cluster that Quorate does not manage.
-    pub fn start_by_hand(&self, hosts: &[usize]) {
+    pub fn start_unmanaged(&self, hosts: &[usize]) {
         let all: Vec<_> = hosts.iter().map(|n| format!("m{n}=http://{}:2380", self.address(*n))).collect();
         for n in hosts {
             self.sh(*n, &format!(
@@ -293,15 +293,15 @@ impl Hosts {
     }
 
     /// Returns the host of the leading agent and its latest status, if an agent is leading.
-    pub fn shown(&self) -> Option<(usize, ClusterStatus)> {
-        self.shown.lock().unwrap().clone()
+    pub fn leader_status(&self) -> Option<(usize, ClusterStatus)> {
+        self.reported.lock().unwrap().clone()
     }
 
     fn wait_shown(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> (usize, ClusterStatus) {
         let began = Instant::now();
-        self.shown.lock().unwrap().take();
+        self.reported.lock().unwrap().take();
         loop {
-            match self.shown() {
+            match self.leader_status() {
                 Some(shown) if done(&shown.1) => return shown,
                 shown => assert!(
                     began.elapsed() < SECONDS(120),
@@ -318,7 +318,7 @@ impl Hosts {
     }
 
     /// Waits until the cluster has three members and is ready and not degraded. Returns the member names.
-    pub fn wait_well(&self) -> Vec<String> {
+    pub fn wait_healthy(&self) -> Vec<String> {
         let status = self.wait("the cluster is healthy", |status| {
             status.is("Ready") && !status.is("Degraded") && status.size == 3
         });
@@ -326,7 +326,7 @@ impl Hosts {
     }
 
     /// Waits until the message of a condition contains the given text.
-    pub fn wait_told(&self, words: &str) -> ClusterStatus {
+    pub fn wait_for_message(&self, words: &str) -> ClusterStatus {
         self.wait(words, |status| status.conditions.iter().any(|one| one.message.contains(words)))
     }
 
@@ -353,7 +353,7 @@ impl Hosts {
     /// Starts writing to the ready members. Until a member is ready, writes go to port 2379 of hosts 1 to 3.
     pub fn begin_load(&self, rate: u32) {
         let (shown, last) = (
-            Arc::clone(&self.shown),
+            Arc::clone(&self.reported),
             Mutex::new([1, 2, 3].map(|n| format!("http://{}:2379", self.address(n))).to_vec()),
         );
         let endpoints = move || {
@@ -370,7 +370,7 @@ impl Hosts {
     }
 
     /// Stops the load and asserts that no acknowledged write was lost.
-    pub fn end_load(&self, what: &str) -> Outcome {
+    pub fn finish_load(&self, what: &str) -> Outcome {
         let outcome = self.load.take().unwrap().finish();
         eprintln!("{what}: {outcome}");
         assert!(outcome.acknowledged() > 0 && outcome.lost == 0, "{what}: {outcome}");

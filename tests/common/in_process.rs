@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::up::Up;
 
 /// Returns a policy with short delays, so that a test mostly waits for etcd itself.
-pub fn brisk() -> Policy {
+pub fn fast_policy() -> Policy {
     Policy { drain: Duration::from_millis(200), settle: Duration::from_millis(300), ..Policy::default() }
 }
 
@@ -75,7 +75,7 @@ pub async fn drive(
         assert!(Instant::now() < deadline, "timed out after {limit:?}: {} in {world:#?}", decision.reason());
         let mut pause = Duration::from_millis(if decision.steps().is_empty() { 100 } else { 0 });
         for step in decision.steps() {
-            let result = operator.carry_out(&world, step).await;
+            let result = operator.execute(&world, step).await;
             if let Err(error) = &result {
                 pause = error.pause();
             }
@@ -105,7 +105,7 @@ pub fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// Returns the sorted names of the member directories.
-pub fn folders(dir: &Path) -> Vec<String> {
+pub fn member_dirs(dir: &Path) -> Vec<String> {
     let mut names: Vec<_> = std::fs::read_dir(dir.join("members"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())

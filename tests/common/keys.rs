@@ -6,7 +6,7 @@ use super::kubectl::Namespace;
 
 /// Asserts that no private key of the namespace appears in its objects, the metadata of its Secrets, the logs
 /// of its Pods, or the logs of the operator in the namespace `operator`.
-pub fn assert_told_nowhere(namespace: &Namespace, operator: &str) {
+pub fn assert_no_key_is_exposed(namespace: &Namespace, operator: &str) {
     let secrets = namespace.must(&["get", "secrets", "--output=json"], "");
     let secrets: serde_json::Value = serde_json::from_str(&secrets).unwrap();
     let secrets: Vec<Secret> = serde_json::from_value(secrets["items"].clone()).unwrap();

@@ -19,14 +19,14 @@ pub struct CommandOutput {
 
 /// A namespace that is deleted when this value is dropped.
 pub struct Namespace {
-    program: PathBuf,
+    binary: PathBuf,
     name: String,
 }
 
 impl Namespace {
     /// Creates a namespace with a unique name that begins with `prefix`.
     pub fn create(prefix: &str) -> Self {
-        let namespace = Self { program: program(), name: unique(prefix) };
+        let namespace = Self { binary: kubectl_path(), name: unique(prefix) };
         namespace.must(&["create", "namespace", &namespace.name], "");
         namespace
     }
@@ -37,14 +37,14 @@ impl Namespace {
 
     /// Runs kubectl in the namespace.
     pub fn run(&self, args: &[&str], input: &str) -> CommandOutput {
-        let mut child = Command::new(&self.program)
+        let mut child = Command::new(&self.binary)
             .args(["--namespace", &self.name])
             .args(args)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap_or_else(|error| panic!("cannot start {}: {error}", self.program.display()));
+            .unwrap_or_else(|error| panic!("cannot start {}: {error}", self.binary.display()));
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -90,7 +90,7 @@ fn unique(prefix: &str) -> String {
 }
 
 /// Returns the kubectl in `PATH`, or else the kubectl that was built with the test cluster.
-pub fn program() -> PathBuf {
+pub fn kubectl_path() -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let built = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin");
     std::env::split_paths(&path)

@@ -77,12 +77,12 @@ pub struct Outcome {
     /// The time of each acknowledgement, by key number.
     acked: BTreeMap<usize, Instant>,
     /// When the load started and stopped issuing puts.
-    began: Option<Instant>,
-    ended: Option<Instant>,
+    started_at: Option<Instant>,
+    finished_at: Option<Instant>,
     /// Acknowledged puts whose keys are missing at the end.
     pub lost: usize,
     /// The longest time for which the load generator itself was stalled.
-    pub held_up: Duration,
+    pub longest_stall: Duration,
     /// The longest time that writing and syncing one page of a scratch file took during the load.
     pub disk: Duration,
 }
@@ -96,7 +96,7 @@ impl Outcome {
 
     /// Returns the gaps with their start times.
     fn gaps_with_start(&self) -> Vec<(Duration, Instant)> {
-        let mut times: Vec<_> = self.acked_in_time().chain(self.began).chain(self.ended).collect();
+        let mut times: Vec<_> = self.acked_in_time().chain(self.started_at).chain(self.finished_at).collect();
         times.sort_unstable();
         let mut gaps: Vec<_> = times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).collect();
         gaps.sort_unstable_by(|a, b| b.cmp(a));
@@ -104,7 +104,7 @@ impl Outcome {
     }
 
     fn acked_in_time(&self) -> impl Iterator<Item = Instant> {
-        self.acked.values().copied().filter(|at| self.ended.is_none_or(|ended| *at <= ended))
+        self.acked.values().copied().filter(|at| self.finished_at.is_none_or(|ended| *at <= ended))
     }
 
     /// Returns the number of acknowledged puts.
@@ -136,7 +136,7 @@ impl fmt::Display for Outcome {
             self.acknowledged(),
             self.longest_gap().as_millis(),
             (jiff::Timestamp::now() - ago).strftime("%T%.3f"),
-            self.held_up.as_millis(),
+            self.longest_stall.as_millis(),
             self.disk.as_millis(),
             self.first_failed,
             self.failed,
@@ -293,7 +293,7 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
         // Catching up on missed ticks after a short stall would overload the cluster or the client.
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let (mut followed, mut begun) = (Instant::now(), Instant::now());
-        shared.outcome.lock().unwrap().began = Some(begun);
+        shared.outcome.lock().unwrap().started_at = Some(begun);
         let mut tasks = tokio::task::JoinSet::new();
         let mut number = 0;
         while !stop.load(Ordering::Relaxed) {
@@ -301,7 +301,7 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
             let waited = std::mem::replace(&mut begun, Instant::now()).elapsed();
             {
                 let mut outcome = shared.outcome.lock().unwrap();
-                outcome.held_up = outcome.held_up.max(waited);
+                outcome.longest_stall = outcome.longest_stall.max(waited);
             }
             if followed.elapsed() >= ENDPOINTS_INTERVAL {
                 followed = Instant::now();
@@ -315,7 +315,7 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
             number += 1;
             while tasks.try_join_next().is_some() {}
         }
-        shared.outcome.lock().unwrap().ended = Some(Instant::now());
+        shared.outcome.lock().unwrap().finished_at = Some(Instant::now());
         while tasks.join_next().await.is_some() {}
     }));
     let mut outcome = shared.outcome.lock().unwrap();

@@ -107,7 +107,7 @@ impl Page {
 }
 
 /// Returns all pages under a directory of the repository, sorted by path.
-pub fn below(folder: &str) -> Vec<Page> {
+pub fn all_under(folder: &str) -> Vec<Page> {
     let mut pages = Vec::new();
     let mut folders = vec![Path::new(ROOT).join(folder)];
     while let Some(next) = folders.pop() {

@@ -21,7 +21,7 @@ const WIDTH: u16 = 299;
 pub struct PortRange {
     /// The first port of the range.
     pub first: u16,
-    _claim: TcpListener,
+    _reservation: TcpListener,
 }
 
 impl PortRange {
@@ -36,7 +36,7 @@ impl PortRange {
             let first = FIRST + next.fetch_add(1, Ordering::Relaxed) % RANGES * (WIDTH + 1);
             let Ok(claim) = listen(first + WIDTH) else { continue };
             if (first..first + WIDTH).all(|port| listen(port).is_ok()) {
-                return Self { first, _claim: claim };
+                return Self { first, _reservation: claim };
             }
         }
         panic!("no free range of ports between {FIRST} and {}", FIRST + RANGES * (WIDTH + 1));
@@ -49,9 +49,9 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
 
 /// Returns an unused port on 127.0.0.1 from the range of this process.
 pub fn free_port() -> u16 {
-    static MINE: OnceLock<PortRange> = OnceLock::new();
+    static RESERVED: OnceLock<PortRange> = OnceLock::new();
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let mine = MINE.get_or_init(PortRange::claim);
+    let mine = RESERVED.get_or_init(PortRange::claim);
     let ports = (0..WIDTH).map(|_| mine.first + NEXT.fetch_add(1, Ordering::Relaxed) % WIDTH);
     ports.into_iter().find(|port| listen(*port).is_ok()).expect("a free port of the range")
 }

@@ -26,7 +26,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause between two rounds of `/readyz` probes.
 const READY_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of one probe.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member is not ready if this many consecutive probes fail.
 const TRIES: u32 = 4;
 /// The pause between two probes of the same member.
@@ -37,17 +37,17 @@ const STALL_LIMIT: Duration = Duration::from_millis(300);
 /// Samples readiness in the background.
 pub struct Watch {
     stop: Arc<AtomicBool>,
-    told: JoinHandle<i64>,
-    own: JoinHandle<i64>,
+    by_status: JoinHandle<i64>,
+    by_readyz: JoinHandle<i64>,
 }
 
 /// The lowest number of ready members that was observed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lowest {
     /// According to the cluster status.
-    pub told: i64,
+    pub by_status: i64,
     /// According to the members' `/readyz` endpoints.
-    pub own: i64,
+    pub by_readyz: i64,
 }
 
 impl fmt::Display for Lowest {
@@ -55,7 +55,7 @@ impl fmt::Display for Lowest {
         write!(
             f,
             "at least {} ready according to the status and {} according to /readyz",
-            self.told, self.own
+            self.by_status, self.by_readyz
         )
     }
 }
@@ -72,13 +72,13 @@ impl Watch {
             let (dir, mut urls) = (up.dir().join("members"), BTreeMap::new());
             lowest(&stop, READY_INTERVAL, move || ready(&members(&dir, &mut urls)))
         };
-        Self { stop, told, own }
+        Self { stop, by_status: told, by_readyz: own }
     }
 
     /// Stops sampling and returns the lowest counts.
     pub fn lowest(self) -> Lowest {
         self.stop.store(true, Ordering::Relaxed);
-        Lowest { told: self.told.join().unwrap(), own: self.own.join().unwrap() }
+        Lowest { by_status: self.by_status.join().unwrap(), by_readyz: self.by_readyz.join().unwrap() }
     }
 }
 
@@ -121,7 +121,7 @@ fn reports_ready(url: &str) -> bool {
         if number > 0 {
             std::thread::sleep(RETRY_INTERVAL);
         }
-        http_status_within(url, ANSWER_TIMEOUT) == Some(200)
+        http_status_within(url, RESPONSE_TIMEOUT) == Some(200)
     })
 }
 

@@ -43,7 +43,7 @@ impl RowCoverage {
     }
 
     /// Records the error of a raw etcd-client call as if `call` had returned it.
-    pub fn note_raw(&mut self, call: Call, error: &etcd_client::Error) -> Class {
+    pub fn record_raw(&mut self, call: Call, error: &etcd_client::Error) -> Class {
         let etcd_client::Error::GRpcStatus(status) = error else { panic!("{error}") };
         if std::error::Error::source(status).is_some() {
             // This is a transport error, not a response from etcd.

@@ -17,11 +17,11 @@ use super::pages::{Block, Page};
 /// The environment in which a page runs.
 pub struct Shell {
     /// The initial working directory.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// Directories to prepend to `PATH`.
-    pub programs: Vec<PathBuf>,
+    pub path_dirs: Vec<PathBuf>,
     /// Text replacements to apply to the page, such as ports.
-    pub instead: Vec<(String, String)>,
+    pub replacements: Vec<(String, String)>,
     /// The timeout for all blocks together. A busy machine takes several times as long as an idle one.
     pub limit: Duration,
     /// Additional environment variables.
@@ -35,13 +35,13 @@ impl Shell {
     /// Runs the page's `sh run` blocks, then kills every process that they started.
     pub fn run(&self, page: &Page) {
         let blocks = page.blocks();
-        let (script, log) = (self.folder.join("page.sh"), self.folder.join("page.log"));
+        let (script, log) = (self.dir.join("page.sh"), self.dir.join("page.log"));
         fs::write(&script, self.script(&blocks)).unwrap();
         let output = File::create(&log).unwrap();
-        let mut path = self.programs.clone();
+        let mut path = self.path_dirs.clone();
         path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
         let mut child = Command::new("setsid");
-        child.args(["--wait", "bash", "-euo", "pipefail"]).arg(&script).current_dir(&self.folder);
+        child.args(["--wait", "bash", "-euo", "pipefail"]).arg(&script).current_dir(&self.dir);
         child.env("PATH", std::env::join_paths(path).unwrap());
         let etcdctl = ["ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
         for name in ["QUORATE_DIR", "QUORATE_ETCD", "RUST_LOG"].into_iter().chain(etcdctl) {
@@ -83,16 +83,16 @@ impl Shell {
     }
 
     fn replaced(&self, text: &str) -> String {
-        self.instead.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+        self.replacements.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
     }
 
     /// Kills the processes that the page left running.
     fn kill_all(&self) {
-        let pid = fs::read_to_string(self.folder.join("page.pid")).unwrap_or_default();
+        let pid = fs::read_to_string(self.dir.join("page.pid")).unwrap_or_default();
         if let Some(group) = pid.trim().parse().ok().and_then(Pid::from_raw) {
             let _ = kill_process_group(group, Signal::KILL);
         }
-        for pid in super::up::processes_below(&self.folder) {
+        for pid in super::up::processes_below(&self.dir) {
             if let Some(pid) = Pid::from_raw(pid) {
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }
@@ -138,7 +138,7 @@ fn matches_pattern(line: &str, wanted: &str) -> bool {
 }
 
 /// Creates a directory of symlinks to binaries, under the names that the page uses.
-pub fn programs(folder: &Path, all: &[(&str, &Path)]) -> PathBuf {
+pub fn link_binaries(folder: &Path, all: &[(&str, &Path)]) -> PathBuf {
     let programs = folder.join("programs");
     fs::create_dir_all(&programs).unwrap();
     for (name, program) in all {

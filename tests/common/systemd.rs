@@ -23,9 +23,9 @@ impl Hosts {
     pub fn with_debian(release: &str, count: usize) -> Self {
         let mut hosts = Self::create("scripts/systemd-hosts", &[("DEBIAN", release)], 140..200, count);
         if let Some(package) = package() {
-            let files = hosts.folder.path().join("package");
+            let files = hosts.temp_dir.path().join("package");
             succeeded(Command::new("dpkg-deb").arg("--extract").args([&package, &files]).output().unwrap());
-            hosts.program = files.join("usr/bin/quorate");
+            hosts.quorate = files.join("usr/bin/quorate");
         }
         hosts
     }

@@ -30,7 +30,7 @@ pub fn run(program: &Path, arguments: &[&str]) -> Output {
 }
 
 /// Returns the stdout of a successful command, or the stderr of a failed command as the error.
-pub fn said(output: &Output) -> Result<String, String> {
+pub fn output_text(output: &Output) -> Result<String, String> {
     match output.status.success() {
         true => Ok(String::from_utf8(output.stdout.clone()).unwrap()),
         false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
@@ -39,7 +39,7 @@ pub fn said(output: &Output) -> Result<String, String> {
 
 /// Returns the path of a developer tool, which `scripts/tool` installs if necessary.
 pub fn tool(name: &str) -> PathBuf {
-    let found = said(&run(&path("scripts/tool"), &[name]));
+    let found = output_text(&run(&path("scripts/tool"), &[name]));
     PathBuf::from(found.unwrap_or_else(|error| panic!("this test needs {name}: {error}")).trim())
 }
 

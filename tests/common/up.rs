@@ -21,7 +21,7 @@ const TLS_DISABLED: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disable
 /// A cluster under `quorate up`. Everything is killed and deleted when it is dropped.
 pub struct Up {
     /// The `quorate` binary. A benchmark can substitute another build for comparison.
-    pub program: PathBuf,
+    pub quorate: PathBuf,
     pub binary: Binary,
     /// Additional etcd binaries to pass to `up`.
     pub others: Vec<Binary>,
@@ -30,7 +30,7 @@ pub struct Up {
     pub environment: Vec<(String, String)>,
     /// Stays reserved until every process has been killed.
     _ports: PortRange,
-    folder: TempDir,
+    temp_dir: TempDir,
     child: Option<Child>,
 }
 
@@ -46,13 +46,13 @@ impl Up {
     pub fn prepare(binary: &Binary, size: u8) -> Self {
         let ports = PortRange::claim();
         let up = Self {
-            program: program(),
+            quorate: quorate_path(),
             binary: binary.clone(),
             others: Vec::new(),
             port: ports.first,
             environment: Vec::new(),
             _ports: ports,
-            folder: tempfile::tempdir().unwrap(),
+            temp_dir: tempfile::tempdir().unwrap(),
             child: None,
         };
         fs::create_dir_all(up.dir()).unwrap();
@@ -100,7 +100,7 @@ impl Up {
     /// Starts `up` with additional arguments and a `RUST_LOG` filter.
     pub fn run_logging(&mut self, more: &[&str], level: Option<&str>) {
         let log = File::options().create(true).append(true).open(self.log_path()).unwrap();
-        let child = Command::new(&self.program)
+        let child = Command::new(&self.quorate)
             .args(["up", "--dir"])
             .arg(self.dir())
             .arg("--etcd")
@@ -124,7 +124,7 @@ impl Up {
     }
 
     pub fn dir(&self) -> PathBuf {
-        self.folder.path().join("cluster")
+        self.temp_dir.path().join("cluster")
     }
 
     pub fn member_dir(&self, name: &str) -> PathBuf {
@@ -132,7 +132,7 @@ impl Up {
     }
 
     fn log_path(&self) -> PathBuf {
-        self.folder.path().join("up.log")
+        self.temp_dir.path().join("up.log")
     }
 
     /// Returns the output of `up` so far.
@@ -270,7 +270,7 @@ impl Drop for Up {
 }
 
 /// Returns the `quorate` binary that cargo built, unless `QUORATE_BENCH_PROGRAM` names another one.
-pub fn program() -> PathBuf {
+pub fn quorate_path() -> PathBuf {
     std::env::var_os("QUORATE_BENCH_PROGRAM")
         .map_or_else(|| env!("CARGO_BIN_EXE_quorate").into(), PathBuf::from)
 }
@@ -288,7 +288,7 @@ pub fn command(arguments: &[&str], dir: Option<&Path>) -> Output {
 }
 
 fn prepared(arguments: &[&str], dir: Option<&Path>) -> Command {
-    let mut command = Command::new(program());
+    let mut command = Command::new(quorate_path());
     command.args(arguments).env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD");
     if let Some(dir) = dir {
         command.env("QUORATE_DIR", dir);

@@ -8,8 +8,8 @@ const VOLUME_DIR: &str = "/tmp/hostpath_pv";
 /// Starts a thread that makes each new volume world-writable, as a substitute for the fsGroup support of a
 /// real StorageClass. Has no effect on a machine without such volumes.
 pub fn keep_open() {
-    static BEGUN: Once = Once::new();
-    BEGUN.call_once(|| {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
         std::thread::spawn(|| {
             loop {
                 for entry in fs::read_dir(VOLUME_DIR).into_iter().flatten().flatten() {

@@ -27,7 +27,7 @@ fn outline(page: &Page) -> [usize; 4] {
 
 #[test]
 fn translations_match_the_english_pages() {
-    let pages = pages::below("docs/zh-CN");
+    let pages = pages::all_under("docs/zh-CN");
     let pairs = pages.iter().map(|page| {
         let rest = page.path.strip_prefix("docs/zh-CN").unwrap();
         (page.clone(), Page::read(std::path::Path::new("docs").join(rest)))

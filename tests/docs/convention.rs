@@ -20,7 +20,7 @@ const OTHERS: [&str; 6] = ["console", "text", "text output", "yaml", "json", "pr
 
 /// Returns every page of the manual.
 pub fn all_pages() -> Vec<Page> {
-    let mut all = pages::below("docs");
+    let mut all = pages::all_under("docs");
     for entry in std::fs::read_dir(pages::ROOT).unwrap().flatten() {
         let name = entry.file_name();
         if name.to_string_lossy().ends_with(".md") {

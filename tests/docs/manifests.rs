@@ -15,7 +15,7 @@ use crate::{
 /// Returns the errors that the CRD and Quorate's own validation report for an EtcdCluster manifest.
 fn errors(text: &str) -> Vec<String> {
     let object: Value = yaml::from_str(text).unwrap();
-    let mut found = Crd::shared().judge(&object, None);
+    let mut found = Crd::shared().validate(&object, None);
     match manifest::read(text) {
         Ok(read) => {
             let problems = validate::check(&read.name, &read.spec).err().unwrap_or_default();

@@ -70,9 +70,9 @@ fn problem(one: &Selected, known: &Families) -> Option<String> {
 
 #[test]
 fn alerts_and_dashboard_use_metrics_that_exist() {
-    let mut known = series::of_the_operator();
-    known.extend(series::of_an_agent());
-    known.extend(series::of_the_registrator());
+    let mut known = series::operator_metrics();
+    known.extend(series::agent_metrics());
+    known.extend(series::registrator_metrics());
     // Every supported etcd version must have the metrics.
     let members: Vec<Families> = binaries().iter().map(series::of_etcd).collect();
     assert!(
@@ -104,7 +104,7 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
 
 #[test]
 fn a_metric_that_does_not_exist_is_found() {
-    let known = series::of_the_operator();
+    let known = series::operator_metrics();
     for wrong in ["quorate_nothing", "quorate_members{nothing=\"x\"}"] {
         assert!(problem(&selected(wrong)[0], &known).is_some(), "{wrong}");
     }
@@ -143,7 +143,7 @@ fn every_alert_has_annotations_and_a_runbook() {
             alert.severity
         );
     }
-    let pages = crate::common::pages::below("docs/runbooks");
+    let pages = crate::common::pages::all_under("docs/runbooks");
     let orphans: Vec<_> = pages
         .iter()
         .filter_map(|page| page.path.file_stem())

@@ -54,7 +54,7 @@ fn the_pages_of_the_resources_are_those_of_the_types() {
          [Manage users and authentication](../guides/users.md).",
     ];
     assert_eq!(intro.len(), crds::PLURALS.len());
-    for (definition, intro) in crds::definitions().unwrap().iter().zip(intro) {
+    for (definition, intro) in crds::all_crds().unwrap().iter().zip(intro) {
         let names = &definition.spec.names;
         let version = &definition.spec.versions[0];
         let schema =
@@ -259,7 +259,7 @@ fn the_page_of_the_metrics_is_that_of_the_registries() {
         &mut page,
         "quorate operator",
         "Served on port 9180 of the operator's Pods.",
-        &series::of_the_operator(),
+        &series::operator_metrics(),
     );
     let local =
         "Served with `--http ADDRESS`, also by the leading agent on hosts. `etcd_namespace` is empty.";
@@ -268,9 +268,9 @@ fn the_page_of_the_metrics_is_that_of_the_registries() {
         &mut page,
         "Agents on hosts",
         "Served by every agent with `--http ADDRESS`.",
-        &series::of_an_agent(),
+        &series::agent_metrics(),
     );
-    table(&mut page, "quorate-registrator", "Served with `-listen ADDRESS`.", &series::of_the_registrator());
+    table(&mut page, "quorate-registrator", "Served with `-listen ADDRESS`.", &series::registrator_metrics());
     check("docs/reference/metrics.md", &page);
 }
 

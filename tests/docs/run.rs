@@ -16,7 +16,7 @@ fn shell(folder: &Path, ports: &[&str]) -> Shell {
     let etcd = binary(Minor::V3_6).path;
     let beside = |name: &str| etcd.with_file_name(name);
     let (etcdctl, etcdutl) = (beside("etcdctl"), beside("etcdutl"));
-    let programs = shell::programs(
+    let programs = shell::link_binaries(
         folder,
         &[
             ("quorate", Path::new(env!("CARGO_BIN_EXE_quorate"))),
@@ -27,9 +27,9 @@ fn shell(folder: &Path, ports: &[&str]) -> Shell {
     );
     std::os::unix::fs::symlink(Path::new(ROOT).join("examples"), folder.join("examples")).unwrap();
     Shell {
-        folder: folder.to_owned(),
-        programs: vec![programs],
-        instead: ports.iter().map(|port| ((*port).to_owned(), free_port().to_string())).collect(),
+        dir: folder.to_owned(),
+        path_dirs: vec![programs],
+        replacements: ports.iter().map(|port| ((*port).to_owned(), free_port().to_string())).collect(),
         limit: Duration::from_secs(240),
         variables: vec![],
     }

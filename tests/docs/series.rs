@@ -148,7 +148,7 @@ pub fn of_local_mode() -> Families {
 }
 
 /// The metrics that an agent has in addition to those of `quorate up`.
-pub fn of_an_agent() -> Families {
+pub fn agent_metrics() -> Families {
     let mut own = read(&telemetry::metrics::Metrics::of_agent(false).render().unwrap());
     let local = of_local_mode();
     own.retain(|name, _| !local.contains_key(name));
@@ -156,7 +156,7 @@ pub fn of_an_agent() -> Families {
 }
 
 /// The metrics of `quorate operator`.
-pub fn of_the_operator() -> Families {
+pub fn operator_metrics() -> Families {
     let metrics = telemetry::metrics::Metrics::of_operator();
     let cluster = metrics.of_cluster("default", "demo");
     count_into(&cluster);
@@ -170,7 +170,7 @@ pub fn of_the_operator() -> Families {
 }
 
 /// The metrics of `quorate-registrator`.
-pub fn of_the_registrator() -> Families {
+pub fn registrator_metrics() -> Families {
     let metrics = registrator::metrics::Metrics::default();
     metrics.decided(1, 0, 0);
     metrics.written(1, 0);

@@ -64,7 +64,7 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
     let (id, names) = (namespace.status("demo").cluster_id, namespace.names());
     delete(&namespace);
-    assert_eq!(namespace.claims().len(), 3, "the PVCs must be kept");
+    assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");
 
     namespace.apply("demo", DISABLED);
     namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
@@ -155,7 +155,7 @@ fn volumes_go_or_stay_according_to_the_last_deletion_policy() {
         namespace.wait("demo", policy, SECONDS(10), |status| owned() == expected && status.is("SpecApplied"));
     }
     delete(&namespace);
-    until("the PVCs were deleted", || namespace.claims(), Vec::is_empty);
+    until("the PVCs were deleted", || namespace.pvcs(), Vec::is_empty);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn creating_a_cluster_takes_at_most_30_writes() {
         let before = operator::calls(&namespace.kubectl);
         namespace.apply_spec("demo", &spec);
         namespace.wait_ready("demo", 3);
-        let calls = operator::between(&before, &operator::calls(&namespace.kubectl));
+        let calls = operator::increases(&before, &operator::calls(&namespace.kubectl));
         assert!(operator::mutating(&calls) <= 30, "{spec}: {calls:?}");
     }
 }
@@ -32,11 +32,11 @@ fn an_idle_cluster_is_observed_without_a_write() {
     std::thread::sleep(IDLE);
     until_all_gone();
     let before = operator::calls(&namespace.kubectl);
-    let asked = |call| operator::asked(&namespace.kubectl, call);
+    let asked = |call| operator::call_count(&namespace.kubectl, call);
     let (status, ready) = (asked("status"), asked("ready"));
     std::thread::sleep(SECONDS(60));
     assert!(asked("status") > status, "the operator must observe the members");
     assert_eq!(asked("ready"), ready, "only the kubelet may check readiness");
-    let calls = operator::between(&before, &operator::calls(&namespace.kubectl));
+    let calls = operator::increases(&before, &operator::calls(&namespace.kubectl));
     assert_eq!(operator::mutating(&calls), 0, "{calls:?}");
 }

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Secret;
 
 use crate::{
-    common::keys::assert_told_nowhere,
+    common::keys::assert_no_key_is_exposed,
     namespace::TestNamespace,
     tls::{eventually, restarts, secret},
 };
@@ -50,5 +50,5 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     write(&kept[&authority]);
     eventually("the condition clears after the Secret is fixed", || ready("True"));
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
-    assert_told_nowhere(&namespace.kubectl, "quorate-system");
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }

@@ -14,7 +14,7 @@ use crate::{
     namespace::TestNamespace,
 };
 
-pub const CLAIM: &str = "
+pub const PVC: &str = "
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: backups}
@@ -54,7 +54,7 @@ spec: {cluster: demo, store: {claimName: backups}, podTemplate: {spec: {nodeSele
 fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let namespace = TestNamespace::new("quorate-backup");
     let kubectl = &namespace.kubectl;
-    kubectl.must(&["apply", "--filename", "-"], CLAIM);
+    kubectl.must(&["apply", "--filename", "-"], PVC);
     // TLS is enabled by default. The end of this test needs the schedule to run every minute.
     let policy = "backup: {store: {claimName: backups}, schedule: '* * * * *', keep: 1h, continuous: true}";
     namespace.apply_spec("demo", &format!("size: 3\n{policy}"));

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use quorate_plan::status::ClusterStatus;
 
 use crate::{
-    common::keys::assert_told_nowhere,
+    common::keys::assert_no_key_is_exposed,
     load_report::planned,
     namespace::TestNamespace,
     tls::{MANAGED_WITH_PLAINTEXT, der, presented_certificate, secret},
@@ -85,5 +85,5 @@ fn cas_are_rotated_under_load() {
             assert_eq!(trusted, *authority, "{member} must trust only the new {side} CA");
         }
     }
-    assert_told_nowhere(&namespace.kubectl, "quorate-system");
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     adoption::until,
-    common::tree::{run, said, tool},
+    common::tree::{output_text, run, tool},
     namespace::TestNamespace,
     tls::secret,
 };
@@ -24,15 +24,15 @@ impl Release {
     fn new() -> Self {
         let chart = tempfile::tempdir().unwrap();
         let parent = chart.path().to_str().unwrap();
-        said(&run("cp".as_ref(), &["-R", "tests/chart/cluster/parent/.", parent])).unwrap();
+        output_text(&run("cp".as_ref(), &["-R", "tests/chart/cluster/parent/.", parent])).unwrap();
         let package = ["package", "charts/etcd-cluster", "--destination", &format!("{parent}/charts")];
-        said(&run(&tool("helm"), &package)).unwrap();
+        output_text(&run(&tool("helm"), &package)).unwrap();
         Self { namespace: TestNamespace::new("quorate-cluster-chart"), chart }
     }
 
     fn helm(&self, arguments: &[&str]) {
         let rest = ["--namespace", self.namespace.kubectl.name(), "--timeout=300s"];
-        if let Err(error) = said(&run(&tool("helm"), &[arguments, &rest].concat())) {
+        if let Err(error) = output_text(&run(&tool("helm"), &[arguments, &rest].concat())) {
             let state = self.namespace.describe(CLUSTER, &self.namespace.status(CLUSTER));
             panic!("helm {arguments:?}: {error}\n{state}");
         }
@@ -66,7 +66,7 @@ impl Release {
     }
 
     /// Returns the names of the PVCs that are not being deleted.
-    fn claims(&self) -> BTreeSet<String> {
+    fn pvcs(&self) -> BTreeSet<String> {
         let all = self.get(&["pvc"], "{range .items[*]}{.metadata.name}{.metadata.deletionTimestamp} {end}");
         all.split_whitespace().map(str::to_owned).collect()
     }
@@ -104,7 +104,7 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
     namespace.wait_ready(CLUSTER, 3);
     assert_eq!(release.generation_and_pods(), before, "the spec and the members must be unchanged");
 
-    let claims = release.claims();
+    let claims = release.pvcs();
     assert!(claims.len() == 4 && claims.contains("shop-etcd-backups"), "{claims:?}");
     release.helm(&["uninstall", "shop", "--wait"]);
     let left = || {
@@ -117,7 +117,7 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
     };
     until("the cluster is deleted", left, String::is_empty);
     until("the user's Secret is deleted", || secret(namespace, "shop-etcd-app-etcd").is_none(), |gone| *gone);
-    assert_eq!(release.claims(), claims, "the data and the backups must be kept");
+    assert_eq!(release.pvcs(), claims, "the data and the backups must be kept");
 
     release.deploy(&["--set=etcd.spec.bootstrap.adopt=true", "--set=etcdctl={get,/app/greeting}"]);
     assert_eq!(namespace.status(CLUSTER).cluster_id, status.cluster_id);

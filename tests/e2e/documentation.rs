@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::common::{
     SECONDS,
-    kubectl::{Namespace, program},
+    kubectl::{Namespace, kubectl_path},
     pages::{Page, ROOT},
     shell::Shell,
 };
@@ -18,7 +18,7 @@ struct NamespaceCleanup(String);
 impl Drop for NamespaceCleanup {
     fn drop(&mut self) {
         let arguments = ["delete", "namespace", &self.0, "--ignore-not-found", "--wait=false"];
-        let _ = std::process::Command::new(program()).args(arguments).status();
+        let _ = std::process::Command::new(kubectl_path()).args(arguments).status();
     }
 }
 
@@ -28,11 +28,11 @@ fn the_getting_started_guide_runs() {
     let name = format!("{NAMESPACE}-{}", std::process::id());
     let _cleanup = NamespaceCleanup(name.clone());
     let folder = tempfile::tempdir().unwrap();
-    let kubectl = program().parent().unwrap().to_owned();
+    let kubectl = kubectl_path().parent().unwrap().to_owned();
     Shell {
-        folder: folder.path().to_owned(),
-        programs: vec![kubectl],
-        instead: vec![(NAMESPACE.to_owned(), name)],
+        dir: folder.path().to_owned(),
+        path_dirs: vec![kubectl],
+        replacements: vec![(NAMESPACE.to_owned(), name)],
         limit: SECONDS(540),
         variables: vec![],
     }

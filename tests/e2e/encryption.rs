@@ -25,8 +25,8 @@ fn an_encrypted_backup_brings_back_the_data_and_the_cas() {
     let (dir, buckets) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (keygen, key) = (tree::tool("age").with_file_name("age-keygen"), dir.path().join("key.txt"));
     let key = key.to_str().unwrap();
-    tree::said(&tree::run(&keygen, &["-o", key])).unwrap();
-    let recipient = tree::said(&tree::run(&keygen, &["-y", key])).unwrap();
+    tree::output_text(&tree::run(&keygen, &["-o", key])).unwrap();
+    let recipient = tree::output_text(&tree::run(&keygen, &["-y", key])).unwrap();
     let store_key = |namespace: &TestNamespace| {
         namespace.kubectl.must(&["create", "secret", "generic", "key", "--from-file", key], "");
     };
@@ -91,7 +91,7 @@ fn an_encrypted_backup_brings_back_the_data_and_the_cas() {
         &["backup", "credentials", "--from", "s3://backups/etcd", "--of", &of, "--identity", key],
         &settings,
     );
-    other.kubectl.must(&["create", "--filename", "-"], &tree::said(&printed).unwrap());
+    other.kubectl.must(&["create", "--filename", "-"], &tree::output_text(&printed).unwrap());
     other.kubectl.must(&["apply", "--filename", "-"], &secret);
     store_key(&other);
     let from = format!("{{{store}, cluster: {of}, identity: {{secretName: key}}}}");

@@ -21,13 +21,13 @@ use crate::{
 struct EndpointHistory {
     /// The URLs of the ready endpoints, by EndpointSlice.
     now: BTreeMap<String, BTreeSet<String>>,
-    /// The minimum number of ready endpoints since the last call of `EndpointWatch::fewest`.
-    fewest: Option<usize>,
+    /// The minimum number of ready endpoints since the last call of `EndpointWatch::min_ready`.
+    min_ready: Option<usize>,
     /// How many times an endpoint became ready.
-    met: usize,
+    became_ready: usize,
     /// Whether the endpoints that last became ready are still being checked.
     checking: bool,
-    wrong: Vec<String>,
+    violations: Vec<String>,
 }
 
 impl EndpointHistory {
@@ -49,10 +49,10 @@ impl EndpointWatch {
     }
 
     /// Returns the minimum number of ready endpoints since the previous call.
-    pub fn fewest(&self) -> usize {
+    pub fn min_ready(&self) -> usize {
         let mut seen = self.0.lock().unwrap();
         let now = seen.urls().len();
-        seen.fewest.replace(now).unwrap_or(now)
+        seen.min_ready.replace(now).unwrap_or(now)
     }
 
     /// Waits until this many endpoints are ready and have been checked, so that the caller cannot remove a
@@ -70,9 +70,9 @@ impl EndpointWatch {
     /// endpoints became ready.
     pub fn assert_only_voters(&self, at_least: usize) {
         let seen = self.0.lock().unwrap();
-        println!("{} addresses became ready in the client Service", seen.met);
-        assert!(seen.wrong.is_empty(), "{:#?}", seen.wrong);
-        assert!(seen.met >= at_least, "{seen:#?}");
+        println!("{} addresses became ready in the client Service", seen.became_ready);
+        assert!(seen.violations.is_empty(), "{:#?}", seen.violations);
+        assert!(seen.became_ready >= at_least, "{seen:#?}");
     }
 }
 
@@ -98,9 +98,9 @@ async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
             let before = seen.urls();
             seen.now.insert(slice, urls);
             let now = seen.urls();
-            seen.fewest = seen.fewest.map(|fewest| fewest.min(now.len()));
+            seen.min_ready = seen.min_ready.map(|fewest| fewest.min(now.len()));
             let new: Vec<_> = now.difference(&before).cloned().collect();
-            seen.met += new.len();
+            seen.became_ready += new.len();
             seen.checking = !new.is_empty();
             new
         };
@@ -121,7 +121,7 @@ async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
             }
         }
         let mut seen = seen.lock().unwrap();
-        seen.wrong.extend(wrong);
+        seen.violations.extend(wrong);
         seen.checking = false;
     }
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::{
     backup::s3,
-    common::{gateway::Gateway, keys::assert_told_nowhere, users::app},
+    common::{gateway::Gateway, keys::assert_no_key_is_exposed, users::app},
     load_report::planned,
     namespace::{TestNamespace, addresses},
     tls::{eventually, restarts, secret},
@@ -192,7 +192,7 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     });
     println!("no member trusts the old CA: {:.1} s", took.as_secs_f64());
     planned("external CA rotation", &load.finish());
-    assert_told_nowhere(&namespace.kubectl, "quorate-system");
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 
 /// Issues the certificate for a Certificate resource, as cert-manager would.
@@ -268,7 +268,7 @@ fn an_issuer_of_cert_manager_signs() {
     let leader = format!("{}:2384", namespace.address(&namespace.leader()));
     assert!(gateway.can_put(&leader, ("app", &held["password"]), "/app/a"));
     anonymous.assert_refused();
-    assert_told_nowhere(&namespace.kubectl, "quorate-system");
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 
 /// With authentication enabled and no client certificate, etcd rejects most of the operator's requests and

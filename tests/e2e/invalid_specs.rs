@@ -34,7 +34,7 @@ fn assert_reported_and_recovers(prefix: &str, wrong: &str, words: &[&str], right
         reported.as_secs_f64(),
         recovered.as_secs_f64()
     );
-    assert_eq!(namespace.claims().len(), 3, "the failed attempt must leave no PVC behind");
+    assert_eq!(namespace.pvcs().len(), 3, "the failed attempt must leave no PVC behind");
 }
 
 #[test]

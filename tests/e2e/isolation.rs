@@ -5,7 +5,7 @@ use kube::api::ListParams;
 use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use crate::{
-    backup::{CLAIM, UNREACHABLE_STORE},
+    backup::{PVC, UNREACHABLE_STORE},
     common::{
         SECONDS,
         etcd::wait_until,
@@ -49,7 +49,7 @@ fn back_up(kubectl: &Namespace, name: &str, outcome: &str) {
 
 impl Isolated for TestNamespace {
     fn prepare(&mut self) -> String {
-        self.kubectl.must(&APPLY, &[CLAIM, UNREACHABLE_STORE].join("---"));
+        self.kubectl.must(&APPLY, &[PVC, UNREACHABLE_STORE].join("---"));
         "{claimName: backups}".into()
     }
 

@@ -139,7 +139,7 @@ fn one_in_plain_text_is_migrated_and_exported() {
     let out = folder.path().join("out");
     namespace.quorate(&["export", "--to", out.to_str().unwrap()]);
     let path =
-        format!("{}:{}", std::env::var("PATH").unwrap(), kubectl::program().parent().unwrap().display());
+        format!("{}:{}", std::env::var("PATH").unwrap(), kubectl::kubectl_path().parent().unwrap().display());
     succeeded(
         Command::new("timeout")
             .current_dir(&out)
@@ -200,7 +200,7 @@ podTemplate:
     );
     assert_eq!(etcdctl(&namespace, &namespace.leader(), &get), "kept");
     let backup = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {name: now}\nspec: {cluster: demo, store: {claimName: backups}}";
-    namespace.kubectl.must(&APPLY, &format!("{}---\n{backup}", crate::backup::CLAIM));
+    namespace.kubectl.must(&APPLY, &format!("{}---\n{backup}", crate::backup::PVC));
     namespace.wait("demo", "a verified backup", LIMIT, |status| status.backup.is_some());
 }
 

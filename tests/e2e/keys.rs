@@ -13,7 +13,7 @@ use quorate_pki::{Password, SecretKey};
 use quorate_plan::status::ConditionType;
 
 use crate::{
-    adoption::until, backup::CLAIM, common::SECONDS, namespace::TestNamespace, restore::refused, tls::secret,
+    adoption::until, backup::PVC, common::SECONDS, namespace::TestNamespace, restore::refused, tls::secret,
 };
 
 /// An age identity and its recipient, which only tests use.
@@ -81,7 +81,7 @@ fn restore_from_the_history(namespace: &TestNamespace) -> String {
 #[test]
 fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let namespace = TestNamespace::new("quorate-keys");
-    namespace.kubectl.must(&["apply", "--filename", "-"], CLAIM);
+    namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
     let (identity, recipient) = KEYPAIR;
     namespace
         .kubectl

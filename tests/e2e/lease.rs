@@ -34,10 +34,10 @@ async fn connected() -> (Client, Arc<Metrics>) {
 #[test]
 fn a_released_lease_is_taken_over_and_stale_writes_are_rejected() {
     let namespace = TestNamespace::new("quorate-e2e-lease");
-    namespace.wait_for(hand_over(namespace.kubectl.name()));
+    namespace.wait_for(transfer_lease(namespace.kubectl.name()));
 }
 
-async fn hand_over(namespace: &str) {
+async fn transfer_lease(namespace: &str) {
     let (client, metrics) = connected().await;
     let leases: Api<Lease> = Api::namespaced(client.clone(), namespace);
     let elector = |name| Elector::new(client.clone(), namespace, "quorate", name, Arc::clone(&metrics));
@@ -141,7 +141,7 @@ impl Operator {
         }
     }
 
-    async fn ended(&mut self) -> (ExitStatus, String) {
+    async fn wait_for_exit(&mut self) -> (ExitStatus, String) {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
@@ -175,14 +175,14 @@ async fn take_over(namespace: &str) {
     let held = leases.get("quorate").await.unwrap();
     let pid = rustix::process::Pid::from_child(&first.child);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-    let (status, said) = first.ended().await;
+    let (status, said) = first.wait_for_exit().await;
     assert_eq!(status.code(), Some(0), "{said}");
     second.until("/metrics", "\nquorate_leader 1\n").await;
     assert_released(&leases, &held).await;
 
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
-    let (status, said) = second.ended().await;
+    let (status, said) = second.wait_for_exit().await;
     assert_eq!(status.code(), Some(1), "{said}");
     assert!(said.contains("is no longer held by this replica (current holder: \"somebody\")"), "{said}");
 }

@@ -22,7 +22,7 @@ fn a_cluster_is_made_scaled_and_deleted() {
     println!("apply to 3/3 ready: {:.1} s", start.elapsed().as_secs_f64());
     let load = namespace.load(RATE);
     served.wait_for(3);
-    served.fewest();
+    served.min_ready();
     for size in [5, 3, 5, 3] {
         let (start, before) = (Instant::now(), namespace.pod_uids());
         namespace.scale(size);
@@ -35,14 +35,14 @@ fn a_cluster_is_made_scaled_and_deleted() {
     }
     std::thread::sleep(Duration::from_secs(1));
     planned("3 to 5 to 3, twice", &load.finish());
-    namespace.wait_for_claims();
+    namespace.wait_for_pvcs();
     served.assert_only_voters(7);
-    let fewest = served.fewest();
+    let fewest = served.min_ready();
     assert!(fewest >= 2, "the client Service had only {fewest} addresses");
     namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground", "--timeout=60s"], "");
     let left = namespace.kubectl.must(&["get", "pods", "--output=name"], "");
     assert_eq!(left, "", "kubectl returned before the Pods were deleted");
-    assert_eq!(namespace.claims().len(), 3, "the PVCs must be kept");
+    assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn the_leader_is_removed_without_a_gap() {
     std::thread::sleep(Duration::from_secs(1));
     planned("5 to 3 with the leader", &load.finish());
     assert!(!namespace.names().contains(&youngest), "the leader was not removed");
-    namespace.wait_for_claims();
+    namespace.wait_for_pvcs();
 }
 
 /// Evicts each Pod in turn, retrying until the eviction is allowed, as `kubectl drain` does. Returns the

@@ -7,7 +7,7 @@ use crate::common::load::{Load, Outcome};
 /// Reports a load that ran during a failure. No acknowledged write may be lost, and most writes must succeed.
 pub fn unplanned(what: &str, took: Duration, outcome: &Outcome) {
     println!("{what}: {:.1} s, {outcome}", took.as_secs_f64());
-    nothing_lost(what, outcome);
+    assert_nothing_lost(what, outcome);
     outcome.assert_most_acknowledged(what);
 }
 
@@ -17,18 +17,18 @@ pub fn interrupted(what: &str, took: Duration, load: Load) {
     load.wait_for_write();
     let outcome = load.finish();
     println!("{what}: {:.1} s, {outcome}", took.as_secs_f64());
-    nothing_lost(what, &outcome);
+    assert_nothing_lost(what, &outcome);
 }
 
 /// Reports a load that ran during a planned change. On an idle machine no put fails after a retry, but one in
 /// 500 may fail to allow for a busy machine. The longest gap between writes is printed and not checked.
 pub fn planned(what: &str, outcome: &Outcome) {
     println!("{what}: {outcome}");
-    nothing_lost(what, outcome);
+    assert_nothing_lost(what, outcome);
     outcome.assert_most_acknowledged(what);
     assert!(outcome.rejected <= outcome.puts / 500, "{what}: {} puts failed after a retry", outcome.rejected);
 }
 
-fn nothing_lost(what: &str, outcome: &Outcome) {
+fn assert_nothing_lost(what: &str, outcome: &Outcome) {
     assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
 }

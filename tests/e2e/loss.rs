@@ -51,7 +51,7 @@ fn a_member_whose_volume_is_lost_is_replaced() {
         unplanned(&format!("Pod and PVC of the {role} deleted"), took, &load.finish());
     }
     assert_one_state(&namespace, "two volumes lost");
-    assert_eq!(namespace.claims().len(), 3);
+    assert_eq!(namespace.pvcs().len(), 3);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     members.sort();
     assert_eq!(members, before, "no member may be removed or added");
     assert_eq!(
-        namespace.claims(),
+        namespace.pvcs(),
         [before[2].clone()],
         "the remaining PVC must be kept, and no PVC may be created"
     );
@@ -107,7 +107,7 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
 }
 
 /// Returns the directory on this machine that backs a member's volume.
-fn folder(namespace: &TestNamespace, member: &str) -> PathBuf {
+fn volume_dir(namespace: &TestNamespace, member: &str) -> PathBuf {
     let volume = namespace.kubectl.must(&["get", "pvc", member, "--output=jsonpath={.spec.volumeName}"], "");
     let path = namespace.kubectl.must(&["get", "pv", &volume, "--output=jsonpath={.spec.hostPath.path}"], "");
     PathBuf::from(path)
@@ -139,7 +139,7 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
         let name = if n == 0 { oldest_member(&namespace) } else { namespace.leader() };
         let load = namespace.load(RATE);
         std::thread::sleep(SECONDS(1));
-        let folder = folder(&namespace, &name);
+        let folder = volume_dir(&namespace, &name);
         empty(&folder);
         if !running {
             kill(&name);

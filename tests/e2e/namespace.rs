@@ -38,7 +38,7 @@ pub struct TestNamespace {
     pub kubectl: Namespace,
     runtime: tokio::runtime::Runtime,
     client: Client,
-    began: Instant,
+    started_at: Instant,
 }
 
 impl TestNamespace {
@@ -50,7 +50,7 @@ impl TestNamespace {
         kubectl.must(&["label", "namespace", kubectl.name(), label], "");
         let runtime = runtime();
         let client = runtime.block_on(Client::try_default()).expect("KUBECONFIG selects a cluster");
-        Self { kubectl, runtime, client, began: Instant::now() }
+        Self { kubectl, runtime, client, started_at: Instant::now() }
     }
 
     /// Creates a namespace with the cluster `demo`, and waits until all members are ready.
@@ -138,10 +138,10 @@ impl TestNamespace {
     }
 
     /// Waits until only the members' PVCs exist. A deleted PVC remains until its Pod is gone.
-    pub fn wait_for_claims(&self) {
+    pub fn wait_for_pvcs(&self) {
         let start = Instant::now();
-        while self.claims() != self.names() {
-            let claims = self.claims();
+        while self.pvcs() != self.names() {
+            let claims = self.pvcs();
             assert!(
                 start.elapsed() < Duration::from_secs(60),
                 "the PVCs do not match the members: {claims:?}"
@@ -196,7 +196,7 @@ impl TestNamespace {
     }
 
     /// Returns the names of the PVCs.
-    pub fn claims(&self) -> Vec<String> {
+    pub fn pvcs(&self) -> Vec<String> {
         let list = self.wait_for(self.api::<PersistentVolumeClaim>().list_metadata(&ListParams::default()));
         list.expect("the request succeeds").items.iter().map(ResourceExt::name_any).collect()
     }
@@ -341,7 +341,11 @@ impl TestNamespace {
 
 impl Drop for TestNamespace {
     fn drop(&mut self) {
-        println!("namespace {} existed for {:.0} s", self.kubectl.name(), self.began.elapsed().as_secs_f64());
+        println!(
+            "namespace {} existed for {:.0} s",
+            self.kubectl.name(),
+            self.started_at.elapsed().as_secs_f64()
+        );
     }
 }
 

@@ -18,7 +18,7 @@ pub fn calls(kubectl: &Namespace) -> BTreeMap<(String, String), u64> {
 }
 
 /// Returns how many etcd requests of this kind the leading replica has sent since it started.
-pub fn asked(kubectl: &Namespace, call: &str) -> u64 {
+pub fn call_count(kubectl: &Namespace, call: &str) -> u64 {
     let metrics = metrics(kubectl);
     let all = lines(&metrics, "quorate_etcd_request_duration_seconds_count{");
     all.filter(|line| label(line, "call").as_deref() == Some(call)).map(count).sum()
@@ -38,7 +38,7 @@ fn count(line: &str) -> u64 {
 }
 
 /// Returns the increase of each counter that changed.
-pub fn between(
+pub fn increases(
     before: &BTreeMap<(String, String), u64>,
     after: &BTreeMap<(String, String), u64>,
 ) -> BTreeMap<(String, String), u64> {

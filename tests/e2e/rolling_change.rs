@@ -54,14 +54,14 @@ impl Rolled<'_> {
         let load = namespace.load(50);
         let before = term(namespace);
         self.served.wait_for(3);
-        self.served.fewest();
+        self.served.min_ready();
         namespace.apply("demo", spec);
         meanwhile(namespace);
         let took = namespace.wait("demo", what, ROLLOUT_TIMEOUT, |status| {
             status.updated_members == 3 && status.is("Ready") && status.is("SpecApplied") && done(namespace)
         });
         std::thread::sleep(SECONDS(1));
-        let (fewest, terms) = (self.served.fewest(), term(namespace) - before);
+        let (fewest, terms) = (self.served.min_ready(), term(namespace) - before);
         println!("{what}: {:.1} s, {terms} terms, at least {fewest} ready endpoints", took.as_secs_f64());
         planned(what, &load.finish());
         assert!(fewest >= 2, "{what}: the client Service had only {fewest} ready endpoints");

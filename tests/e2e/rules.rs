@@ -30,13 +30,18 @@ fn the_api_server_agrees_with_every_validation_case() {
         let judged = cases::all()
             .into_iter()
             .enumerate()
-            .map(|(number, case)| judge(&client, &namespace, number, case));
+            .map(|(number, case)| check_case(&client, &namespace, number, case));
         stream::iter(judged).buffer_unordered(4).filter_map(async |verdict| verdict.err()).collect().await
     });
     assert!(wrong.is_empty(), "{} wrong verdicts:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-async fn judge(client: &Client, namespace: &Namespace, number: usize, mut case: Case) -> Result<(), String> {
+async fn check_case(
+    client: &Client,
+    namespace: &Namespace,
+    number: usize,
+    mut case: Case,
+) -> Result<(), String> {
     if let Some(before) = &case.before {
         // The cases run concurrently, so each needs its own object.
         case.name = format!("change-{number}");

@@ -3,7 +3,7 @@
 use quorate_plan::status::MemberStatus;
 
 use crate::{
-    backup::CLAIM,
+    backup::PVC,
     common::{
         SECONDS,
         scenario::{
@@ -21,7 +21,7 @@ crate::test_scenario!(TestNamespace::new("quorate-scenario"));
 
 impl Platform for TestNamespace {
     fn create(&mut self, fields: &[&str]) {
-        self.kubectl.must(&APPLY, CLAIM);
+        self.kubectl.must(&APPLY, PVC);
         self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
         self.wait_ready("demo", 3);
     }
@@ -59,7 +59,7 @@ impl Platform for TestNamespace {
     }
 
     fn has_storage(&self, member: &MemberStatus) -> bool {
-        self.claims().contains(&member.name)
+        self.pvcs().contains(&member.name)
     }
 
     fn lose(&mut self, members: &[&MemberStatus]) {

@@ -7,7 +7,7 @@ use crate::{common::SECONDS, load_report::unplanned, namespace::TestNamespace};
 /// A test's StorageClass and its volumes, backed by directories on this machine, which is the only node.
 pub struct Volumes<'a> {
     namespace: &'a TestNamespace,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl<'a> Volumes<'a> {
@@ -29,13 +29,13 @@ impl<'a> Volumes<'a> {
              allowVolumeExpansion: {expands}\n"
         );
         namespace.kubectl.must(&["apply", "--filename", "-"], &class);
-        Self { namespace, folder: std::env::temp_dir().join(name) }
+        Self { namespace, dir: std::env::temp_dir().join(name) }
     }
 
     /// Creates a volume and returns its directory. `node` pins the volume to a `kubernetes.io/hostname`
     /// label.
     pub fn add(&self, number: usize, node: Option<&str>) -> PathBuf {
-        let folder = self.folder.join(number.to_string());
+        let folder = self.dir.join(number.to_string());
         fs::create_dir_all(&folder).unwrap();
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
         let class = self.namespace.kubectl.name();
@@ -73,12 +73,12 @@ impl Drop for Volumes<'_> {
     fn drop(&mut self) {
         let class = self.namespace.kubectl.name();
         for number in 0..9 {
-            let _ = Command::new("umount").arg(self.folder.join(number.to_string())).output();
+            let _ = Command::new("umount").arg(self.dir.join(number.to_string())).output();
             let volume = format!("{class}-{number}");
             self.namespace.kubectl.run(&["delete", "pv", &volume, "--ignore-not-found", "--wait=false"], "");
         }
         self.namespace.kubectl.run(&["delete", "storageclass", class, "--wait=false"], "");
-        let _ = fs::remove_dir_all(&self.folder);
+        let _ = fs::remove_dir_all(&self.dir);
     }
 }
 

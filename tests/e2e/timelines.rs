@@ -7,7 +7,7 @@ use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
 use crate::{
     adoption::{etcdctl, until},
-    backup::{CLAIM, s3},
+    backup::{PVC, s3},
     common::SECONDS,
     namespace::TestNamespace,
     restore::refused,
@@ -52,7 +52,7 @@ fn has_range(status: &ClusterStatus) -> bool {
 #[test]
 fn one_manifest_starts_empty_and_brings_the_last_write_back_after_a_disaster() {
     let namespace = TestNamespace::new("quorate-gitops");
-    namespace.kubectl.must(&["apply", "--filename", "-"], CLAIM);
+    namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
     let store = "store: {claimName: backups}";
     let spec = format!(
         "size: 3\nbootstrap: {{from: {{{store}, optional: true}}}}\nbackup: {{{store}, {RARELY}, continuous: true}}"
@@ -92,7 +92,7 @@ fn one_manifest_starts_empty_and_brings_the_last_write_back_after_a_disaster() {
 #[test]
 fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     let namespace = TestNamespace::with_cluster("quorate-timelines", 3);
-    namespace.kubectl.must(&["apply", "--filename", "-"], CLAIM);
+    namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
     assert_eq!(etcdctl(&namespace, &["put", "key", "kept"]), "OK");
     namespace.quorate(&["backup", "demo", "--claim=backups"]);
     let lost = namespace.status("demo").cluster_id.unwrap();

@@ -21,7 +21,7 @@ use rustls::{
 
 use crate::{
     clients::{self, Direction},
-    common::keys::assert_told_nowhere,
+    common::keys::assert_no_key_is_exposed,
     load_report::planned,
     namespace::TestNamespace,
 };
@@ -252,7 +252,7 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
         });
     }
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
-    assert_told_nowhere(&namespace.kubectl, "quorate-system");
+    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 
 #[test]

@@ -96,5 +96,5 @@ fn a_cluster_that_is_restored_without_its_data_does_not_start_empty() {
     namespace.wait("demo", "the status names the way", SECONDS(20), |status| {
         status.condition("Ready").is_some_and(|one| one.message.contains("set spec.bootstrap.from"))
     });
-    assert!(namespace.claims().is_empty(), "no member may be created");
+    assert!(namespace.pvcs().is_empty(), "no member may be created");
 }

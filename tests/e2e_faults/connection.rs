@@ -28,8 +28,8 @@ struct State {
     /// The number of writes received.
     writes: usize,
     /// The number of writes that the server has not responded to yet.
-    underway: usize,
-    carried_out: Vec<String>,
+    in_flight: usize,
+    forwarded: Vec<String>,
     faults: usize,
     dead: bool,
     recorded: Lists,
@@ -64,7 +64,7 @@ impl Connection {
 
     /// Returns the writes that succeeded.
     pub fn writes(&self) -> Vec<String> {
-        self.0.lock().unwrap().carried_out.clone()
+        self.0.lock().unwrap().forwarded.clone()
     }
 
     /// Returns the number of injected faults.
@@ -112,7 +112,7 @@ impl Connection {
                 Some(kill) if kill.at == state.writes => {
                     // No later call of this process is forwarded.
                     state.dead = true;
-                    return Action::Die(kill.carried_out);
+                    return Action::Die(kill.forwarded);
                 }
                 _ => {}
             }
@@ -128,7 +128,7 @@ impl Connection {
     }
 
     /// Forwards a call or injects a fault, according to the script.
-    pub async fn carry(
+    pub async fn forward(
         self: Arc<Self>,
         call: Call,
         answer: impl Future<Output = UpstreamResponse> + Send,
@@ -140,7 +140,7 @@ impl Connection {
             Action::Never => std::future::pending().await,
             Action::Die(first) => {
                 // Two writes may arrive together, and the earlier one must complete before the kill.
-                while self.0.lock().unwrap().underway > 0 {
+                while self.0.lock().unwrap().in_flight > 0 {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
                 if first {
@@ -166,9 +166,9 @@ impl Connection {
     }
 
     async fn pass(&self, call: &Call, answer: impl Future<Output = UpstreamResponse>) -> Response {
-        self.0.lock().unwrap().underway += usize::from(call.writes());
+        self.0.lock().unwrap().in_flight += usize::from(call.writes());
         let answer = answer.await;
-        self.0.lock().unwrap().underway -= usize::from(call.writes());
+        self.0.lock().unwrap().in_flight -= usize::from(call.writes());
         let Ok(answer) = answer else { cut() };
         let (mut parts, body) = answer.into_parts();
         parts.headers.remove(header::CONTENT_LENGTH);
@@ -185,7 +185,7 @@ impl Connection {
         let mut state = self.0.lock().unwrap();
         if call.writes() && parts.status.is_success() {
             let path = call.path.split('?').next().unwrap_or_default();
-            state.carried_out.push(format!("{} {path}", call.method));
+            state.forwarded.push(format!("{} {path}", call.method));
         }
         if call.lists() && parts.status.is_success() {
             state.recorded.insert(call.path.clone(), body.to_vec());

@@ -60,7 +60,7 @@ impl<'w> CrashLoop<'w> {
 
     fn keep_running(&mut self) {
         if let Some(operator) = &mut self.current {
-            let Some(ended) = operator.ended() else { return };
+            let Some(ended) = operator.exit_status() else { return };
             // The operator must never exit on its own.
             assert_eq!(
                 ended.signal(),

@@ -36,7 +36,7 @@ fn through(
     let _free = scenario.operator(Script::default());
     let observed = scenario.settled(3, SECONDS(60));
     assert_eq!(scenario.member_ids(), ids, "members were replaced unnecessarily\n{observed:#?}");
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
     scenario.report("settled");
 }
 
@@ -89,8 +89,8 @@ fn the_operator_is_killed_after_each_write_of_a_recovery() {
     let mut crash_loop = CrashLoop::new(&scenario, |_| Script::kill_at(1, true));
     let id = |observed: &Observation| observed.cluster.as_ref()?.status.as_ref()?.cluster_id.clone();
     let after = crash_loop.until("recover", |observed| id(observed) != id(&before) && observed.ready(3));
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
     assert!(after.members.is_disjoint(&before.members) && after.members.len() == 3, "{after:#?}");
-    let kept = after.claims.intersection(&before.claims).any(|(name, _)| *name == survivor);
+    let kept = after.pvcs.intersection(&before.pvcs).any(|(name, _)| *name == survivor);
     assert!(kept, "the survivor's volume must be kept\n{after:#?}");
 }

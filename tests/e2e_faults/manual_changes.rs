@@ -65,9 +65,9 @@ fn members_stay_managed_after_manual_changes_to_their_objects() {
     });
     scenario.namespace.apply("demo", &format!("{TLS}\nbootstrap: {{adopt: true}}"));
     let after = scenario.settled(3, SECONDS(60));
-    assert_eq!((after.pods, after.members, after.claims), (before.pods, before.members, before.claims));
+    assert_eq!((after.pods, after.members, after.pvcs), (before.pods, before.members, before.pvcs));
     scenario.report("adopted the orphaned objects");
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn an_exported_manifest_restores_its_cluster_despite_interruptions() {
     manifest["spec"]["bootstrap"] = json!({ "adopt": true });
     scenario.namespace.kubectl.must(&["delete", "etcd", "demo"], "");
     scenario.until("only the PVCs are left", SECONDS(60), |observed| {
-        observed.pods.is_empty() && observed.members.is_empty() && observed.claims.len() == 3
+        observed.pods.is_empty() && observed.members.is_empty() && observed.pvcs.len() == 3
     });
     operator.kill();
 
@@ -101,5 +101,5 @@ fn an_exported_manifest_restores_its_cluster_despite_interruptions() {
     scenario.namespace.kubectl.must(&["apply", "--filename", "-"], &manifest.to_string());
     scenario.settled(3, SECONDS(120));
     scenario.report("recovered with the corrected image");
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::{
     common::{
         SECONDS,
-        up::{program, release},
+        up::{quorate_path, release},
     },
     operator::Operator,
     scenario::Scenario,
@@ -33,7 +33,7 @@ fn assert_operators_take_over(old: &Path) {
     scenario.settled(3, SECONDS(150));
     scenario.write();
 
-    for (binary, identity, from, to) in [(&*program(), "new", 3, 5), (old, "old-again", 5, 3)] {
+    for (binary, identity, from, to) in [(&*quorate_path(), "new", 3, 5), (old, "old-again", 5, 3)] {
         let standby = candidate(binary, identity);
         scenario.namespace.scale(to);
         scenario.until("scaling has begun", SECONDS(60), |observed| observed.members.len() != from);
@@ -44,5 +44,5 @@ fn assert_operators_take_over(old: &Path) {
         scenario.write();
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
 }

@@ -32,7 +32,7 @@ pub struct Observation {
     pub cluster: Option<EtcdCluster>,
     pub members: Objects,
     pub pods: Objects,
-    pub claims: Objects,
+    pub pvcs: Objects,
     services: Objects,
     budgets: Objects,
     secrets: Objects,
@@ -69,7 +69,7 @@ impl Observation {
             Self {
                 cluster: namespace.api::<EtcdCluster>().get_opt("demo").await.expect("the request succeeds"),
                 members: objects(&all::<EtcdMember>(namespace).await),
-                claims: objects(&all::<PersistentVolumeClaim>(namespace).await),
+                pvcs: objects(&all::<PersistentVolumeClaim>(namespace).await),
                 services: objects(&all::<Service>(namespace).await),
                 budgets: objects(&all::<PodDisruptionBudget>(namespace).await),
                 secrets: objects(&all::<Secret>(namespace).await),
@@ -102,14 +102,14 @@ impl Observation {
     }
 
     /// Describes each difference from a settled cluster of `size` members.
-    pub fn wrong(&self, size: i64) -> Vec<String> {
+    pub fn deviations(&self, size: i64) -> Vec<String> {
         let mut wrong = Vec::new();
         let status = self.cluster.as_ref().and_then(|cluster| cluster.status.clone()).unwrap_or_default();
         let wanted: Vec<_> = status.members.iter().map(|one| one.name.as_str()).collect();
         if !self.ready(size) {
             wrong.push(format!("the status is {}", serde_json::to_string(&status).unwrap()));
         }
-        let kinds = [("EtcdMembers", &self.members), ("Pods", &self.pods), ("PVCs", &self.claims)];
+        let kinds = [("EtcdMembers", &self.members), ("Pods", &self.pods), ("PVCs", &self.pvcs)];
         for (kind, there) in kinds {
             if names(there) != wanted {
                 wrong.push(format!("the {kind} are {:?}, but the members are {wanted:?}", names(there)));
@@ -122,7 +122,7 @@ impl Observation {
                 names(&self.budgets)
             ));
         }
-        let secrets = self.wanted_secrets(&wanted);
+        let secrets = self.expected_secrets(&wanted);
         if names(&self.secrets) != secrets {
             wrong.push(format!("the Secrets are {:?}, expected {secrets:?}", names(&self.secrets)));
         }
@@ -148,7 +148,7 @@ impl Observation {
     }
 
     /// Returns the sorted names of the Secrets expected for these members. A plain-text cluster has none.
-    fn wanted_secrets(&self, members: &[&str]) -> Vec<String> {
+    fn expected_secrets(&self, members: &[&str]) -> Vec<String> {
         let tls = self.cluster.as_ref().and_then(|cluster| cluster.spec.tls.as_ref());
         let mode = tls.and_then(|tls| tls.peer.as_ref()?.mode.as_deref());
         if mode == Some("Disabled") {

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::{connection::Connection, proxy::Proxy, script::Script};
 
 /// How many log lines are printed when a test fails.
-const SHOWN: usize = 40;
+const PRINTED_LINES: usize = 40;
 
 pub struct Operator {
     child: Child,
@@ -59,7 +59,7 @@ impl Operator {
     }
 
     /// Returns the exit status if the process has exited.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
@@ -81,7 +81,7 @@ impl Drop for Operator {
         if std::thread::panicking() {
             let log = self.log();
             let lines: Vec<_> = log.lines().collect();
-            let last = lines[lines.len().saturating_sub(SHOWN)..].join("\n");
+            let last = lines[lines.len().saturating_sub(PRINTED_LINES)..].join("\n");
             eprintln!("the operator wrote {:#?} and logged\n{last}", self.connection.writes());
         }
     }

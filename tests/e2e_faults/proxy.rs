@@ -38,7 +38,7 @@ impl Proxy {
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
         let client = runtime.block_on(client());
-        let app = Router::new().fallback(any(pass_on)).with_state((client, Arc::clone(&connections)));
+        let app = Router::new().fallback(any(forward)).with_state((client, Arc::clone(&connections)));
         runtime.spawn(async move { axum::serve(listener, app).await });
         Self { address, connections, _runtime: runtime }
     }
@@ -62,7 +62,7 @@ async fn client() -> Client {
     Client::try_from(config).unwrap()
 }
 
-async fn pass_on(
+async fn forward(
     State((client, connections)): State<(Client, Connections)>,
     request: Request<Body>,
 ) -> Response {
@@ -81,6 +81,6 @@ async fn pass_on(
     let onward = onward.body(kube::client::Body::from(body)).unwrap();
     let call = Call { method: parts.method, path };
     // Use a separate task, so that the call completes even if the caller disconnects.
-    let carried = tokio::spawn(connection.carry(call, async move { client.send(onward).await }));
+    let carried = tokio::spawn(connection.forward(call, async move { client.send(onward).await }));
     carried.await.unwrap_or_else(|ended| resume_unwind(ended.into_panic()))
 }

@@ -36,7 +36,7 @@ pub struct Scenario {
     pub namespace: TestNamespace,
     pub proxy: Proxy,
     seen: Mutex<History>,
-    began: Instant,
+    started_at: Instant,
 }
 
 impl Scenario {
@@ -53,7 +53,7 @@ impl Scenario {
     fn of(prefix: &str, spec: &str) -> Self {
         let namespace = TestNamespace::new(prefix);
         namespace.apply("demo", spec);
-        Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), began: Instant::now() }
+        Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), started_at: Instant::now() }
     }
 
     /// Starts an operator without leader election.
@@ -73,7 +73,11 @@ impl Scenario {
 
     /// Prints a progress message.
     pub fn report(&self, what: &str) {
-        println!("{} {:.1} s: {what}", self.namespace.kubectl.name(), self.began.elapsed().as_secs_f64());
+        println!(
+            "{} {:.1} s: {what}",
+            self.namespace.kubectl.name(),
+            self.started_at.elapsed().as_secs_f64()
+        );
     }
 
     /// Observes the cluster and asserts that its ID has not changed.
@@ -113,15 +117,18 @@ impl Scenario {
         limit: Duration,
         mut done: impl FnMut(&Observation) -> bool,
     ) -> Observation {
-        self.until_right(limit, |observed| if done(observed) { Vec::new() } else { vec![what.to_owned()] })
+        self.wait_until_consistent(
+            limit,
+            |observed| if done(observed) { Vec::new() } else { vec![what.to_owned()] },
+        )
     }
 
     /// Waits until the cluster has settled with `size` members.
     pub fn settled(&self, size: i64, limit: Duration) -> Observation {
-        self.until_right(limit, |observed| observed.wrong(size))
+        self.wait_until_consistent(limit, |observed| observed.deviations(size))
     }
 
-    fn until_right(
+    fn wait_until_consistent(
         &self,
         limit: Duration,
         mut wrong: impl FnMut(&Observation) -> Vec<String>,
@@ -165,7 +172,7 @@ impl Scenario {
             .unwrap_or_else(|| panic!("no member responds\n{}", self.diagnostics(&observed)))
     }
 
-    /// Writes keys that `nothing_lost` later checks.
+    /// Writes keys that `assert_nothing_lost` later checks.
     pub fn write(&self) {
         let mut client = self.client();
         let first = self.seen.lock().unwrap().keys;
@@ -179,7 +186,7 @@ impl Scenario {
     }
 
     /// Asserts that all keys from `write` still exist.
-    pub fn nothing_lost(&self) {
+    pub fn assert_nothing_lost(&self) {
         let options = GetOptions::new().with_prefix();
         let found =
             self.namespace.wait_for(self.client().get("kept/", Some(options))).expect("a linearizable read");

@@ -28,7 +28,7 @@ pub struct Kill {
     /// The number of the write, counted from 1.
     pub at: usize,
     /// Whether that write is forwarded before the kill.
-    pub carried_out: bool,
+    pub forwarded: bool,
 }
 
 /// The faults injected into watches.
@@ -37,7 +37,7 @@ pub struct Watches {
     /// Whether watches end after 2 to 5 s. They may deliver nothing during the last second.
     pub cut: bool,
     /// How long a new watch delivers nothing.
-    pub held: Duration,
+    pub initial_delay: Duration,
     /// The percentage of events that are delayed.
     pub late: u64,
     /// The percentage of events that are dropped.
@@ -63,7 +63,7 @@ pub struct Script {
 impl Script {
     /// Returns a script that kills the operator at write number `at`.
     pub fn kill_at(at: usize, carried_out: bool) -> Self {
-        Self { kill: Some(Kill { at, carried_out }), ..Self::default() }
+        Self { kill: Some(Kill { at, forwarded: carried_out }), ..Self::default() }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{
 
 /// Returns one line for each EtcdMember, Pod, PVC and etcd member.
 fn in_use(observed: &Observation) -> BTreeSet<String> {
-    let kinds = [("EtcdMember", &observed.members), ("Pod", &observed.pods), ("PVC", &observed.claims)];
+    let kinds = [("EtcdMember", &observed.members), ("Pod", &observed.pods), ("PVC", &observed.pvcs)];
     let objects =
         kinds.into_iter().flat_map(|(kind, all)| all.iter().map(move |one| format!("{kind} {one:?}")));
     let listed = observed.etcd.iter().flat_map(|etcd| &etcd.members);
@@ -27,7 +27,7 @@ fn removed(before: &Observation, now: &Observation) -> Vec<String> {
 /// Starts an operator with stale lists on a settled cluster, and asserts that it removes nothing.
 fn assert_removes_nothing(scenario: &Scenario, what: &str, stale: &Lists, held: u64, size: i64) {
     let before = scenario.settled(size, SECONDS(60));
-    let watches = Watches { held: SECONDS(held), ..Watches::default() };
+    let watches = Watches { initial_delay: SECONDS(held), ..Watches::default() };
     let operator = scenario.operator(Script { stale: stale.clone(), watches, ..Script::default() });
     let until = std::time::Instant::now() + SECONDS(held + 5);
     while std::time::Instant::now() < until {
@@ -76,7 +76,7 @@ fn stale_lists_cause_no_deletion() {
     scenario.settled(3, SECONDS(120));
     operator.kill();
     let before = scenario.settled(3, SECONDS(60));
-    let watches = Watches { held: SECONDS(5), ..Watches::default() };
+    let watches = Watches { initial_delay: SECONDS(5), ..Watches::default() };
     let operator = scenario.operator(Script { stale: large, watches, ..Script::default() });
     scenario.until("the watches resume", SECONDS(60), {
         let start = std::time::Instant::now();
@@ -85,5 +85,5 @@ fn stale_lists_cause_no_deletion() {
     let observed = scenario.settled(3, SECONDS(120));
     assert_eq!(in_use(&observed), in_use(&before), "the operator changed objects in use\n{}", operator.log());
     scenario.report(&format!("stale lists of five members: writes {:?}", operator.connection.writes()));
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
 }

@@ -48,7 +48,7 @@ fn the_cluster_converges_after_a_fault_storm() {
     });
     scenario.namespace.scale(3);
     wait("to 3 in the storm", &|observed| observed.ready(3));
-    assert_eq!(operator.ended(), None, "the operator exited\n{}", operator.log());
+    assert_eq!(operator.exit_status(), None, "the operator exited\n{}", operator.log());
     scenario.report(&format!(
         "{} faults, {} writes",
         operator.connection.faults(),

@@ -29,7 +29,7 @@ fn two_operators_without_leader_election_do_no_harm() {
         scenario.write();
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster()
     let mut first = both.pop().unwrap();
     first.connection.cut_off();
     let cut = Instant::now();
-    while first.ended().is_none() {
+    while first.exit_status().is_none() {
         assert!(cut.elapsed() < HANG_TIMEOUT, "the disconnected leader did not exit:\n{}", first.log());
         std::thread::sleep(SECONDS(1) / 10);
     }
@@ -93,5 +93,5 @@ fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster()
         let wrote = both[0].connection.writes().iter().any(|write| write.contains(&of));
         assert!(wrote, "the second operator wrote nothing in {namespace}");
     }
-    scenario.nothing_lost();
+    scenario.assert_nothing_lost();
 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::script::{Rng, Watches};
 
 /// Longer than any test.
-const FOR_EVER: Duration = Duration::from_secs(3600);
+const FOREVER: Duration = Duration::from_secs(3600);
 
 type Lines = mpsc::UnboundedSender<io::Result<Vec<u8>>>;
 
@@ -18,8 +18,8 @@ type Lines = mpsc::UnboundedSender<io::Result<Vec<u8>>>;
 pub fn follow(body: kube::client::Body, watches: Watches, mut rng: Rng) -> Body {
     let (sender, lines) = mpsc::unbounded();
     tokio::spawn(async move {
-        sleep(watches.held).await;
-        let whole = if watches.cut { rng.millis(2000, 5000) } else { FOR_EVER };
+        sleep(watches.initial_delay).await;
+        let whole = if watches.cut { rng.millis(2000, 5000) } else { FOREVER };
         // The client resumes from the last event that it received, so the withheld events are only delayed.
         let silent = Instant::now() + whole - rng.millis(0, 1000).min(whole);
         let end = Instant::now() + whole;

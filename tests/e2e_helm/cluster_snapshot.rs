@@ -62,7 +62,7 @@ pub struct ClusterSnapshot {
 
 impl ClusterSnapshot {
     /// Takes a snapshot. `pods` names one Pod of each cluster, through which the keys are read.
-    pub fn see(namespace: &Namespace, pods: &[&str]) -> Self {
+    pub fn take(namespace: &Namespace, pods: &[&str]) -> Self {
         let found = objects(namespace);
         let objects = found.iter().map(|one| {
             let restarts = one["status"]["containerStatuses"].as_array().into_iter().flatten();

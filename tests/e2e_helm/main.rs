@@ -87,13 +87,13 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let before = pods(&clusters);
     assert_eq!(before.len(), 3, "{before:?}");
     etcdctl(&clusters, &before[0], &["put", "kept", "through it all"]);
-    keys::assert_told_nowhere(&clusters, release.namespace());
+    keys::assert_no_key_is_exposed(&clusters, release.namespace());
     clusters.must(&["apply", "--filename", "-"], cluster_snapshot::TUNED);
     clusters.must(&["wait", "etcd/tuned", "--for=condition=Ready", "--timeout=120s"], "");
     let tuned = clusters.must(&["get", "etcd/tuned", "--output=jsonpath={.status.members[0].name}"], "");
     let readable = [name(&before[0]), &tuned];
     readable.iter().for_each(|pod| cluster_snapshot::fill(&clusters, pod));
-    let stored = ClusterSnapshot::see(&clusters, &readable);
+    let stored = ClusterSnapshot::take(&clusters, &readable);
     done("both clusters are serving, and the trace log contains no private key");
 
     release.run(&["upgrade", "quorate", "charts/quorate", "--set=replicas=2,log.format=json"]);
@@ -106,13 +106,13 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     done("upgraded, with two replicas and the newer CRD");
     release.run(&["test", "quorate"]);
     done("helm test");
-    stored.assert_same(&ClusterSnapshot::see(&clusters, &readable), "the upgrade");
+    stored.assert_same(&ClusterSnapshot::take(&clusters, &readable), "the upgrade");
     let operator = ["deployment/quorate", "--namespace", release.namespace()];
     clusters.must(&[&["rollout", "restart"], &operator[..]].concat(), "");
     clusters.must(&[&["rollout", "status", "--timeout=120s"], &operator[..]].concat(), "");
     clusters.must(&["wait", "etcd", "--all", "--for=condition=Ready", "--timeout=60s"], "");
     cluster_snapshot::assert_settled(&clusters);
-    stored.assert_same(&ClusterSnapshot::see(&clusters, &readable), "the operator restart");
+    stored.assert_same(&ClusterSnapshot::take(&clusters, &readable), "the operator restart");
     clusters.must(&["delete", "etcd/tuned", "--wait=false"], "");
     done("objects, members and keys are unchanged after the upgrade and an operator restart");
 

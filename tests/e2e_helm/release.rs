@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use crate::kubectl::program;
+use crate::kubectl::kubectl_path;
 
 fn stdout(command: &mut Command) -> Result<String, String> {
     let output = command.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
@@ -89,7 +89,7 @@ impl Drop for Release {
     fn drop(&mut self) {
         let _ = self.try_run(&["uninstall", "quorate", "--ignore-not-found"]);
         let delete = ["delete", "namespace", &self.namespace, "--ignore-not-found", "--wait=false"];
-        if let Err(error) = stdout(Command::new(program()).args(delete)) {
+        if let Err(error) = stdout(Command::new(kubectl_path()).args(delete)) {
             eprintln!("failed to delete namespace {}: {error}", self.namespace);
         }
     }
@@ -102,7 +102,7 @@ impl RemovedOperator {
     /// Deletes the operator, keeping the CRDs and clusters, and waits until it is gone.
     pub fn remove() -> Self {
         let delete = ["delete", "--filename", "deploy/quorate.yaml", "--timeout=120s"];
-        stdout(Command::new(program()).args(delete)).expect("the manifest is deleted");
+        stdout(Command::new(kubectl_path()).args(delete)).expect("the manifest is deleted");
         Self
     }
 }
@@ -112,7 +112,7 @@ impl Drop for RemovedOperator {
         // Also return the ownership of the CRDs to the manifest.
         let files = ["--filename", "deploy/crds.yaml", "--filename", "deploy/quorate.yaml"];
         let apply = [&["apply", "--server-side", "--force-conflicts"], &files[..]].concat();
-        if let Err(error) = stdout(Command::new(program()).args(apply)) {
+        if let Err(error) = stdout(Command::new(kubectl_path()).args(apply)) {
             eprintln!("failed to reinstall the operator from deploy/quorate.yaml: {error}");
         }
     }

@@ -71,7 +71,7 @@ fn used(event: &Value) -> Vec<(Permission, String)> {
 /// The permissions that the operator has used, according to the audit log.
 struct Requests {
     own_namespace: BTreeSet<Permission>,
-    elsewhere: BTreeSet<Permission>,
+    other_namespaces: BTreeSet<Permission>,
     refused: BTreeSet<Permission>,
 }
 
@@ -92,12 +92,12 @@ fn requests() -> Requests {
             };
         }
     }
-    Requests { own_namespace: own, elsewhere: wide, refused }
+    Requests { own_namespace: own, other_namespaces: wide, refused }
 }
 
 #[test]
 fn every_permission_that_is_used_is_granted() {
-    let Requests { own_namespace, elsewhere, refused } = requests();
+    let Requests { own_namespace, other_namespaces: elsewhere, refused } = requests();
     assert!(refused.is_empty(), "the API server denied these requests of the operator: {refused:#?}");
     assert!(!elsewhere.is_empty(), "the audit log has no request from the operator");
     // Leader election Events are written to the operator's namespace with the cluster-wide permission.
@@ -112,7 +112,7 @@ fn every_permission_that_is_used_is_granted() {
 /// This holds only after every test in `tests/e2e` has run on the same cluster.
 #[test]
 fn every_permission_that_is_granted_is_used() {
-    let Requests { own_namespace, elsewhere, .. } = requests();
+    let Requests { own_namespace, other_namespaces: elsewhere, .. } = requests();
     assert!(
         granted("Role").is_subset(&own_namespace),
         "the Role grants more than was used: {own_namespace:#?}"

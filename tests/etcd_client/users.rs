@@ -21,7 +21,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     let id = member.report().await.unwrap().id;
 
     let too_long = kv.user_add("long", "x".repeat(73), None).await.unwrap_err();
-    assert_eq!(seen.note_raw(Call::ChangeAuth, &too_long), Class::Refused);
+    assert_eq!(seen.record_raw(Call::ChangeAuth, &too_long), Class::Refused);
 
     // Alarms.
     let full = loop {
@@ -29,7 +29,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
             break error;
         }
     };
-    assert_eq!(seen.note_raw(Call::AddLearner, &full), Class::Refused);
+    assert_eq!(seen.record_raw(Call::AddLearner, &full), Class::Refused);
     let report = member.report().await.unwrap();
     assert_eq!((report.alarms, report.ready), (vec!["NOSPACE".to_owned()], true));
     let maintenance = kv.maintenance_client();
@@ -43,7 +43,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     alarm(AlarmAction::Activate, AlarmType::Corrupt).await;
     // Use a delete, because a put would fail on the full database first.
     let error = kv.delete("key", None).await.unwrap_err();
-    assert_eq!(seen.note_raw(Call::AddLearner, &error), Class::Broken);
+    assert_eq!(seen.record_raw(Call::AddLearner, &error), Class::Broken);
     let report = member.report().await.unwrap();
     assert_eq!((report.alarms, report.ready), (vec!["CORRUPT".to_owned()], true));
     alarm(AlarmAction::Deactivate, AlarmType::Corrupt).await;
@@ -76,13 +76,13 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
     kv.user_grant_role("root", "root").await.unwrap();
     kv.user_grant_role("plain", "some").await.unwrap();
     let nobody = kv.user_get("nobody").await.unwrap_err();
-    assert_eq!(seen.note_raw(Call::Remove, &nobody), Class::Forbidden);
+    assert_eq!(seen.record_raw(Call::Remove, &nobody), Class::Forbidden);
     let open = member.report().await.unwrap();
     kv.auth_enable().await.unwrap();
     fails_as(member.members().await, Class::Forbidden, seen);
     fails_as(member.read_database().await, Class::Forbidden, seen);
     fails_as(member.hash_kv(0).await, Class::Forbidden, seen);
-    assert_eq!(member.hearsay().await.unwrap().len(), 1);
+    assert_eq!(member.unconfirmed_members().await.unwrap().len(), 1);
     // Without credentials, the report is assembled from endpoints that need no authentication.
     let anonymous = member.report().await.unwrap();
     let known = |report: &Report| {
@@ -107,16 +107,16 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
         async move { Client::connect([url], Some(options)).await }
     };
     let wrong = login("root", "wrong").await.err().unwrap();
-    assert_eq!(seen.note_raw(Call::Members, &wrong), Class::Forbidden);
+    assert_eq!(seen.record_raw(Call::Members, &wrong), Class::Forbidden);
     let mut plain = login("plain", "secret").await.unwrap();
     let denied = plain.member_remove(7).await.unwrap_err();
-    assert_eq!(seen.note_raw(Call::Remove, &denied), Class::Forbidden);
+    assert_eq!(seen.record_raw(Call::Remove, &denied), Class::Forbidden);
     let denied = plain.hash_kv(0).await.unwrap_err();
-    assert_eq!(seen.note_raw(Call::HashKv, &denied), Class::Forbidden);
+    assert_eq!(seen.record_raw(Call::HashKv, &denied), Class::Forbidden);
     let mut root = login("root", "secret").await.unwrap();
     root.put("key", "value", None).await.unwrap();
-    let overtaken = Box::pin(overtaken(&root)).await;
-    assert_eq!(seen.note_raw(Call::Remove, &overtaken), Class::RetryAfter(MILLIS(100)));
+    let overtaken = Box::pin(stale_auth_error(&root)).await;
+    assert_eq!(seen.record_raw(Call::Remove, &overtaken), Class::RetryAfter(MILLIS(100)));
     // The token expires two seconds after its last use.
     let stale = loop {
         sleep(MILLIS(3_500)).await;
@@ -124,7 +124,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
             break error;
         }
     };
-    assert_eq!(seen.note_raw(Call::Remove, &stale), Class::Forbidden);
+    assert_eq!(seen.record_raw(Call::Remove, &stale), Class::Forbidden);
     login("root", "secret").await.unwrap().auth_disable().await.unwrap();
 
     // With a voter that was added but never started, etcd refuses to remove the only running voter.
@@ -134,7 +134,7 @@ pub async fn alarms_and_users(seen: &mut RowCoverage) {
 }
 
 /// Returns the error of a put that races with a change to the roles.
-async fn overtaken(root: &Client) -> etcd_client::Error {
+async fn stale_auth_error(root: &Client) -> etcd_client::Error {
     for number in 0.. {
         let mut other = root.clone();
         let puts = (0..20).map(|_| {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::{
     fixture,
     keys::{self, Key},
-    turn, unpack,
+    lock_fixture_ports, unpack,
 };
 use crate::common::{
     SECONDS,
@@ -117,7 +117,7 @@ fn the_list_shows_every_backup_of_cfcb24f() {
 
 #[test]
 fn a_cluster_of_cfcb24f_continues_its_change_log() {
-    let (_turn, store) = (turn(PORT_LOCK), store());
+    let (_turn, store) = (lock_fixture_ports(PORT_LOCK), store());
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     unpack("cfcb24f/recording.tar.gz", &up.dir());
     let old = manifests(store.path());

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, fs};
 
 use quorate_plan::version::Minor;
 
-use super::{fixture, keys, members, turn, unpack};
+use super::{fixture, keys, lock_fixture_ports, members, unpack};
 use crate::common::{
     etcd::binary,
-    in_process::{folders, runtime},
+    in_process::{member_dirs, runtime},
     up::Up,
 };
 
@@ -17,7 +17,7 @@ const PORT_LOCK: u16 = 29_099;
 
 #[test]
 fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
-    let _turn = turn(PORT_LOCK);
+    let _turn = lock_fixture_ports(PORT_LOCK);
     let fixture = fixture("38b947e");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     unpack("38b947e/folder.tar.gz", &up.dir());
@@ -26,14 +26,14 @@ fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
     let version = format!("version: {}", up.binary.version);
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace("version: 3.6.16", &version))
         .unwrap();
-    let before = folders(&up.dir());
+    let before = member_dirs(&up.dir());
 
     up.run();
     up.wait_ready(3);
 
     let ids: BTreeMap<_, _> = up.status().members.into_iter().map(|one| (one.name, one.id)).collect();
     assert_eq!(ids, members(fixture.join("members.json")), "the members are unchanged");
-    assert_eq!(folders(&up.dir()), before, "no member was created");
+    assert_eq!(member_dirs(&up.dir()), before, "no member was created");
     runtime().block_on(async {
         let mut client = keys::client(&up.dir()).await;
         let written = keys::written(&fixture.join("keys.json"));

@@ -34,7 +34,7 @@ fn hosts_of_cfcb24f_open_with_every_key_and_the_same_members() {
     // Installs and starts the agents.
     hosts.up("size: 3", 3);
 
-    hosts.wait_well();
+    hosts.wait_healthy();
     let status = hosts.wait("all members are ready", |status| status.ready_members == 3);
     let ids: BTreeMap<_, _> = status.members.into_iter().map(|one| (one.name, one.id)).collect();
     assert_eq!(ids, members(fixture("cfcb24f/hosts-members.json")), "the members are unchanged");

@@ -42,7 +42,7 @@ fn unpack(archive: &str, into: &Path) {
 
 /// Binds a port that stands for the fixed ports of a fixture, so that two runs of a test on one machine do not
 /// conflict.
-fn turn(lock: u16) -> TcpListener {
+fn lock_fixture_ports(lock: u16) -> TcpListener {
     loop {
         match TcpListener::bind(("127.0.0.1", lock)) {
             Ok(turn) => return turn,

@@ -35,7 +35,7 @@ impl Host {
     async fn new() -> Self {
         let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
         let registry = Registry::connect(&etcd.members[0].client_url).await;
-        let engine = Engine::start(etcd.folder.path());
+        let engine = Engine::start(etcd.temp_dir.path());
         engine.put(&Run::new("plain", 8080));
         let named = Run::new("named", 8081).env("SERVICE_NAME=shop").env("SERVICE_TAGS=blue,fast");
         engine.put(&named.label("SERVICE_REGION", "north"));
@@ -52,7 +52,7 @@ impl Host {
         let outputs =
             ["-output=json=all", "-output=skydns=skydns", "-output=grpc=grpc", "-output=traefik=traefik"];
         let arguments = [&[&*ttl, "-ttl-refresh=1"], &outputs[..], &[&*uri]].concat();
-        RegistratorProcess::start(program, self.etcd.folder.path(), &self.engine.host(), &arguments, &[])
+        RegistratorProcess::start(program, self.etcd.temp_dir.path(), &self.engine.host(), &arguments, &[])
     }
 
     /// Returns all keys and values, without the random suffix of the signature.

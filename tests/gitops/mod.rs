@@ -1,4 +1,4 @@
-//! How Argo CD, Flux and Helm judge the health of the custom resources. The program in `judge` runs the health
+//! How Argo CD, Flux and Helm judge the health of the custom resources. The program in `assert_health` runs the health
 //! checks of `examples/gitops` with Argo CD's Lua interpreter, and the kstatus library that Flux and Helm use.
 
 use std::{fs, process::Command};
@@ -28,7 +28,7 @@ fn default_status(kind: &str) -> Value {
 }
 
 /// Asserts the verdicts on objects of generation 2, each as `KSTATUS ARGO: MESSAGE`.
-fn judge(kind: &str, cases: &[(Value, &str)]) {
+fn assert_health(kind: &str, cases: &[(Value, &str)]) {
     let patch = fs::read_to_string(tree::path("examples/gitops/argocd-cm.yaml")).unwrap();
     let patch: Value = yaml::from_str(&patch).unwrap();
     let script = &patch["data"][format!("resource.customizations.health.quorate.dev_{kind}")];
@@ -52,7 +52,7 @@ const UNOBSERVED: &str = "InProgress Progressing: waiting for the operator";
 #[test]
 fn a_new_object_is_not_healthy() {
     for kind in ["EtcdCluster", "EtcdBackup", "EtcdUser"] {
-        judge(kind, &[(default_status(kind), UNOBSERVED)]);
+        assert_health(kind, &[(default_status(kind), UNOBSERVED)]);
     }
 }
 
@@ -80,7 +80,7 @@ fn the_health_of_a_cluster() {
         (status(2, "Ready=False/Asleep Asleep=True/Asleep"), "InProgress Suspended: Asleep"),
         (status(2, "Ready=True/AllMembersReady Paused=True/SpecPaused"), "Current Suspended: SpecPaused"),
     ];
-    judge("EtcdCluster", &cases);
+    assert_health("EtcdCluster", &cases);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn the_health_of_a_backup() {
         ("Complete=True/Verified Failed=False/Verified Ready=True/Verified", "Current Healthy: Verified"),
         ("Complete=False/Failed Failed=True/Failed Stalled=True/Failed", "Failed Degraded: Failed"),
     ];
-    judge("EtcdBackup", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
+    assert_health("EtcdBackup", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
 }
 
 #[test]
@@ -104,5 +104,5 @@ fn the_health_of_a_user() {
         (status(2, "Ready=False/NoCluster"), "InProgress Progressing: NoCluster"),
         (status(2, "Ready=False/NameTaken"), "InProgress Degraded: NameTaken"),
     ];
-    judge("EtcdUser", &cases);
+    assert_health("EtcdUser", &cases);
 }

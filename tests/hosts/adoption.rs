@@ -17,7 +17,7 @@ struct SourceCluster {
     hosts: Hosts,
     certificates: TempDir,
     /// The CA and the password, without a client certificate.
-    given: TempDir,
+    files: TempDir,
     port: u16,
 }
 
@@ -54,7 +54,7 @@ impl SourceCluster {
             fs::copy(certificates.path().join(name), given.path().join(name)).unwrap();
         }
         fs::write(given.path().join("password"), "secret\n").unwrap();
-        let old = Self { hosts, certificates, given, port };
+        let old = Self { hosts, certificates, files: given, port };
         for words in ["put before yes", "user add root:secret", "user grant-role root root", "auth enable"] {
             old.etcdctl(&old.certificate()).run(words);
         }
@@ -73,13 +73,13 @@ impl SourceCluster {
 
     /// Writes a manifest whose EtcdHosts document has the given directory `fields`, followed by `rest`.
     fn manifest(&self, fields: &[&str], rest: &str) -> String {
-        let folder = self.given.path().display();
+        let folder = self.files.path().display();
         let fields: String = fields.iter().map(|field| format!("{field}: {{folder: {folder}}}\n")).collect();
         self.hosts.edited_manifest(ADOPT, 3, |text| format!("{text}port: {}\n{fields}{rest}", self.port))
     }
 
     fn assert_adopted_privately(&self) {
-        assert!(self.hosts.wait_well().iter().all(|name| name.starts_with("demo-")));
+        assert!(self.hosts.wait_healthy().iter().all(|name| name.starts_with("demo-")));
         let (address, port) = (self.hosts.address(2), self.port);
         let mut expected = Vec::from([0, 1, 2, 5].map(|offset| format!("{address}:{}", port + offset)));
         expected.push(format!("127.0.0.1:{port}"));
@@ -121,7 +121,7 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
     assert_eq!(by_password.run("get before --print-value-only"), "yes");
 
     succeeded(hosts.apply(&old.manifest(&[], "requireClientCertificates: true\n"), &[]));
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert!(!by_password.command("get before --dial-timeout=1s").output().unwrap().status.success());
     assert_eq!(old.etcdctl(&old.certificate()).run("get before --print-value-only"), "yes");
 }

@@ -12,7 +12,7 @@ use crate::common::{
 #[test]
 fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     let (hosts, newer) = (Hosts::prepare(3), binary(Minor::V3_7));
-    let (version, packaged) = (hosts.binary.version, hosts.folder.path().join("etcd"));
+    let (version, packaged) = (hosts.binary.version, hosts.temp_dir.path().join("etcd"));
     let installed = format!("/usr/local/lib/quorate/etcd/{version}/etcd");
     let manifest = hosts.manifest("size: 3", 3);
     let up =
@@ -21,7 +21,7 @@ fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
         |host| hosts.sh(host, &format!("{installed} --version | grep -x 'etcd Version: {version}'"));
     fs::copy(&hosts.binary.path, &packaged).unwrap();
     succeeded(up());
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
 
     fs::remove_file(&packaged).unwrap();
     fs::copy(&newer.path, &packaged).unwrap();
@@ -30,8 +30,8 @@ fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
 
     // This is what 08effe3 left behind.
     hosts.sh(3, &format!("ln -sf {} {installed}", newer.path.display()));
-    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[3]));
-    hosts.wait_told(&format!("is now etcd {}", newer.version));
+    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[3]));
+    hosts.wait_for_message(&format!("is now etcd {}", newer.version));
     hosts.sh(3, "! pgrep -x etcd");
     assert_refused(
         &hosts.apply(&manifest, &["--dry-run"]),
@@ -40,5 +40,5 @@ fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     );
     succeeded(up());
     assert_version(3);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
 }

@@ -1,6 +1,6 @@
 //! Planned changes: adding and removing hosts, address changes, CA rotation and agent restarts.
 
-use super::{RATE, end_planned};
+use super::{RATE, finish_planned_load};
 use crate::common::hosts::{Hosts, MEMBERS, assert_refused};
 
 #[test]
@@ -14,21 +14,21 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     hosts.add(4);
     let engine = hosts.engine();
     let moved = hosts.member_on(engine).name;
-    hosts.carry_out(&["host", "remove", &format!("host{engine}")]);
+    hosts.run_and_wait(&["host", "remove", &format!("host{engine}")]);
     hosts.wait_on(
         engine,
         &format!("[ -d {MEMBERS}/.removed/{moved} ] && [ ! -e /var/lib/quorate/agents.pem ]"),
     );
     hosts.add(engine);
     assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
-    end_planned(&hosts, "a member moves");
+    finish_planned_load(&hosts, "a member moves");
 
     // Change the address of the leading agent's host, which commands then cannot reach. Forget the spare
     // first, so that the leading agent is on a host with a member.
-    hosts.turn("off", &[engine]);
+    hosts.switch("off", &[engine]);
     assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so no member was stopped");
-    hosts.carry_out(&["host", "forget", &format!("host{engine}")]);
-    let (members, engine) = (hosts.wait_well(), hosts.engine());
+    hosts.run_and_wait(&["host", "forget", &format!("host{engine}")]);
+    let (members, engine) = (hosts.wait_healthy(), hosts.engine());
     let (old, new) = (hosts.address(engine), hosts.address(14));
     hosts.begin_load(RATE);
     hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
@@ -36,9 +36,9 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     hosts.wait("the member is ready at its new address", |status| {
         status.is("Ready") && status.members.iter().any(|one| one.client_url.contains(&new))
     });
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
     assert!(hosts.etcdctl(&["member", "list"]).contains(&format!("https://{new}:2380, https://{new}:2379")));
-    hosts.end_load("address change");
+    hosts.finish_load("address change");
 }
 
 #[test]
@@ -51,9 +51,9 @@ fn cas_are_rotated() {
     assert!(
         hosts.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]).contains("clients have 5 s")
     );
-    let (_, status) = hosts.shown().unwrap();
+    let (_, status) = hosts.leader_status().unwrap();
     assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");
-    end_planned(&hosts, "rotation");
+    finish_planned_load(&hosts, "rotation");
     let after = keys(1);
     assert!(
         after.lines().count() == 2 && after.lines().all(|key| !before.contains(key)),
@@ -76,13 +76,13 @@ fn agents_with_stop_member_stop_without_failing_writes() {
     (1..=3).for_each(start);
     hosts.up("size: 3", 3);
     hosts.sh(1, "[ ! -e /usr/local/lib/quorate/agent ]");
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     hosts.begin_load(RATE);
     for host in [hosts.leader(), hosts.engine()] {
         hosts.sh(host, "pkill -x quorate");
         hosts.wait_on(host, "! pgrep -x 'quorate|etcd'");
         start(host);
-        assert_eq!(hosts.wait_well(), members);
+        assert_eq!(hosts.wait_healthy(), members);
     }
-    end_planned(&hosts, "agent restarts");
+    finish_planned_load(&hosts, "agent restarts");
 }

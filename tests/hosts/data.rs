@@ -14,7 +14,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
     let hosts = Hosts::prepare(3);
     hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
     hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
-    let store = hosts.folder.path().join("store").display().to_string();
+    let store = hosts.temp_dir.path().join("store").display().to_string();
     let value = || hosts.etcdctl(&["get", "key", "--print-value-only"]);
     hosts.etcdctl(&["put", "key", "kept"]);
     assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
@@ -25,19 +25,19 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
         _ = hosts.sh(host, &format!("rm -r {MEMBERS}/.disk {MEMBERS}/*; pkill -KILL -x etcd || true"))
     });
     hosts.succeed(&["restore", "--from", &store, "--yes"]);
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert_eq!(value(), "kept\n", "the restore works on empty disks");
 
     hosts.succeed(&["down", "--wipe", "--yes"]);
     assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");
     hosts.succeed(&["restore", "-f", &hosts.manifest("size: 3", 3), "--from", &store, "--etcd", &etcds()]);
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert_eq!(value(), "kept\n");
 
     assert!(
         succeeded(hosts.try_up("size: 3, asleep: true", 3, 120)).contains("the cluster is asleep; to wake")
     );
-    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[2]));
+    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[2]));
     (1..=3).for_each(|host| hosts.wait_on(host, "pgrep -x quorate && sleep 1 && ! pgrep -x etcd"));
     hosts.up("size: 3", 3);
     assert_eq!(value(), "kept\n");
@@ -46,7 +46,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
 #[test]
 fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
     let hosts = Hosts::prepare(3);
-    let (folder, own) = (hosts.folder.path(), "/var/lib/quorate/store");
+    let (folder, own) = (hosts.temp_dir.path(), "/var/lib/quorate/store");
     let (key, store) =
         (Key::generate(&folder.join("key.txt"), &[]), folder.join("store").display().to_string());
     let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
@@ -84,7 +84,7 @@ fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
         &key.file,
     ]);
     assert!(said.contains("taken from the backup: peer CA, client CA, admin password"), "{said}");
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert_eq!((read(files[0]), read(files[3])), (before[0].clone(), before[3].clone()));
     hosts.wait_on(1, "grep -qx 'my own' /var/lib/quorate/users/app/password");
     // Connect with the certificate of the lost cluster.
@@ -103,7 +103,7 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     hosts.wait("the store has been checked", |status| {
         status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
     });
-    let (engine, former) = (hosts.engine(), hosts.shown().unwrap().1.cluster_id.unwrap());
+    let (engine, former) = (hosts.engine(), hosts.leader_status().unwrap().1.cluster_id.unwrap());
     let written = hosts.etcdctl(&["put", "key", "last", "--write-out=json"]);
     let revision = &serde_json::from_str::<serde_json::Value>(&written).unwrap()["header"]["revision"];
     hosts.succeed(&["down", "--yes"]);
@@ -113,7 +113,7 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     );
     assert!(hosts.sh(engine, "quorate backup list").contains("restorable"));
     assert!(hosts.sh(engine, "quorate restore --yes").contains(&format!("replaces  timeline {former}")));
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
 
     // The cluster state keeps the lineage and an added field, which `up` can change.
@@ -128,17 +128,17 @@ fn the_writes_just_before_a_shutdown_are_restored() {
 #[test]
 fn the_last_host_recovers_and_the_others_rejoin_as_new_members() {
     let hosts = Hosts::start(3);
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     hosts.begin_load(RATE);
     assert_refused(&hosts.command(&["recover", "--yes"]), 3, "it still has a quorum");
     // The leader has every acknowledged write.
     let leader = hosts.leader();
     let others: Vec<_> = (1..=3).filter(|host| *host != leader).collect();
-    hosts.turn("off", &others);
+    hosts.switch("off", &others);
     assert_refused(&hosts.command(&["recover"]), 3, "are powered OFF, not just disconnected");
     hosts.sh(leader, "quorate recover --yes");
-    hosts.wait_told("no spare host is available");
-    hosts.turn("on", &others);
-    assert!(hosts.wait_well().iter().all(|name| !members.contains(name)));
-    hosts.end_load("recovered");
+    hosts.wait_for_message("no spare host is available");
+    hosts.switch("on", &others);
+    assert!(hosts.wait_healthy().iter().all(|name| !members.contains(name)));
+    hosts.finish_load("recovered");
 }

@@ -19,7 +19,7 @@ const HALT: &str = r#"setsid -f nice -n -20 sh -c 'tail -n 0 -s 0.005 -f /var/lo
 done' >/dev/null 2>&1"#;
 
 /// Power-cycles the leading agent's host once after each of the given kinds of step.
-fn die_after(
+fn power_cycle_after(
     hosts: &Hosts,
     count: usize,
     steps: &[&str],
@@ -31,13 +31,13 @@ fn die_after(
     let mut left: BTreeSet<_> = steps.iter().copied().collect();
     begin();
     let began = Instant::now();
-    while !hosts.shown().is_some_and(|(_, status)| status.is("Ready") && done(&status)) {
-        assert!(began.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.shown());
+    while !hosts.leader_status().is_some_and(|(_, status)| status.is("Ready") && done(&status)) {
+        assert!(began.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.leader_status());
         sleep(MILLIS(500));
-        for host in (1..=count).filter(|_| hosts.shown().is_none()) {
+        for host in (1..=count).filter(|_| hosts.leader_status().is_none()) {
             let step = hosts.sh(host, "cat /run/halted || true");
             if left.remove(&*step) {
-                ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[host]));
+                ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[host]));
                 on_all(&format!("rm /srv/{step}"));
                 hosts.sh(host, HALT);
             }
@@ -54,7 +54,7 @@ fn the_leading_agent_fails_at_each_step_of_scaling() {
         (5, &["Reserve", "AddLearner", "Admit", "Start", "Promote"][..]),
         (3, &["Drain", "Remove", "Discard"]),
     ] {
-        die_after(
+        power_cycle_after(
             &hosts,
             5,
             steps,
@@ -63,17 +63,17 @@ fn the_leading_agent_fails_at_each_step_of_scaling() {
         );
     }
     assert_eq!(hosts.etcdctl(&["member", "list"]).lines().count(), 3);
-    hosts.end_load("scale").assert_most_acknowledged("scale");
+    hosts.finish_load("scale").assert_most_acknowledged("scale");
 }
 
 #[test]
 fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
     let hosts = Hosts::prepare(3);
     hosts.up(&format!("size: 3, version: {}", binary(Minor::V3_5).version), 3);
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     hosts.begin_load(RATE);
     let upgraded = |status: &ClusterStatus| status.version == Some(hosts.binary.version.to_string());
-    die_after(
+    power_cycle_after(
         &hosts,
         3,
         &["Snapshot", "Drain", "Renew", "Undrain"],
@@ -87,16 +87,16 @@ fn the_leading_agent_fails_at_each_step_of_an_upgrade() {
         hosts.succeed(&["restart", &leader]);
         hosts.wait("the restart has started", |status| !status.is("Ready"));
     };
-    die_after(&hosts, 3, &["MoveLeader"], restart, upgraded);
-    assert_eq!(hosts.wait_well(), members);
-    hosts.end_load("upgrade").assert_most_acknowledged("upgrade");
+    power_cycle_after(&hosts, 3, &["MoveLeader"], restart, upgraded);
+    assert_eq!(hosts.wait_healthy(), members);
+    hosts.finish_load("upgrade").assert_most_acknowledged("upgrade");
 }
 
 #[test]
 fn clients_delete_all_keys_change_them_and_fill_the_database() {
     let hosts = Hosts::prepare(3);
     hosts.up("size: 3, etcd: {quotaBackendBytes: 16777216}", 3);
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     let get = |key| hosts.etcdctl(&["get", key, "--print-value-only"]);
     let back = || {
         wait_until("the keys are restored", || {
@@ -111,8 +111,8 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
     hosts.etcdctl(&["put", "/quorate/leader", "nobody"]);
     hosts.etcdctl(&["put", "/quorate/register", edited.trim()]);
     back();
-    assert_eq!(hosts.wait_well(), members);
-    hosts.end_load("keys");
+    assert_eq!(hosts.wait_healthy(), members);
+    hosts.finish_load("keys");
 
     let etcdctl = hosts.binary.path.with_file_name("etcdctl");
     hosts.sh(1, &format!(
@@ -120,11 +120,11 @@ fn clients_delete_all_keys_change_them_and_fill_the_database() {
          --key client.key put large; do :; done",
         etcdctl.display()
     ));
-    hosts.wait_told("NOSPACE");
+    hosts.wait_for_message("NOSPACE");
     // With the alarm raised, etcd grants no lease to the next leading agent.
     let engine = hosts.engine();
-    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[engine]));
-    hosts.wait_told("NOSPACE");
+    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[engine]));
+    hosts.wait_for_message("NOSPACE");
     let manifest = hosts.manifest("size: 3, auth: {mode: Enabled}, etcd: {quotaBackendBytes: 167772160}", 3);
     let text = std::fs::read_to_string(&manifest).unwrap() + &crate::common::users::many(1);
     std::fs::write(&manifest, text).unwrap();
@@ -149,6 +149,6 @@ fn a_leader_key_with_the_lease_of_a_client_is_deleted() {
         let output = hosts.command(&["status"]);
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("/quorate/leader")
     });
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert_eq!(hosts.etcdctl(&["get", "/other", "--print-value-only"]), "kept\n");
 }

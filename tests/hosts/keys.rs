@@ -1,7 +1,7 @@
 //! `quorate usage`, `quorate diff` and `quorate restore --prefix` on hosts.
 
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::hosts::Hosts,
     keys::undo,
 };
@@ -21,7 +21,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
          encryption: {{recipients: [{recipient}]}}}}"
     );
     hosts.up(&format!("size: 3, tls: {{}}, auth: {{mode: Enabled}}, {backup}"), 3);
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     let write = |arguments: &[&str]| {
         let output = hosts.etcdctl(&[arguments, &["--write-out=json"]].concat());
         serde_json::from_str::<serde_json::Value>(&output).unwrap()["header"]["revision"].to_string()
@@ -29,17 +29,20 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let values = || hosts.etcdctl(&["get", "--prefix", "/app/", "--print-value-only"]);
     write(&["put", "/app/a", "one"]);
     let good = write(&["put", "/app/b", "two"]);
-    let store = hosts.folder.path().join("store").display().to_string();
+    let store = hosts.temp_dir.path().join("store").display().to_string();
     hosts.succeed(&["backup", "--to", &store, "--skip-verification"]);
     write(&["del", "--prefix", "/app/"]);
-    says(&hosts.succeed(&["usage", "--sample=1"]), &["/quorate/", "(total)"]);
-    says(&hosts.succeed(&["diff", "--from", &good, "--prefix=/app/"]), &["0 created, 0 changed, 2 deleted"]);
+    assert_contains_all(&hosts.succeed(&["usage", "--sample=1"]), &["/quorate/", "(total)"]);
+    assert_contains_all(
+        &hosts.succeed(&["diff", "--from", &good, "--prefix=/app/"]),
+        &["0 created, 0 changed, 2 deleted"],
+    );
 
     // The prefix includes the agents' own keys, which have changed to record the backup.
     let output = hosts.succeed(&["restore", "--prefix=/", "--at", &good, "--yes"]);
-    says(&output, &["of Quorate, under /quorate/", "restored  2 keys"]);
+    assert_contains_all(&output, &["of Quorate, under /quorate/", "restored  2 keys"]);
     assert_eq!(values(), "one\ntwo\n");
-    ends(&undo(&output), 0);
+    assert_exit_code(&undo(&output), 0);
     assert_eq!(values(), "");
 
     // On a host, the commands need no flags.
@@ -52,11 +55,11 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     hosts.etcdctl(&["compact", &write(&["put", "/other", "kept"])]);
     let (restore, file) = (
         ["restore", "--prefix=/app/", "--at=latest", "--from", &store, "--yes"],
-        hosts.folder.path().join("identity"),
+        hosts.temp_dir.path().join("identity"),
     );
-    says(&ends(&hosts.command(&restore), 3), &["encrypted"]);
+    assert_contains_all(&assert_exit_code(&hosts.command(&restore), 3), &["encrypted"]);
     std::fs::write(&file, identity).unwrap();
     let output = hosts.succeed(&[&restore[..], &["--identity", file.to_str().unwrap()]].concat());
-    says(&output, &[&store, "restored  2 keys"]);
-    assert_eq!((values(), hosts.wait_well()), ("one\ntwo\n".to_owned(), members));
+    assert_contains_all(&output, &[&store, "restored  2 keys"]);
+    assert_eq!((values(), hosts.wait_healthy()), ("one\ntwo\n".to_owned(), members));
 }

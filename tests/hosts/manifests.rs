@@ -7,13 +7,13 @@ use std::{
 
 use crate::common::{
     hosts::{Hosts, assert_refused, etcds, succeeded},
-    up::program,
+    up::quorate_path,
     users,
 };
 
 /// Runs `quorate up` on a terminal, and types `answer`.
 fn up_on_terminal(hosts: &Hosts, manifest: &str, answer: &str) -> Output {
-    let (program, dir) = (program(), hosts.dir());
+    let (program, dir) = (quorate_path(), hosts.dir());
     let line = format!("{} up -f {manifest} --dir {} --etcd {}", program.display(), dir.display(), etcds());
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -57,10 +57,10 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
     let listing_all = hosts.manifest("size: 3, auth: {mode: Disabled}", 4);
     assert!(hosts.succeed(&["host", "remove", "host4"]).contains("delete it from your manifest"));
     assert!(succeeded(hosts.apply(&listing_all, &["--dry-run"])).contains("brings back a removed host"));
-    hosts.turn("off", &[4]);
+    hosts.switch("off", &[4]);
     assert_refused(&hosts.apply(&listing_all, &[]), 3, "host host4 was removed from the cluster");
 
-    hosts.turn("off", &[3]);
+    hosts.switch("off", &[3]);
     assert!(hosts.succeed(&["host", "forget", "host3"]).contains("cannot be replaced yet: no spare host"));
     let rotation = hosts.succeed(&["rotate-certificates"]);
     assert!(
@@ -86,7 +86,7 @@ fn uninstalling_deletes_a_member_only_on_request() {
 
     let two = hosts.edited_manifest("size: 3", 2, |text| text + "port: 4379\n");
     assert_refused(&uninstall(&["-f", &two, "--wipe", "--yes"]), 3, "would lose quorum");
-    hosts.wait_well();
+    hosts.wait_healthy();
     let all = hosts.edited_manifest("size: 3", 4, |text| text + "port: 4379\n");
     succeeded(uninstall(&["-f", &all, "--wipe", "--yes"]));
     (1..=3).for_each(|host| _ = hosts.sh(host, is_clean));

@@ -23,7 +23,7 @@ use crate::common::hosts::Hosts;
 const RATE: u32 = 20;
 
 /// Stops the load and asserts that no put failed after its retry, as planned changes require.
-fn end_planned(hosts: &Hosts, what: &str) {
-    let outcome = hosts.end_load(what);
+fn finish_planned_load(hosts: &Hosts, what: &str) {
+    let outcome = hosts.finish_load(what);
     assert_eq!(outcome.rejected, 0, "{what}: {outcome}");
 }

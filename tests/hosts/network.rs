@@ -24,9 +24,9 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     assert_refused(&hosts.apply(&manifest(4379, own.path(), &absent), &[]), 3, "host1 has no address");
 
     succeeded(hosts.apply(&manifest(4379, own.path(), &|n| hosts.address(n)), &[]));
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     succeeded(hosts.apply(&manifest(4379, own.path(), &private), &[]));
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
     assert_eq!(hosts.listening(1), sockets(hosts.address(1)));
     let flags =
         format!("--cacert={0}/ca.crt --cert={0}/client.crt --key={0}/client.key", own.path().display());
@@ -47,13 +47,13 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     assert_refused(&hosts.apply(&moved, &[]), 1, "run `quorate recover`");
     hosts.succeed(&["recover", "--yes"]);
     succeeded(hosts.apply(&moved, &[]));
-    hosts.wait_well();
+    hosts.wait_healthy();
     assert_eq!(client(12).run("get key --print-value-only"), "kept");
     assert_eq!(hosts.listening(2), sockets(hosts.address(12)));
 
     // Only the hosts can resolve the names. Delete twice, in case the status poller was writing.
     for _ in 0..2 {
-        quorate_util::files::remove_folder(&hosts.dir()).unwrap();
+        quorate_util::files::remove_dir(&hosts.dir()).unwrap();
         sleep(MILLIS(400));
     }
     let names: String = (1..=3).map(|n| format!("{} etcd{n}.test\n", hosts.address(10 + n))).collect();

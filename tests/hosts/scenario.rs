@@ -27,7 +27,7 @@ impl Platform for Hosts {
     }
 
     fn flags(&self, command: &str) -> Vec<String> {
-        let store = self.folder.path().join("store");
+        let store = self.temp_dir.path().join("store");
         let mut flags = vec![format!("--dir={}", self.dir().display())];
         flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
         flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
@@ -62,7 +62,7 @@ impl Platform for Hosts {
             self.sh(*host, &format!("rm -r {MEMBERS}/{name}/data; kill -KILL {pid} || true"));
         }
         wait_until("the outage is noticed", || {
-            self.shown().is_none_or(|(_, status)| !status.is("Available"))
+            self.leader_status().is_none_or(|(_, status)| !status.is("Available"))
         });
     }
 

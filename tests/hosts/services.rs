@@ -40,7 +40,7 @@ fn a_service_reads_only_its_own_credentials_and_learns_of_their_renewal() {
 
     let before = hosts.sh(1, &read("app", &key));
     hosts.succeed(&["rotate-certificates"]);
-    hosts.wait_told("Drop: ");
+    hosts.wait_for_message("Drop: ");
     hosts.wait_on(1, &notified);
     assert_ne!(hosts.sh(1, &read("app", &key)), before);
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{RATE, end_planned};
+use super::{RATE, finish_planned_load};
 use crate::common::{
     MILLIS, SECONDS,
     hosts::{Hosts, MEMBERS, assert_refused},
@@ -12,7 +12,7 @@ use crate::common::{
 fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
     let hosts = Hosts::bare(3);
     assert!(hosts.up("size: 3", 3).contains(&format!("https://{}:2379", hosts.address(1))));
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     assert!(hosts.succeed(&["explain"]).contains("--listen-peer-urls=https://0.0.0.0:2380"));
     assert_eq!(hosts.succeed(&["host", "list"]).matches(" healthy").count(), 3);
     let listed: serde_json::Value =
@@ -36,7 +36,7 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
 
     // Delete twice, in case the test's status poller was writing to the directory.
     for _ in 0..2 {
-        quorate_util::files::remove_folder(&hosts.dir()).unwrap();
+        quorate_util::files::remove_dir(&hosts.dir()).unwrap();
         std::thread::sleep(MILLIS(400));
     }
     assert!(hosts.sh(2, "quorate status").contains("3 of 3 members are ready"));
@@ -50,8 +50,8 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
     hosts.begin_load(RATE);
     let old = fs::read(hosts.dir().join("agents.pem")).unwrap();
     hosts.succeed(&["host", "rekey"]);
-    assert_eq!(hosts.wait_well(), members);
-    end_planned(&hosts, "new agents");
+    assert_eq!(hosts.wait_healthy(), members);
+    finish_planned_load(&hosts, "new agents");
     assert_eq!(pids("etcd"), etcd, "no member is restarted for an agent");
     assert!(pids("quorate")[0] == agents[0] && pids("quorate")[1] != agents[1]);
     fs::write(hosts.dir().join("agents.pem"), old).unwrap();
@@ -75,7 +75,7 @@ fn what_stands_in_the_way_is_reported_before_the_cluster_forms() {
     // The hosts share the kernel's clock, so fake the skew with a `date` that is an hour ahead.
     hosts.sh(1, "printf '#!/bin/sh\\nexec /bin/date -d +1hour \"$@\"' >/usr/local/bin/date; chmod +x /usr/local/bin/date");
     hosts.sh(2, "sed -i '1i AuthorizedKeysFile /none' /etc/ssh/sshd_config");
-    let reboot = || ["off", "on"].map(|verb| hosts.turn(verb, &[2]));
+    let reboot = || ["off", "on"].map(|verb| hosts.switch(verb, &[2]));
     reboot();
     refused(
         1,
@@ -98,7 +98,7 @@ fn what_stands_in_the_way_is_reported_before_the_cluster_forms() {
 
     // Once the first host has the cluster state, the command may exit and all hosts may reboot.
     assert_refused(&hosts.try_up("size: 3", 3, 0), 5, "the operation continues");
-    ["off", "on"].iter().for_each(|verb| hosts.turn(verb, &[1, 2, 3]));
+    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[1, 2, 3]));
     hosts.up("size: 3", 3);
     assert_refused(&hosts.command(&["scale", "5"]), 3, "add a host first");
     assert_refused(&hosts.command(&["scale", "4"]), 3, "spec.size");
@@ -108,12 +108,12 @@ fn what_stands_in_the_way_is_reported_before_the_cluster_forms() {
     assert_refused(&hosts.command(&["replace", "nobody"]), 4, "member nobody not found");
     assert_refused(&hosts.command(&["down"]), 3, "on ALL hosts");
 
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     hosts.succeed(&["down", "--yes"]);
     hosts.sh(1, "sleep 2; ! pgrep -x etcd");
     for arguments in [&["explain"][..], &["host", "list"]] {
         assert_refused(&hosts.command(arguments), 0, "there is no leading agent");
     }
     hosts.succeed(&["up", "--timeout", "1m"]);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
 }

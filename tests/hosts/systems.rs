@@ -12,7 +12,7 @@ use crate::common::{
     in_process::runtime,
 };
 
-const PROGRAM: &str = "/usr/local/bin/quorate";
+const BINARY: &str = "/usr/local/bin/quorate";
 
 /// Uninstalls all hosts, and returns the reported messages.
 fn uninstall(hosts: &Hosts) -> String {
@@ -46,7 +46,7 @@ fn any_login_shell_works_with_and_without_sudo() {
     }
     fs::write(&manifest, text).unwrap();
     hosts.succeed(&["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
-    hosts.wait_well();
+    hosts.wait_healthy();
 
     assert_eq!(uninstall(&hosts), "");
     for host in 1..=3 {
@@ -67,7 +67,7 @@ fn other_builds_are_noticed_and_uninstalling_keeps_what_the_user_made() {
     hosts.sh(
         2,
         &format!(
-            "echo old >{PROGRAM}
+            "echo old >{BINARY}
              printf '#!/bin/sh\\n: mine\\n' >/etc/rc.local
              mkdir -p {MEMBERS}/lost+found"
         ),
@@ -76,20 +76,20 @@ fn other_builds_are_noticed_and_uninstalling_keeps_what_the_user_made() {
     let up = || hosts.try_up("size: 3", 3, 60);
     let pretend = |version: &str| {
         let script = format!("#!/bin/sh\\necho quorate {version}\\necho commit abc\\n");
-        hosts.sh(1, &format!("printf '{script}' >{PROGRAM}; chmod +x {PROGRAM}"));
+        hosts.sh(1, &format!("printf '{script}' >{BINARY}; chmod +x {BINARY}"));
     };
     // The agent keeps running from the moved file.
-    hosts.sh(1, &format!("mv {PROGRAM} /usr/local/bin/moved"));
+    hosts.sh(1, &format!("mv {BINARY} /usr/local/bin/moved"));
 
     hosts.sh(1, "printf '#!/bin/sh\\necho s390x' >/usr/local/bin/uname; chmod +x /usr/local/bin/uname");
-    assert_refused(&up(), 1, &format!("install a matching build at {PROGRAM} on the host"));
+    assert_refused(&up(), 1, &format!("install a matching build at {BINARY} on the host"));
     pretend("0.0.1");
     assert_refused(&up(), 0, "so the host keeps Quorate 0.0.1 (commit abc)");
     hosts.sh(1, "rm /usr/local/bin/uname");
 
     pretend("999.0.0");
     assert_refused(&up(), 1, "host1 has Quorate 999.0.0, which is newer");
-    hosts.sh(1, &format!("grep -q 999 {PROGRAM}; rm {PROGRAM}"));
+    hosts.sh(1, &format!("grep -q 999 {BINARY}; rm {BINARY}"));
     succeeded(up());
     assert!(hosts.sh(1, "quorate version").contains(env!("CARGO_PKG_VERSION")));
 
@@ -104,16 +104,21 @@ fn other_builds_are_noticed_and_uninstalling_keeps_what_the_user_made() {
          usermod --append --groups quorate nobody",
     );
     let left = || {
-        hosts.sh(2, &format!("ls {PROGRAM} /etc/default/quorate; cat /etc/rc.local; find /var/lib/quorate -user root | sort"))
+        hosts.sh(
+            2,
+            &format!(
+                "ls {BINARY} /etc/default/quorate; cat /etc/rc.local; find /var/lib/quorate -user root | sort"
+            ),
+        )
     };
     let reported = uninstall(&hosts);
     assert!(
-        reported.contains(&format!("kept {PROGRAM}, /var/lib/quorate, /etc/default/quorate on host2")),
+        reported.contains(&format!("kept {BINARY}, /var/lib/quorate, /etc/default/quorate on host2")),
         "{reported}"
     );
     let kept = [
         "/etc/default/quorate",
-        PROGRAM,
+        BINARY,
         "#!/bin/sh\n: mine",
         "/var/lib/quorate",
         "/var/lib/quorate/backups",

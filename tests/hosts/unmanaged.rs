@@ -2,7 +2,7 @@
 
 use std::{process::Command, sync::Arc, thread::sleep};
 
-use super::{RATE, end_planned};
+use super::{RATE, finish_planned_load};
 use crate::common::{
     SECONDS,
     etcd::wait_until,
@@ -16,7 +16,7 @@ fn members_are_adopted_one_at_a_time() {
     let hosts = Hosts::prepare(3);
     let adopt = "size: 3, bootstrap: {adopt: true}";
     assert_refused(&hosts.try_up(adopt, 3, 60), 3, "no host has an etcd member that responds");
-    hosts.start_by_hand(&[1, 2, 3]);
+    hosts.start_unmanaged(&[1, 2, 3]);
     hosts.begin_load(RATE);
     assert_refused(&hosts.try_up("size: 3", 3, 60), 1, "spec.bootstrap.adopt: true");
     assert_refused(
@@ -25,7 +25,7 @@ fn members_are_adopted_one_at_a_time() {
         "change the minor version before or after the adoption",
     );
     hosts.up(adopt, 3);
-    assert!(hosts.wait_well().iter().all(|name| name.starts_with("demo-")));
+    assert!(hosts.wait_healthy().iter().all(|name| name.starts_with("demo-")));
     for host in 1..=3 {
         assert_eq!(hosts.member_on(host).client_url, format!("http://{}:2379", hosts.address(host)));
         hosts.sh(host, "[ -f /var/lib/etcd/member/snap/db ]");
@@ -33,7 +33,7 @@ fn members_are_adopted_one_at_a_time() {
     assert!(!hosts.succeed(&["explain"]).contains("auto-compaction"), "auto-compaction stays disabled");
     hosts.up(&format!("{adopt}, tls: {{peer: {{mode: Managed}}, client: {{mode: Managed}}}}"), 3);
     assert_eq!(hosts.member_on(1).client_url, format!("https://{}:2382", hosts.address(1)));
-    end_planned(&hosts, "adoption and switch to TLS");
+    finish_planned_load(&hosts, "adoption and switch to TLS");
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let urls = |numbers: [usize; 3]| numbers.map(|n| format!("http://{}:2379", hosts.address(n))).to_vec();
     let (old, new) = (urls([4, 5, 6]), urls([1, 2, 3]));
     let spec = format!("size: 3, bootstrap: {{join: {{endpoints: {old:?}}}}}");
-    hosts.start_by_hand(&[4, 5, 6]);
+    hosts.start_unmanaged(&[4, 5, 6]);
     let by_hand = Etcdctl::at(&hosts.binary, &old, "");
     let (members, watcher) = (by_hand.run("member list"), Watcher::start(by_hand.clone()));
     let load = Load::at(Arc::new(move || old.clone()), RATE);
@@ -57,19 +57,19 @@ fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     wait_until("the leading agent's lease expires", || by_hand.run("get /quorate/leader").is_empty());
 
     hosts.up(&spec, 3);
-    hosts.turn("cut", &[1, 2, 3]);
+    hosts.switch("cut", &[1, 2, 3]);
     sleep(SECONDS(60));
-    hosts.turn("reconnect", &[1, 2, 3]);
+    hosts.switch("reconnect", &[1, 2, 3]);
     hosts.wait("source members and new members are serving again", at("BothServe"));
     let outcome = load.finish();
     assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
     watcher.finish();
 
     hosts.begin_load(RATE);
-    hosts.carry_out(&["join", "finish"]);
-    end_planned(&hosts, "removal of the source members");
+    hosts.run_and_wait(&["join", "finish"]);
+    finish_planned_load(&hosts, "removal of the source members");
     hosts.up(&format!("{spec}, auth: {{mode: Enabled}}"), 3);
-    let out = hosts.folder.path().join("out");
+    let out = hosts.temp_dir.path().join("out");
     hosts.succeed(&["export", "--to", out.to_str().unwrap()]);
     succeeded(
         Command::new("timeout").current_dir(&out).args(["90", "sh", "-e", "steps.sh"]).output().unwrap(),

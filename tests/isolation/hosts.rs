@@ -44,7 +44,7 @@ impl Isolated for Hosts {
     }
 
     fn store_password(&mut self, password: &str) -> String {
-        let file = self.folder.path().join("password");
+        let file = self.temp_dir.path().join("password");
         fs::write(&file, password).unwrap();
         format!("{{file: '{}'}}", file.display())
     }
@@ -55,8 +55,8 @@ impl Isolated for Hosts {
 
     fn reboot(&mut self, members: &[&MemberStatus]) {
         let hosts: Vec<_> = members.iter().map(|member| number(&member.node)).collect();
-        self.turn("off", &hosts);
-        self.turn("on", &hosts);
+        self.switch("off", &hosts);
+        self.switch("on", &hosts);
     }
 
     /// Includes the start time, because etcd often has the same PID after a reboot.

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::{STORE_DOWN, scrape};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{
         etcd::{binary, wait_until},
         scenario::isolation::{Cluster, Isolated, MISTYPED_KEY, PASSWORD},
@@ -96,7 +96,10 @@ fn a_mistyped_recipient_stops_backups_instead_of_writing_plain_text() {
     }
     let store = cluster.platform.dir().with_file_name("store");
     let before = bytes_in(&store);
-    says(&ends(&cluster.platform.command(&["backup"]), 3), &["backups are stopped", "recipient 1"]);
+    assert_contains_all(
+        &assert_exit_code(&cluster.platform.command(&["backup"]), 3),
+        &["backups are stopped", "recipient 1"],
+    );
     cluster.survives().writes();
     assert_eq!(cluster.platform.interrupt(), Some(0));
     assert_eq!(bytes_in(&store), before, "something was written to the store");
@@ -104,8 +107,8 @@ fn a_mistyped_recipient_stops_backups_instead_of_writing_plain_text() {
     fs::write(&key, UNUSED_KEY).unwrap();
     let (key, etcd) = (key.to_str().unwrap(), cluster.platform.binary.path.to_str().unwrap());
     let verified = cluster.platform.command(&["backup", "verify", "--identity", key, "--etcd", etcd]);
-    says(&ends(&verified, 3), &["no checked backup is encrypted"]);
-    says(&cluster.platform.succeed(&["backup", "list"]), &["ENCODING", "plain"]);
+    assert_contains_all(&assert_exit_code(&verified, 3), &["no checked backup is encrypted"]);
+    assert_contains_all(&cluster.platform.succeed(&["backup", "list"]), &["ENCODING", "plain"]);
 }
 
 #[test]
@@ -172,6 +175,6 @@ fn a_bootstrap_source_that_is_down_starts_no_empty_cluster() {
     up.apply("bootstrap: {from: {store: {url: 's3://backups/etcd'}, optional: true}}", "");
     up.run();
     assert_eq!(up.join(), Some(1));
-    says(&up.log(), &["127.0.0.1:1"]);
+    assert_contains_all(&up.log(), &["127.0.0.1:1"]);
     assert_eq!(up.processes(), [0; 0]);
 }

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use super::{compact, delete, put, restore, start, state, undo};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{etcd::wait_until, up::Up},
 };
 
@@ -57,9 +57,12 @@ fn a_key_that_changes_after_the_preview_is_kept(up: &Up) {
     expected.extend(raced.map(|(key, value)| (key.into(), value.into())));
     expected.remove(key(2).as_bytes());
     let output = child.wait_with_output().unwrap();
-    says(&ends(&output, 1), &["it changed after the preview: /race/00", "4 of 21 keys not restored"]);
+    assert_contains_all(
+        &assert_exit_code(&output, 1),
+        &["it changed after the preview: /race/00", "4 of 21 keys not restored"],
+    );
     assert!(state(up) == expected);
-    ends(&undo(&String::from_utf8_lossy(&output.stdout)), 0);
+    assert_exit_code(&undo(&String::from_utf8_lossy(&output.stdout)), 0);
     assert!(state(up) == before, "the undo keeps what was written after the preview");
 }
 
@@ -77,7 +80,7 @@ fn a_killed_restore_can_be_undone_or_finished(up: &Up, good: i64) {
         assert!(state(up) != before);
         String::from_utf8(output.stdout).unwrap()
     };
-    ends(&undo(&killed()), 0);
+    assert_exit_code(&undo(&killed()), 0);
     assert!(state(up) == before);
     killed();
     restore(up, "/many/", good, &[]);
@@ -105,10 +108,13 @@ fn a_compaction_during_the_read_starts_it_over(up: &Up) {
         let mut said = String::new();
         errors.read_to_string(&mut said).unwrap();
         let output = child.wait_with_output().unwrap();
-        ends(&output, code);
-        says(said.trim(), &["comparing (0 %)", "starting over"]);
+        assert_exit_code(&output, code);
+        assert_contains_all(said.trim(), &["comparing (0 %)", "starting over"]);
         match code {
-            0 => says(&String::from_utf8_lossy(&output.stdout), &[store, "0 created, 2 changed, 0 deleted"]),
+            0 => assert_contains_all(
+                &String::from_utf8_lossy(&output.stdout),
+                &[store, "0 created, 2 changed, 0 deleted"],
+            ),
             _ => assert!(output.stdout.is_empty() && said.contains("has been compacted"), "{}", said.trim()),
         }
     }
@@ -121,8 +127,14 @@ fn the_loss_of_the_leader_does_not_stop_the_writes(up: &Up) {
     wait_until_it_writes(&mut child);
     up.signal_member(&up.leader(), Signal::KILL);
     let output = child.wait_with_output().unwrap();
-    ends(&output, 0);
-    says(&String::from_utf8_lossy(&output.stdout), &["restored  8000 keys"]);
-    says(&up.succeed(&["diff", "--from", &good.to_string()]), &["0 created, 0 changed, 0 deleted"]);
-    says(&up.succeed(&["usage", "--sample", "0", "-o", "json"]), &[&format!("\"keys\": {}", complete.len())]);
+    assert_exit_code(&output, 0);
+    assert_contains_all(&String::from_utf8_lossy(&output.stdout), &["restored  8000 keys"]);
+    assert_contains_all(
+        &up.succeed(&["diff", "--from", &good.to_string()]),
+        &["0 created, 0 changed, 0 deleted"],
+    );
+    assert_contains_all(
+        &up.succeed(&["usage", "--sample", "0", "-o", "json"]),
+        &[&format!("\"keys\": {}", complete.len())],
+    );
 }

@@ -15,7 +15,7 @@ use crate::common::{
     etcd::binary,
     in_process::runtime,
     load::{connect_with, endpoints},
-    up::{Up, program},
+    up::{Up, quorate_path},
 };
 
 /// Keys and their values.
@@ -42,7 +42,7 @@ fn recording(store: &Path) -> String {
 }
 
 /// Runs an operation with a client that has the administrator's certificate or password.
-fn ask<T>(up: &Up, operation: impl AsyncFnOnce(&mut Client) -> T) -> T {
+fn with_client<T>(up: &Up, operation: impl AsyncFnOnce(&mut Client) -> T) -> T {
     let url = endpoints(&up.dir()).remove(0);
     let login = |name| fs::read_to_string(up.dir().join("login").join(name)).ok();
     runtime().block_on(async {
@@ -62,7 +62,7 @@ fn ask<T>(up: &Up, operation: impl AsyncFnOnce(&mut Client) -> T) -> T {
 fn put<K: AsRef<[u8]>, V: AsRef<[u8]>>(up: &Up, pairs: impl IntoIterator<Item = (K, V)>) -> i64 {
     let puts: Vec<_> =
         pairs.into_iter().map(|(key, value)| TxnOp::put(key.as_ref(), value.as_ref(), None)).collect();
-    ask(up, async |client| {
+    with_client(up, async |client| {
         for batch in puts.chunks(16) {
             client.txn(Txn::new().and_then(batch)).await.unwrap();
         }
@@ -71,23 +71,25 @@ fn put<K: AsRef<[u8]>, V: AsRef<[u8]>>(up: &Up, pairs: impl IntoIterator<Item = 
 }
 
 fn delete(up: &Up, prefix: impl Into<Vec<u8>>) {
-    ask(up, async |client| client.delete(prefix, Some(DeleteOptions::new().with_prefix())).await.unwrap());
+    with_client(up, async |client| {
+        client.delete(prefix, Some(DeleteOptions::new().with_prefix())).await.unwrap()
+    });
 }
 
 fn revision(up: &Up) -> i64 {
-    ask(up, async |client| client.get("none", None).await.unwrap().header().unwrap().revision())
+    with_client(up, async |client| client.get("none", None).await.unwrap().header().unwrap().revision())
 }
 
 /// Compacts the whole history.
 fn compact(up: &Up) {
     let revision = revision(up);
-    ask(up, async |client| {
+    with_client(up, async |client| {
         client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap()
     });
 }
 
 fn state(up: &Up) -> State {
-    let all = ask(up, async |client| {
+    let all = with_client(up, async |client| {
         let mut kv = client.kv_client().max_decoding_message_size(usize::MAX);
         kv.get("", Some(GetOptions::new().with_all_keys())).await.unwrap()
     });
@@ -102,7 +104,7 @@ fn restore(up: &Up, prefix: &str, revision: i64, flags: &[&str]) -> String {
 /// Runs the undo command in the output of a restore with a shell, in another directory.
 pub fn undo(output: &str) -> Output {
     let line = output.lines().find_map(|line| line.strip_prefix("undo      ")).expect(output);
-    let path = format!("{}:{}", program().parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let path = format!("{}:{}", quorate_path().parent().unwrap().display(), std::env::var("PATH").unwrap());
     let mut shell = std::process::Command::new("bash");
     shell.args(["-c", &format!("{line} --yes")]).env("PATH", path).env_remove("QUORATE_DIR");
     shell.current_dir("/").output().unwrap()

@@ -5,9 +5,9 @@ use std::{ffi::OsStr, os::unix::ffi::OsStrExt};
 use etcd_client::{PutOptions, WatchOptions};
 use quorate_plan::version::Minor;
 
-use super::{ask, compact, delete, put, restore, revision, start, state, undo};
+use super::{compact, delete, put, restore, revision, start, state, undo, with_client};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::up::{Up, command},
 };
 
@@ -36,26 +36,38 @@ fn the_main_path(up: &Up) {
     expected.extend(newer[1..].iter().map(|(key, value)| ((*key).into(), (*value).into())));
 
     let listed = up.succeed(&["diff", "--from", &at, "--prefix", "/app/"]);
-    says(&listed, &["deleted  6       -       -           /app/001\n", r"/app/new\x1b[2J"]);
-    says(&listed, &["1 created, 1 changed, 102 deleted"]);
+    assert_contains_all(&listed, &["deleted  6       -       -           /app/001\n", r"/app/new\x1b[2J"]);
+    assert_contains_all(&listed, &["1 created, 1 changed, 102 deleted"]);
     let json = up.succeed(&["diff", "--from", &at, "-o", "json"]);
     assert!(
         !listed.contains("secret") && !listed.contains('\x1b') && !json.contains("secret"),
         "{listed}{json}"
     );
-    says(&up.succeed(&["diff", "--from", &at, "--values"]), &["/app/000\n  - secret\n  + changed\n"]);
+    assert_contains_all(
+        &up.succeed(&["diff", "--from", &at, "--values"]),
+        &["/app/000\n  - secret\n  + changed\n"],
+    );
 
     let unconfirmed = up.command(&["restore", "--prefix", "/app/", "--at", &at]);
-    says(&ends(&unconfirmed, 3), &["103 keys will be changed", "again with --yes"]);
-    says(&String::from_utf8_lossy(&unconfirmed.stdout), &["update  /app/000\n", "and 83 more"]);
+    assert_contains_all(
+        &assert_exit_code(&unconfirmed, 3),
+        &["103 keys will be changed", "again with --yes"],
+    );
+    assert_contains_all(
+        &String::from_utf8_lossy(&unconfirmed.stdout),
+        &["update  /app/000\n", "and 83 more"],
+    );
     let dry = restore(up, "/app/", good, &["--dry-run"]);
-    says(&dry, &["create  /app/099\n", "keep    /app/new", "102 to create, 1 to update, 0 to delete"]);
+    assert_contains_all(
+        &dry,
+        &["create  /app/099\n", "keep    /app/new", "102 to create, 1 to update, 0 to delete"],
+    );
     assert!(revision(up) == broken && !dry.contains("undo"), "{dry}");
 
-    let events = ask(up, async |client| {
+    let events = with_client(up, async |client| {
         let options = WatchOptions::new().with_all_keys().with_start_revision(broken + 1);
         let mut watch = client.watch("", Some(options)).await.unwrap();
-        says(&restore(up, "/app/", good, &[]), &["restored  103 keys", "kept      1 key"]);
+        assert_contains_all(&restore(up, "/app/", good, &[]), &["restored  103 keys", "kept      1 key"]);
         client.put("end", "", None).await.unwrap();
         let mut keys = Vec::new();
         while keys.last().is_none_or(|key| key != "end") {
@@ -69,11 +81,11 @@ fn the_main_path(up: &Up) {
     assert!(events.len() == 104 && events[..103].iter().all(|key| key.starts_with("/app/")), "{events:?}");
     delete(up, "end");
     assert!(state(up) == expected);
-    says(&restore(up, "/app/", good, &[]), &["restored  nothing"]);
+    assert_contains_all(&restore(up, "/app/", good, &[]), &["restored  nothing"]);
 }
 
 fn leases_and_reserved_keys(up: &Up) {
-    let (alive, revoked) = ask(up, async |client| {
+    let (alive, revoked) = with_client(up, async |client| {
         let mut leased = async |key| {
             let lease = client.lease_grant(4000, None).await.unwrap().id();
             client.put(key, "", Some(PutOptions::new().with_lease(lease))).await.unwrap();
@@ -83,23 +95,25 @@ fn leases_and_reserved_keys(up: &Up) {
     });
     let good = put(up, [("/q/plain", ""), ("/quorate/test", ""), ("/registry/pods/a", "")]);
     delete(up, "/q");
-    ask(up, async |client| client.lease_revoke(revoked).await.unwrap());
+    with_client(up, async |client| client.lease_revoke(revoked).await.unwrap());
     let lease = |key| {
-        ask(up, async |client| client.get(key, None).await.unwrap().kvs().first().map(|one| one.lease()))
+        with_client(up, async |client| {
+            client.get(key, None).await.unwrap().kvs().first().map(|one| one.lease())
+        })
     };
     let leases = || ["/q/plain", "/q/service", "/q/lock", "/quorate/test"].map(lease);
 
-    says(&restore(up, "/q", good, &[]), &["2 keys with a lease", "1 key of Quorate"]);
+    assert_contains_all(&restore(up, "/q", good, &[]), &["2 keys with a lease", "1 key of Quorate"]);
     assert_eq!(leases(), [Some(0), None, None, None]);
     let output = restore(up, "/q", good, &["--include-leased"]);
-    says(&output, &["1 key whose lease has expired"]);
+    assert_contains_all(&output, &["1 key whose lease has expired"]);
     assert_eq!(leases(), [Some(0), Some(alive), None, None]);
-    ends(&undo(&output), 0);
+    assert_exit_code(&undo(&output), 0);
     assert_eq!(leases(), [Some(0), None, None, None]);
 
     delete(up, "/registry/");
     let output = up.command(&["restore", "--prefix", "/reg", "--at", &good.to_string(), "--yes"]);
-    says(&ends(&output, 0), &["Kubernetes API server", "stop it first"]);
+    assert_contains_all(&assert_exit_code(&output, 0), &["Kubernetes API server", "stop it first"]);
 }
 
 fn unusual_prefixes(up: &Up) {
@@ -110,10 +124,10 @@ fn unusual_prefixes(up: &Up) {
         let (before, mut command) =
             (state(up), up.prepared(&["restore", "--at", &good.to_string(), "--yes"]));
         let output = command.arg(OsStr::from_bytes(&[b"--prefix=", prefix].concat())).output().unwrap();
-        ends(&output, 0);
+        assert_exit_code(&output, 0);
         let output = String::from_utf8(output.stdout).unwrap();
         assert!(state(up).len() == before.len() + 1 && !output.contains('\x1b'), "{output}");
-        ends(&undo(&output), 0);
+        assert_exit_code(&undo(&output), 0);
         assert!(state(up) == before, "{output}");
     }
 }
@@ -123,7 +137,10 @@ fn refusals(up: &Up) {
     let good = put(up, [(format!("/big/{}", "k".repeat(40_000)), ""), ("/big/small".into(), "")]);
     delete(up, "/big/");
     let output = up.command(&["restore", "--prefix", "/big/", "--at", &good.to_string(), "--yes"]);
-    says(&ends(&output, 1), &["exceeds spec.etcd.maxRequestBytes", "1 of 2 keys not restored"]);
+    assert_contains_all(
+        &assert_exit_code(&output, 1),
+        &["exceeds spec.etcd.maxRequestBytes", "1 of 2 keys not restored"],
+    );
     assert!(state(up).contains_key(&b"/big/small"[..]));
 
     compact(up);
@@ -135,7 +152,10 @@ fn refusals(up: &Up) {
         ("/app/", "99999", 3, ["revision 99999 does not exist", "--timeline"]),
         ("/quorate/", "2", 3, ["belong to Quorate", "cannot be restored"]),
     ] {
-        says(&ends(&up.command(&["restore", "--prefix", prefix, "--at", at, "--yes"]), code), &words);
+        assert_contains_all(
+            &assert_exit_code(&up.command(&["restore", "--prefix", prefix, "--at", at, "--yes"]), code),
+            &words,
+        );
         assert_eq!(revision(up), now);
     }
 }
@@ -154,9 +174,12 @@ fn the_flags_of_a_partial_restore_never_start_a_full_one() {
         "--prefix /a/ --at 5 -f cluster.yaml",
     ] {
         let arguments: Vec<_> = ["restore", "--yes"].into_iter().chain(flags.split(' ')).collect();
-        ends(&command(&arguments, Some(dir.path())), 2);
+        assert_exit_code(&command(&arguments, Some(dir.path())), 2);
     }
-    says(&ends(&command(&["restore", "--prefix=/a/", "--at=5"], Some(dir.path())), 4), &["no cluster found"]);
+    assert_contains_all(
+        &assert_exit_code(&command(&["restore", "--prefix=/a/", "--at=5"], Some(dir.path())), 4),
+        &["no cluster found"],
+    );
 }
 
 #[test]
@@ -166,7 +189,7 @@ fn a_restore_that_would_fill_the_database_is_refused() {
     delete(&up, "/big/");
     let before = revision(&up);
     let output = up.command(&["restore", "--prefix", "/big/", "--at", &good.to_string(), "--yes"]);
-    says(&ends(&output, 3), &["the writes need about 12Mi", "quotaBackendBytes"]);
+    assert_contains_all(&assert_exit_code(&output, 3), &["the writes need about 12Mi", "quotaBackendBytes"]);
     assert_eq!(revision(&up), before);
-    says(&restore(&up, "/big/100", good, &[]), &["restored  1 key"]);
+    assert_contains_all(&restore(&up, "/big/100", good, &[]), &["restored  1 key"]);
 }

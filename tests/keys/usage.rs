@@ -5,8 +5,8 @@ use std::process::Stdio;
 use quorate_plan::version::Minor;
 use serde_json::{Value, json};
 
-use super::{ask, put, start};
-use crate::bad_input::{ends, says};
+use super::{put, start, with_client};
+use crate::bad_input::{assert_contains_all, assert_exit_code};
 
 #[test]
 fn keys_bytes_and_writes_are_added_up_by_prefix() {
@@ -18,14 +18,17 @@ fn keys_bytes_and_writes_are_added_up_by_prefix() {
 
     let mut command = up.prepared(&["usage", "--sample", "2", "-o", "json"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    ask(&up, async |client| {
+    with_client(&up, async |client| {
         while child.try_wait().unwrap().is_none() {
             client.put("/app/hot/a", "", None).await.unwrap();
             tokio::time::sleep(crate::common::MILLIS(20)).await;
         }
     });
     let output = child.wait_with_output().unwrap();
-    says(&ends(&output, 0), &["measuring the write rate for 2 s", "reading the keys (100 %)"]);
+    assert_contains_all(
+        &assert_exit_code(&output, 0),
+        &["measuring the write rate for 2 s", "reading the keys (100 %)"],
+    );
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();
     let row = |one: &Value| json!([one["prefix"], one["keys"], one["bytes"], one["writesPerSecond"] != 0.0]);
     assert_eq!(
@@ -43,6 +46,9 @@ fn keys_bytes_and_writes_are_added_up_by_prefix() {
     let table = up.succeed(&["usage", "--sample=0", "--prefix=/app/", "--sort-by=keys", "--limit=1"]);
     let rows =
         "PREFIX        KEYS  SIZE  WRITES/S\n/app/config/  1500  29Ki  -\n(other)       21    20Mi  -\n";
-    says(&table, &[rows, "(total)       1521", "quota 2Gi", "history   revisions 1 to "]);
-    says(&up.succeed(&["usage", "--sample=0", "--depth=1"]), &["/app/  ", "(no prefix)", "/odd\\x1b/  "]);
+    assert_contains_all(&table, &[rows, "(total)       1521", "quota 2Gi", "history   revisions 1 to "]);
+    assert_contains_all(
+        &up.succeed(&["usage", "--sample=0", "--depth=1"]),
+        &["/app/  ", "(no prefix)", "/odd\\x1b/  "],
+    );
 }

@@ -8,9 +8,9 @@ use quorate_keys::text::escaped;
 use quorate_plan::version::Minor;
 use serde_json::{Value, json};
 
-use super::{State, ask, compact, put, recording, restore, revision, start, state, undo};
+use super::{State, compact, put, recording, restore, revision, start, state, undo, with_client};
 use crate::{
-    bad_input::{ends, says},
+    bad_input::{assert_contains_all, assert_exit_code},
     common::{etcd::wait_until, up::Up},
 };
 
@@ -47,7 +47,7 @@ impl Random {
 /// Runs the workload, and returns each revision with the state that the operations should have produced.
 fn run(up: &Up, random: &mut Random) -> Vec<(i64, State)> {
     let (mut model, mut recorded) = (State::new(), Vec::new());
-    ask(up, async |client| {
+    with_client(up, async |client| {
         for _ in 0..120 {
             let operations: Vec<_> = match random.below(10) {
                 0 => {
@@ -108,7 +108,7 @@ fn check_restore(up: &Up, prefix: &str, (revision, past): &(i64, State), delete_
     let output = restore(up, prefix, *revision, if delete_newer { &["--delete-newer"] } else { &[] });
     assert!(state(up) == expected, "{output}");
     if expected != before {
-        ends(&undo(&output), 0);
+        assert_exit_code(&undo(&output), 0);
         assert!(state(up) == before, "after the undo of {output}");
     }
     output
@@ -131,7 +131,10 @@ fn check(up: &Up, recorded: &[(i64, State)], random: &mut Random, rounds: usize)
 fn within_the_history(minor: Minor, seed: u64) {
     let (up, mut random) = (start(minor, "tls: {}, auth: {mode: Enabled}"), Random(seed));
     let recorded = run(&up, &mut random);
-    says(&check(&up, &recorded, &mut random, 10), &["in etcd's history", "create  ", "update  ", "delete  "]);
+    assert_contains_all(
+        &check(&up, &recorded, &mut random, 10),
+        &["in etcd's history", "create  ", "update  ", "delete  "],
+    );
 }
 
 #[test]
@@ -174,7 +177,7 @@ fn backups_match_the_recorded_states_also_after_a_full_restore() {
         up.command(&["diff", "--from", &last.to_string()]).status.success()
     });
     check_diff(&up, &["--from", &time], "", (then, &state(&up)));
-    says(&check(&up, &recorded, &mut random, 2), &["plus the change log"]);
+    assert_contains_all(&check(&up, &recorded, &mut random, 2), &["plus the change log"]);
 
     // After a full restore, old revisions belong to the previous timeline.
     let output = restore(&up, "/c/", *last, &["--delete-newer"]);
@@ -183,7 +186,10 @@ fn backups_match_the_recorded_states_also_after_a_full_restore() {
     up.succeed(&["restore", "--at", &first.to_string(), "--etcd", etcd, "--yes"]);
     up.wait_ready(3);
     assert!(revision(&up) > *last && state(&up) == *first_state);
-    says(&ends(&undo(&output), 3), &["its data has been replaced", &format!("--timeline {old_id}")]);
-    says(&check_restore(&up, "/a/", recorded.last().unwrap(), true), &[&old_id]);
+    assert_contains_all(
+        &assert_exit_code(&undo(&output), 3),
+        &["its data has been replaced", &format!("--timeline {old_id}")],
+    );
+    assert_contains_all(&check_restore(&up, "/a/", recorded.last().unwrap(), true), &[&old_id]);
     check_diff(&up, &["--from", &last.to_string(), "--timeline", &old_id], "", (last_state, first_state));
 }

@@ -120,11 +120,11 @@ impl Server {
                     2 => return Err("the connection was reset".into()),
                     // The request is applied, but the response is lost to a reset (3) or a hang (4).
                     3 => {
-                        self.answer(&method, &body);
+                        self.handle(&method, &body);
                         return Err("the connection was reset".into());
                     }
                     4 => {
-                        self.answer(&method, &body);
+                        self.handle(&method, &body);
                         return std::future::pending().await;
                     }
                     // The request is applied late, possibly after the client has timed out.
@@ -132,7 +132,7 @@ impl Server {
                         let server = self.clone();
                         tokio::spawn(async move {
                             sleep(late).await;
-                            server.answer(&method, &body);
+                            server.handle(&method, &body);
                         });
                         return std::future::pending().await;
                     }
@@ -140,13 +140,13 @@ impl Server {
                 }
             }
         }
-        let answer = self.answer(&method, &body);
+        let answer = self.handle(&method, &body);
         let pause = link.rng().millis(1, 30);
         sleep(pause).await;
         Ok(answer)
     }
 
-    fn answer(&self, method: &str, body: &[u8]) -> Response<Body> {
+    fn handle(&self, method: &str, body: &[u8]) -> Response<Body> {
         let mut store = self.0.lock().unwrap();
         store.calls += 1;
         let sent: Value = serde_json::from_slice(body).unwrap_or_default();

@@ -32,7 +32,7 @@ impl Leaders {
         Term(self.clone())
     }
 
-    fn leading(&self) -> bool {
+    fn has_leader(&self) -> bool {
         self.leading.load(Ordering::SeqCst) > 0
     }
 
@@ -52,7 +52,7 @@ fn elector(server: &Server, link: &Link, name: &str) -> (Elector, Arc<Metrics>) 
     (Elector::new(server.client(link), "default", "quorate", name, Arc::clone(&metrics)), metrics)
 }
 
-fn leads(metrics: &Metrics) -> bool {
+fn is_leader(metrics: &Metrics) -> bool {
     metrics.render().unwrap().contains("\nquorate_leader 1\n")
 }
 
@@ -109,7 +109,7 @@ async fn hours_of_faults(seed: u64) {
     }
     links.iter().for_each(|link| link.set(Mode::Good));
     let mut waited = 0;
-    while !leaders.leading() {
+    while !leaders.has_leader() {
         waited += 1;
         assert!(waited < 400, "seed {seed}: no leader 40 s after the faults ended");
         sleep(Duration::from_millis(100)).await;
@@ -135,7 +135,7 @@ async fn a_released_lease_is_acquired_within_two_seconds() {
         let (server, leaders) = (Server::default(), Leaders::default());
         let (mut first, metrics) = elector(&server, &Link::new(round), "a");
         first.acquire().await;
-        assert!(leads(&metrics));
+        assert!(is_leader(&metrics));
         let (mut second, _) = elector(&server, &Link::new(round + 1000), &format!("b{round}"));
         let waiting = tokio::spawn(async move {
             second.acquire().await;
@@ -149,7 +149,7 @@ async fn a_released_lease_is_acquired_within_two_seconds() {
         assert!(!waiting.is_finished());
         let start = Instant::now();
         first.release().await;
-        assert!(!leads(&metrics));
+        assert!(!is_leader(&metrics));
         let _second = waiting.await.unwrap();
         assert!(start.elapsed() <= Duration::from_secs(2), "{:?}", start.elapsed());
         let spec = &server.lease()["spec"];
@@ -183,7 +183,7 @@ async fn a_leader_that_cannot_renew_stops_before_another_starts() {
         matches!(&lost, LeadershipLost::NotRenewed { why, .. } if why.contains("did not respond")),
         "{lost}"
     );
-    assert!(!leads(&metrics));
+    assert!(!is_leader(&metrics));
     let stopped = Instant::now();
     assert!(stopped - cut <= DEADLINE, "{:?}", stopped - cut);
     let started = waiting.await.unwrap();
@@ -236,6 +236,6 @@ async fn a_leader_recreates_a_deleted_lease() {
         sleep(Duration::from_secs(60)).await;
     };
     assert_eq!(first.lead(work).await, Ok(()));
-    assert!(leads(&metrics));
+    assert!(is_leader(&metrics));
     assert_eq!(server.lease()["spec"]["holderIdentity"], "a");
 }

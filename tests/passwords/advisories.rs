@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{LIMIT, SERVER_ONLY, addresses};
 use crate::{
-    bad_input::{ends, lives, message, says},
+    bad_input::{assert_contains_all, assert_exit_code, member_processes, message},
     common::{
         etcd::{Binary, Cluster, binary},
         gateway::{Gateway, user_files},
@@ -124,10 +124,13 @@ fn change_version(up: &mut Up, to: Binary) {
 fn v3_5_16_is_not_opened_by_a_new_cluster_or_a_downgrade() {
     let mut up = refused();
     assert_eq!(access(&up), [(false, false); 3]);
-    says(&message(&up.status(), "AtRisk"), &["CVE-2026-33413", "fixed in 3.5.28", "upgrade to 3.5.33"]);
+    assert_contains_all(
+        &message(&up.status(), "AtRisk"),
+        &["CVE-2026-33413", "fixed in 3.5.28", "upgrade to 3.5.33"],
+    );
     let manifest = up.dir().join("cluster.yaml").display().to_string();
-    says(
-        &ends(&up.command(&["validate", "-f", &manifest]), 0),
+    assert_contains_all(
+        &assert_exit_code(&up.command(&["validate", "-f", &manifest]), 0),
         &["serverOnly requires etcd 3.5.28", "CVE-2026-44283"],
     );
 
@@ -135,10 +138,13 @@ fn v3_5_16_is_not_opened_by_a_new_cluster_or_a_downgrade() {
     assert_eq!(access(&up), [(true, false); 3]);
     assert!(up.status().is("Ready") && !message(&up.status(), "AtRisk").contains("CVE"));
 
-    let before = lives(&up);
+    let before = member_processes(&up);
     change_version(&mut up, vulnerable());
-    says(&message(&up.status(), "SpecApplied"), &["spec.version is not applied", "CVE-2026-33413"]);
-    assert_eq!((lives(&up), access(&up)), (before, vec![(true, false); 3]));
+    assert_contains_all(
+        &message(&up.status(), "SpecApplied"),
+        &["spec.version is not applied", "CVE-2026-33413"],
+    );
+    assert_eq!((member_processes(&up), access(&up)), (before, vec![(true, false); 3]));
 }
 
 #[test]
@@ -156,7 +162,7 @@ fn v3_5_16_that_is_open_already_keeps_its_clients_through_a_restore_and_an_upgra
     up.wait_ready(3);
     assert!(!up.log().contains("serverOnly: true → false"), "{}", up.log());
     assert_eq!(access(&up), [(true, true); 3]);
-    says(&message(&up.status(), "AtRisk"), &["CVE-2026-33413", "even without a login"]);
+    assert_contains_all(&message(&up.status(), "AtRisk"), &["CVE-2026-33413", "even without a login"]);
 
     let store = up.dir().join("store").display().to_string();
     up.succeed(&["backup", "--to", &store]);

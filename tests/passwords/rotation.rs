@@ -30,7 +30,7 @@ fn can_write(hosts: &Hosts, user: &str, password: &str) -> bool {
 #[test]
 fn nobody_is_locked_out_except_a_removed_host() {
     let hosts = Hosts::prepare(4);
-    let folder = hosts.folder.path();
+    let folder = hosts.temp_dir.path();
     let (key, secret) = (Key::generate(&folder.join("key.txt"), &[]), folder.join("secret.txt"));
     fs::write(&secret, "my-own").unwrap();
     let users = app("app", "secret: {}") + &app("own", &format!("password: {{file: {}}}", secret.display()));
@@ -46,28 +46,28 @@ fn nobody_is_locked_out_except_a_removed_host() {
     hosts.succeed(&["backup", "--to", &store, "--skip-verification"]);
 
     // A spare that is forgotten while it is off keeps all its keys.
-    hosts.turn("off", &[4]);
+    hosts.switch("off", &[4]);
     hosts.succeed(&["host", "forget", "host4"]);
     assert_refused(&hosts.command(&["host", "rotate-password"]), 3, "run `quorate host rekey` first");
     hosts.succeed(&["host", "rekey"]);
-    hosts.turn("on", &[4]);
+    hosts.switch("on", &[4]);
     hosts.wait("the agents have the new CA", |status| status.is("Ready") && status.is("Recording"));
 
     let engine = hosts.engine();
     let down = (1..=3).find(|host| *host != engine && *host != hosts.leader()).unwrap();
-    hosts.turn("off", &[down]);
+    hosts.switch("off", &[down]);
     hosts.succeed(&["host", "rotate-password", "--timeout=120"]);
     let new = passwords();
     let works = |[admin, app]: &[String; 2]| [can_write(&hosts, ADMIN, admin), can_write(&hosts, "app", app)];
     assert_eq!([works(&old), works(&new)], [[false; 2], [true; 2]]);
     assert!(can_write(&hosts, "own", "my-own"));
-    hosts.turn("on", &[down]);
+    hosts.switch("on", &[down]);
     for host in 1..=3 {
         hosts.wait_on(host, &format!("grep -qx {} /var/lib/quorate/users/app/password", new[1]));
     }
     hosts.sh(4, &format!("quorate status | grep BadSignature && ! grep -rl {} /var/lib/quorate", new[0]));
     // The old password is put back into etcd below, which would let this host's agent take the leader key.
-    hosts.turn("off", &[4]);
+    hosts.switch("off", &[4]);
     hosts.sh(engine, &format!("! grep -e {} -e {} /var/log/quorate.log", old[0], new[0]));
 
     // The recorder continues, and a backup still recognizes its timeline.
@@ -78,10 +78,10 @@ fn nobody_is_locked_out_except_a_removed_host() {
     // This is the state that a leading agent leaves if it fails before it has set the password in etcd.
     let engine = hosts.engine();
     set_in_etcd(&hosts, &new[0], &old[0]);
-    hosts.turn("off", &[engine]);
-    wait_until("another agent leads", || hosts.shown().is_some_and(|(host, _)| host != engine));
+    hosts.switch("off", &[engine]);
+    wait_until("another agent leads", || hosts.leader_status().is_some_and(|(host, _)| host != engine));
     assert_eq!([can_write(&hosts, ADMIN, &old[0]), can_write(&hosts, ADMIN, &new[0])], [false, true]);
-    hosts.turn("on", &[engine]);
+    hosts.switch("on", &[engine]);
 
     let before = hosts.wait("the host is back", |status| status.is("Ready")).cluster_id;
     let timeline = fs::read_dir(format!("{store}/_/demo")).unwrap().next().unwrap().unwrap().path();

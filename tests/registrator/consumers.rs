@@ -85,7 +85,7 @@ async fn coredns_answers_with_addresses_and_ports() {
     // The plain keys are written too, and must stay outside the prefix that CoreDNS reads.
     stage.start(&["-output", "skydns=/skydns/local/cluster"]).await;
     let port = free_port();
-    let file = stage.etcd.folder.path().join("Corefile");
+    let file = stage.etcd.temp_dir.path().join("Corefile");
     let url = &stage.etcd.members[0].client_url;
     let text = format!(
         "cluster.local:{port} {{\n  bind 127.0.0.1\n  etcd {{\n    path /skydns\n    endpoint {url}\n  }}\n  errors\n}}\n"
@@ -217,7 +217,7 @@ async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     stage.engine.put(&Run::new("b", 8081).env("SERVICE_REGION=eu"));
     stage.start(&["-output", "grpc=grpc"]).await;
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/registrator/resolver");
-    let program = stage.etcd.folder.path().join("resolver");
+    let program = stage.etcd.temp_dir.path().join("resolver");
     let mut build = Command::new(go);
     build.args(["build", "-o"]).arg(&program).arg(".").current_dir(source);
     let built = tokio::task::spawn_blocking(move || build.output().unwrap()).await.unwrap();

@@ -67,7 +67,7 @@ async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
     }
     let opened = stage.engine.streams() - before;
     assert!(opened < 20, "{opened} streams in 3 s");
-    assert!(stage.program().is_running());
+    assert!(stage.registrator().is_running());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +84,7 @@ async fn keys_are_synced_after_an_etcd_outage() {
         stage.engine.run(&Run::new(&format!("new{number}"), 9000));
     }
     tokio::time::sleep(Duration::from_secs(8)).await;
-    assert!(stage.program().is_running());
+    assert!(stage.registrator().is_running());
     stage.etcd.members[0].restart();
     stage.etcd.members[0].wait_ready();
     let back = Instant::now();
@@ -104,7 +104,7 @@ async fn registration_continues_after_an_etcd_member_is_killed() {
     stage.engine.put(&Run::new("web", 8080));
     let endpoints = urls.join(",");
     let program = stage.spawn(&["-ttl=10", "-ttl-refresh=1"], &[("ETCD_ENDPOINTS", &endpoints)]);
-    stage.program = Some(program);
+    stage.registrator = Some(program);
     stage.expect(&["web"]).await;
     // The registrator uses the first endpoint whether or not it is the leader. The rounds cover the loss of
     // both a leader and a follower.
@@ -137,7 +137,7 @@ async fn a_revoked_lease_is_recreated() {
     stage.registry.client.lease_client().revoke(lease).await.unwrap();
     stage.engine.run(&Run::new("new", 8081));
     stage.expect(&["new", "web"]).await;
-    assert!(stage.program().log().contains("this host's lease expired or was revoked"));
+    assert!(stage.registrator().log().contains("this host's lease expired or was revoked"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,7 +150,7 @@ async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
     stage.start(&["-ttl=8", "-ttl-refresh=1"]).await;
     eventually("all keys are registered", async || stage.keys().await.len() == 51).await;
     let watcher = stage.registry.watch(PREFIX).await;
-    stage.program().kill();
+    stage.registrator().kill();
     stage.engine.die(&id_of("c7"), 0);
     tokio::time::sleep(Duration::from_secs(2)).await;
     // The existing lease is renewed often enough for its own TTL, regardless of the new flags.
@@ -165,7 +165,7 @@ async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
     let granted = stage.registry.client.lease_client().time_to_live(lease, None).await.unwrap().granted_ttl();
     assert_eq!(granted, 8);
     // Without a restart, the keys expire with the lease.
-    stage.program().kill();
+    stage.registrator().kill();
     eventually("all keys expire", async || stage.keys().await.is_empty()).await;
 }
 
@@ -191,7 +191,7 @@ async fn duplicate_registrators_are_reported_and_the_first_to_exit_leaves_the_ke
     let stage = Fixture::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
     let twin = stage.spawn(&["-ttl=6", "-ttl-refresh=1"], &[]);
     let message = "another registrator is running for this host";
-    let reported = async || stage.program.as_ref().unwrap().log().contains(message);
+    let reported = async || stage.registrator.as_ref().unwrap().log().contains(message);
     eventually("the first registrator reports the duplicate", reported).await;
     eventually("the second registrator reports the duplicate", async || twin.log().contains(message)).await;
     let watcher = stage.registry.watch(PREFIX).await;
@@ -213,7 +213,7 @@ async fn a_full_etcd_delays_new_keys_but_not_removals() {
     eventually("etcd is full", full).await;
     stage.engine.run(&Run::new("late", 8081));
     eventually("the error is logged", async || {
-        stage.program.as_ref().unwrap().log().contains("database space exceeded")
+        stage.registrator.as_ref().unwrap().log().contains("database space exceeded")
     })
     .await;
     stage.engine.die(&id_of("web"), 0);
@@ -255,17 +255,17 @@ async fn an_expired_token_is_renewed_and_prefix_permissions_are_enough() {
     stage.registry = Registry::login(&url, "root", "se:cret").await;
     stage.engine.put(&Run::new("web", 8080));
     let account = [("ETCD_USERNAME", "me"), ("ETCD_PASSWORD", "se:cret")];
-    stage.program = Some(stage.spawn(&["-ttl=30", "-ttl-refresh=10"], &account));
+    stage.registrator = Some(stage.spawn(&["-ttl=30", "-ttl-refresh=10"], &account));
     let there = async |stage: &Fixture, name: &str| {
         let registry = Registry::login(&url, "root", "se:cret").await;
-        registry.value(&key(name)).await.is_some() && stage.program.is_some()
+        registry.value(&key(name)).await.is_some() && stage.registrator.is_some()
     };
     eventually("the first key is registered", async || there(&stage, "web").await).await;
     // Let the token expire. No request refreshes it during this time.
     tokio::time::sleep(Duration::from_secs(4)).await;
     stage.engine.run(&Run::new("late", 8081));
     eventually("the second key is registered", async || there(&stage, "late").await).await;
-    let log = stage.program().log();
+    let log = stage.registrator().log();
     assert!(!log.contains("se:cret"), "{log}");
     assert!(log.contains("cannot detect duplicate registrators"), "{log}");
 }
@@ -279,7 +279,7 @@ async fn a_hung_etcd_blocks_neither_later_syncs_nor_shutdown() {
     stage.etcd.members[0].thaw();
     stage.expect(&["late", "web"]).await;
     stage.etcd.members[0].freeze();
-    let status = stage.program().terminate();
+    let status = stage.registrator().terminate();
     assert!(status.success(), "{status}");
     stage.etcd.members[0].signal(Signal::CONT);
 }
@@ -308,7 +308,7 @@ async fn probes_metrics_and_json_logs_report_the_state() {
     }
     stage.engine.stop();
     eventually("the registrator is not ready", async || status("readyz").await == Some(503)).await;
-    let log = stage.program().log();
+    let log = stage.registrator().log();
     assert!(log.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()), "{log}");
 }
 
@@ -359,11 +359,11 @@ async fn tls_to_etcd_requires_trusted_certificates() {
     member.start("new", &peers, &flags.each_ref().map(String::as_str));
     member.wait_ready();
     let (ca, cert, key) = (at("ca.crt"), at("client.crt"), at("client.key"));
-    let mut stage = Fixture::with(Cluster { members: vec![member], binary, folder }).await;
+    let mut stage = Fixture::with(Cluster { members: vec![member], binary, temp_dir: folder }).await;
     stage.engine.put(&Run::new("web", 8080));
     let endpoints = ("ETCD_ENDPOINTS", secure.as_str());
     let known = [endpoints, ("ETCD_CA_CERT_FILE", &ca), ("ETCD_CERT_FILE", &cert), ("ETCD_KEY_FILE", &key)];
-    stage.program = Some(stage.spawn(&[], &known));
+    stage.registrator = Some(stage.spawn(&[], &known));
     stage.expect(&["web"]).await;
     // Without the CA, the registrator rejects etcd. Without a client certificate, etcd rejects the
     // registrator.
@@ -378,15 +378,15 @@ async fn container_environment_is_not_logged_at_any_level() {
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080).env("SERVICE_TOKEN=hidden-word"));
     let filter = ("RUST_LOG", "trace,bollard=trace");
-    stage.program = Some(stage.spawn(&[], &[filter]));
+    stage.registrator = Some(stage.spawn(&[], &[filter]));
     stage.expect(&["web"]).await;
     // A response that cannot be parsed is not quoted either.
     stage.engine.put(&Run::new("odd", 8081));
     stage.engine.fail_inspect(&id_of("odd"), Some(InspectFailure::Truncated));
     stage.engine.emit("start", &id_of("odd"), &[]);
-    let logged = async || stage.program.as_ref().unwrap().log().contains("cannot parse the response");
+    let logged = async || stage.registrator.as_ref().unwrap().log().contains("cannot parse the response");
     eventually("the parse error is logged", logged).await;
-    let log = stage.program().log();
+    let log = stage.registrator().log();
     assert!(log.contains("DEBUG") && log.contains("TRACE"), "RUST_LOG has no effect");
     assert!(!log.contains("hidden-word"));
 }

@@ -33,7 +33,7 @@ fn keys(labels: &[(&str, &str)]) -> Result<Vec<String>, Vec<String>> {
     let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
     let news = known.put(container("e20f9c1a7656", labels), 0);
     match news.refused.is_empty() {
-        true => Ok(known.wish().entries.keys().map(|key| key.to_string()).collect()),
+        true => Ok(known.desired_keys().entries.keys().map(|key| key.to_string()).collect()),
         false => Err(news.refused),
     }
 }
@@ -80,11 +80,11 @@ fn a_duplicate_key_is_reported_and_the_oldest_container_keeps_it() {
         one.state.started_at = began.into();
         known.put(one, 0);
     }
-    let wish = known.wish();
+    let wish = known.desired_keys();
     assert_eq!(wish.entries.values().next().unwrap().service.as_ref(), "bbbbbbbbbbbb same");
     assert_eq!(wish.duplicates, ["/registrator/web/same: bbbbbbbbbbbb same and aaaaaaaaaaaa same"]);
     known.remove("bbbbbbbbbbbb");
-    assert_eq!(known.wish().entries.values().next().unwrap().service.as_ref(), "aaaaaaaaaaaa same");
+    assert_eq!(known.desired_keys().entries.values().next().unwrap().service.as_ref(), "aaaaaaaaaaaa same");
 }
 
 #[test]
@@ -147,7 +147,7 @@ proptest! {
         one.name = name;
         one.image = image;
         let news = known.put(one, 0);
-        let wish = known.wish();
+        let wish = known.desired_keys();
         for (key, wanted) in &wish.entries {
             let prefix = Format::ALL.iter().find(|format| {
                 key.strip_prefix('/').unwrap_or(key).starts_with(&format!("{}/", format.name()))

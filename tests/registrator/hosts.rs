@@ -26,7 +26,7 @@ const QUICK: [&str; 2] = ["-ttl=6", "-ttl-refresh=1"];
 
 /// Starts a second engine, and a registrator for that engine with the first registrator's host name.
 fn second(stage: &Fixture, kind: &str, address: &str) -> (Engine, RegistratorProcess) {
-    let folder = tempfile::tempdir_in(stage.etcd.folder.path()).unwrap().keep();
+    let folder = tempfile::tempdir_in(stage.etcd.temp_dir.path()).unwrap().keep();
     let engine = Engine::start(&folder);
     engine.set_kind(kind);
     engine.put(&Run::new("db", 9090));
@@ -48,7 +48,7 @@ async fn a_host_name_is_exclusive_while_its_registrator_runs() {
     }
     assert!(watcher.changes().is_empty(), "{:?}", watcher.changes());
     // After the first registrator is killed, another can take over the name and clean up the old keys.
-    stage.program().kill();
+    stage.registrator().kill();
     let (_engine, _program) = second(&stage, "", "-ip=10.9.17.202");
     stage.expect(&["db"]).await;
 }
@@ -61,12 +61,12 @@ async fn a_stale_docker_socket_makes_the_registrator_exit() {
     let path = stage.engine.host().replace("unix://", "");
     let mounted = rustix::fs::open(&*path, OFlags::PATH, Mode::empty()).unwrap();
     let host = format!("unix:///proc/{}/fd/{}", std::process::id(), mounted.as_raw_fd());
-    stage.program = Some(stage.spawn(&[], &[("DOCKER_HOST", &host)]));
+    stage.registrator = Some(stage.spawn(&[], &[("DOCKER_HOST", &host)]));
     stage.expect(&["web"]).await;
     stage.engine.stop();
     stage.engine.serve();
-    assert_eq!(stage.program().wait().code(), Some(1));
-    let log = stage.program().log();
+    assert_eq!(stage.registrator().wait().code(), Some(1));
+    let log = stage.registrator().log();
     assert!(log.contains("is stale because it was deleted or recreated"), "{log}");
     let mut again = stage.spawn(&["-retry-attempts=-1"], &[("DOCKER_HOST", &host)]);
     assert_eq!(again.wait().code(), Some(1), "a stale socket must not be retried");
@@ -159,7 +159,7 @@ async fn podman_states_and_lists_do_not_remove_keys() {
     stage.engine.fail_inspect(&id_of("odd"), Some(InspectFailure::Removing));
     stage.engine.emit("remove", &id_of("odd"), &[]);
     stage.expect(&["paused", "web"]).await;
-    let log = stage.program.as_ref().unwrap().log();
+    let log = stage.registrator.as_ref().unwrap().log();
     assert!(!log.contains("cannot inspect"), "{log}");
 }
 
@@ -182,7 +182,7 @@ fn keys_follow_the_address_of_the_host() {
     let mut known = TrackedContainers::new(Frame { host: at("10.9.17.201"), outputs, ..Frame::default() });
     known.put(container(&[("0.0.0.0", "8080")]), 0);
     let values = |known: &TrackedContainers| {
-        known.wish().entries.values().map(|one| one.value.to_string()).collect::<Vec<_>>()
+        known.desired_keys().entries.values().map(|one| one.value.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(values(&known), ["10.9.17.201:8080"]);
     known.move_to(at("10.9.17.77"));

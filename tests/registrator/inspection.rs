@@ -14,17 +14,17 @@ use crate::registrator::{
 async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {
     let mut stage = Fixture::new().await.serving(&["db", "web"], &[]).await;
     let watcher = stage.registry.watch(PREFIX).await;
-    stage.program().kill();
+    stage.registrator().kill();
     stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     stage.engine.put(&Run::new("new", 8082));
     stage.start(&[]).await;
-    let logged = async || stage.program.as_ref().unwrap().log().contains("cannot inspect the container");
+    let logged = async || stage.registrator.as_ref().unwrap().log().contains("cannot inspect the container");
     eventually("the inspection error is logged", logged).await;
     stage.engine.fail_inspect(&id_of("db"), None);
     stage.expect(&["db", "new", "web"]).await;
     assert_eq!(watcher.deleted(), Vec::<String>::new());
     // A container that keeps failing delays the other containers for only a few retries.
-    stage.program().kill();
+    stage.registrator().kill();
     stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
     stage.engine.put(&Run::new("newer", 8083));
     stage.start(&[]).await;
@@ -35,11 +35,11 @@ async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {
 async fn no_key_is_removed_if_all_inspections_fail_at_startup() {
     let mut stage = Fixture::new().await.serving(&["db", "web"], &[]).await;
     let watcher = stage.registry.watch(PREFIX).await;
-    stage.program().kill();
+    stage.registrator().kill();
     let inspected = stage.engine.requests()["inspect"];
     let fail_inspect = |broken| ["db", "web"].map(|name| stage.engine.fail_inspect(&id_of(name), broken));
     fail_inspect(Some(InspectFailure::Fails));
-    stage.program = Some(stage.spawn(&[], &[]));
+    stage.registrator = Some(stage.spawn(&[], &[]));
     let tried = async || stage.engine.requests()["inspect"] >= inspected + 2 * 3;
     eventually("both containers are inspected three times", tried).await;
     // One successful inspection must not complete the initial sync before the other containers are retried.
@@ -57,7 +57,7 @@ async fn a_repeated_inspection_error_is_logged_once() {
     stage.engine.run(&Run::new("db", 8081));
     let tried = async || stage.engine.requests()["inspect"] >= inspected + 4;
     eventually("the inspection is retried", tried).await;
-    let log = stage.program.as_ref().unwrap().log();
+    let log = stage.registrator.as_ref().unwrap().log();
     assert_eq!(log.matches("cannot inspect the container").count(), 1, "{log}");
     assert!(!log.contains("Docker is responding again"), "{log}");
 }
@@ -94,7 +94,7 @@ async fn a_shared_network_is_resolved_through_its_owner_at_startup() {
     stage.start(&[]).await;
     eventually("all keys are registered", async || stage.keys().await.len() == 32).await;
     assert_eq!(stage.registry.value(&key("guest")).await.as_deref(), Some("10.9.17.201:8080"));
-    let log = stage.program().log();
+    let log = stage.registrator().log();
     assert!(!log.contains("whose network it shares") && !log.contains("cannot be inspected"), "{log}");
 }
 
@@ -106,7 +106,7 @@ async fn an_owner_that_cannot_be_inspected_is_not_retried_on_every_event() {
     stage.engine.run(&guest("guest", &id_of("owner")));
     // The warning about the guest starts with the same words as the Docker error.
     let error = format!("cannot inspect the container {} (Docker at", &id_of("owner")[..12]);
-    let logged = async || stage.program.as_ref().unwrap().log().contains(&error);
+    let logged = async || stage.registrator.as_ref().unwrap().log().contains(&error);
     eventually("the inspection error is logged", logged).await;
     for number in 0..20 {
         let name = format!("c{number}");
@@ -128,6 +128,6 @@ async fn a_hung_inspection_delays_other_containers_only_until_it_times_out() {
     eventually("the inspection starts", async || stage.engine.requests()["inspect"] > inspected).await;
     stage.engine.run(&Run::new("web", 8081));
     stage.expect(&["stuck", "web"]).await;
-    let timed_out = async || stage.program.as_ref().unwrap().log().contains("no response within 5 s");
+    let timed_out = async || stage.registrator.as_ref().unwrap().log().contains("no response within 5 s");
     eventually("the inspection times out", timed_out).await;
 }

@@ -26,7 +26,7 @@ use crate::{
 /// A test host with a fake engine, a real etcd and a registrator.
 pub struct Fixture {
     // Declared first, so that the process is dropped before the directory that holds its log.
-    pub program: Option<RegistratorProcess>,
+    pub registrator: Option<RegistratorProcess>,
     pub engine: Engine,
     pub etcd: Cluster,
     pub registry: Registry,
@@ -45,21 +45,21 @@ impl Fixture {
         let url = etcd.members[0].client_url.clone();
         let registry = Registry::connect(&url).await;
         let uri = format!("etcd://{}/registrator", url.trim_start_matches("http://"));
-        let engine = Engine::start(etcd.folder.path());
-        Self { engine, etcd, registry, program: None, uri }
+        let engine = Engine::start(etcd.temp_dir.path());
+        Self { engine, etcd, registry, registrator: None, uri }
     }
 
     pub fn spawn(&self, arguments: &[&str], environment: &[(&str, &str)]) -> RegistratorProcess {
         let mut all = arguments.to_vec();
         all.push(&self.uri);
         let binary = env!("CARGO_BIN_EXE_quorate-registrator");
-        RegistratorProcess::start(binary, self.etcd.folder.path(), &self.engine.host(), &all, environment)
+        RegistratorProcess::start(binary, self.etcd.temp_dir.path(), &self.engine.host(), &all, environment)
     }
 
     /// Starts a registrator and waits until it has listed the containers.
     pub async fn start(&mut self, arguments: &[&str]) {
-        self.program = Some(self.spawn(arguments, &[]));
-        let program = self.program.as_ref().unwrap();
+        self.registrator = Some(self.spawn(arguments, &[]));
+        let program = self.registrator.as_ref().unwrap();
         eventually("the initial sync starts", async || program.log().contains("Syncing services on")).await;
     }
 
@@ -85,8 +85,8 @@ impl Fixture {
         eventually(&what, async || self.keys().await == expected).await
     }
 
-    pub fn program(&mut self) -> &mut RegistratorProcess {
-        self.program.as_mut().unwrap()
+    pub fn registrator(&mut self) -> &mut RegistratorProcess {
+        self.registrator.as_mut().unwrap()
     }
 }
 
@@ -129,11 +129,11 @@ async fn running_containers_are_registered_at_startup_with_every_etcd_version() 
         stage.start(&[]).await;
         stage.expect(&["a", "b"]).await;
         assert_eq!(stage.registry.value(&key("a")).await.as_deref(), Some("10.9.17.201:8081"));
-        let status = stage.program().terminate();
+        let status = stage.registrator().terminate();
         assert!(status.success(), "{status}");
         assert_eq!(stage.keys().await, Vec::<String>::new());
         assert_eq!(stage.engine.forbidden(), Vec::<String>::new());
-        assert!(!stage.program().log().contains("hidden-word"));
+        assert!(!stage.registrator().log().contains("hidden-word"));
     }
 }
 
@@ -144,7 +144,7 @@ async fn events_during_the_initial_sync_are_not_lost() {
     for number in 0..300 {
         stage.engine.put(&Run::new(&format!("c{number}"), 8000));
     }
-    stage.program = Some(stage.spawn(&[], &[]));
+    stage.registrator = Some(stage.spawn(&[], &[]));
     eventually("the first inspection", async || stage.engine.requests().contains_key("inspect")).await;
     for number in 0..20 {
         stage.engine.run(&Run::new(&format!("new{number}"), 9000));
@@ -208,7 +208,7 @@ async fn on_success_keeps_the_key_of_a_failed_container_for_the_ttl() {
     stage.expect(&["bad", "moves", "stays"]).await;
 
     // With a short TTL, a failed container's key is removed, but a restarted container's key stays.
-    stage.program().terminate();
+    stage.registrator().terminate();
     stage.start(&["-deregister=on-success", "-ttl=5", "-ttl-refresh=1"]).await;
     stage.expect(&["moves", "stays"]).await;
     stage.engine.die(&id_of("moves"), 1);
@@ -230,7 +230,7 @@ fn the_key_of_a_failed_container_is_removed_at_its_deadline() {
     known.put(web, 1_000);
     for (now, keys) in [(5_999, 1), (6_000, 0)] {
         known.expire(now);
-        assert_eq!(known.wish().entries.len(), keys, "at {now} ms");
+        assert_eq!(known.desired_keys().entries.len(), keys, "at {now} ms");
     }
 }
 
@@ -347,7 +347,7 @@ async fn deleted_keys_are_restored_and_stale_keys_are_removed() {
     eventually("the value is restored", right).await;
     assert_ne!(stage.registry.lease_of(&key("web")).await, 0);
     // The container of a key on this host's lease disappears while the registrator is down.
-    stage.program().kill();
+    stage.registrator().kill();
     stage.engine.remove_silently(&id_of("web"));
     stage.start(&["-ttl=6", "-ttl-refresh=1"]).await;
     let expected = vec!["/registrator/old/host2:there:80".to_owned()];
@@ -363,7 +363,7 @@ async fn the_registrator_reconnects_after_an_engine_restart() {
     stage.engine.put(&Run::new("new", 8082));
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(stage.keys().await, [key("gone"), key("web")], "keys changed while the engine was down");
-    assert!(stage.program().is_running());
+    assert!(stage.registrator().is_running());
     stage.engine.serve();
     stage.expect(&["new", "web"]).await;
     stage.engine.run(&Run::new("later", 8083));
@@ -375,20 +375,20 @@ async fn the_registrator_reconnects_after_an_engine_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_removes_the_keys_unless_deregister_on_exit_is_false() {
     let mut stage = Fixture::new().await.serving(&["web"], &["-deregister-on-exit=false"]).await;
-    let status = stage.program().terminate();
+    let status = stage.registrator().terminate();
     assert!(status.success());
     stage.expect(&["web"]).await;
     stage.start(&[]).await;
-    let status = stage.program().terminate();
+    let status = stage.registrator().terminate();
     assert!(status.success());
     assert_eq!(stage.keys().await, Vec::<String>::new());
     // Keys without a lease are removed too.
     stage.start(&["-ttl", "0"]).await;
     stage.expect(&["web"]).await;
     assert_eq!(stage.registry.lease_of(&key("web")).await, 0);
-    stage.program().terminate();
+    stage.registrator().terminate();
     assert_eq!(stage.keys().await, Vec::<String>::new());
-    let log = stage.program().log();
+    let log = stage.registrator().log();
     assert!(log.contains("removed this host's keys keys=1\n"), "{log}");
 }
 
@@ -414,7 +414,7 @@ async fn startup_retries_etcd_as_configured() {
 async fn two_hosts_never_touch_each_others_keys() {
     let mut stage = Fixture::new().await;
     let other = Engine::start(&{
-        let folder = stage.etcd.folder.path().join("other");
+        let folder = stage.etcd.temp_dir.path().join("other");
         std::fs::create_dir_all(&folder).unwrap();
         folder
     });
@@ -429,7 +429,7 @@ async fn two_hosts_never_touch_each_others_keys() {
     let uri = stage.uri.clone();
     let second = RegistratorProcess::start(
         env!("CARGO_BIN_EXE_quorate-registrator"),
-        stage.etcd.folder.path(),
+        stage.etcd.temp_dir.path(),
         &other.host(),
         &["-host-name=host2", "-ip=10.9.17.202", "-ttl=6", "-ttl-refresh=1", &uri],
         &[],
@@ -444,7 +444,7 @@ async fn two_hosts_never_touch_each_others_keys() {
     let moved = async || stage.registry.value(shared).await.as_deref() == Some("10.9.17.202:9090");
     eventually("the second host has the key", moved).await;
     assert_eq!(stage.registry.value(&key("victim")).await.as_deref(), Some("10.9.17.201:8081"));
-    stage.program().terminate();
+    stage.registrator().terminate();
     assert_eq!(stage.keys().await, [shared], "only the first host's keys may be removed");
     drop(second);
 }
@@ -482,7 +482,7 @@ async fn hostile_labels_affect_only_their_own_service() {
     // Four of the nine names are refused in both outputs. The 100 KB attribute is too long for the JSON
     // output.
     assert_eq!(stage.keys().await.len(), 6);
-    let log = stage.program().log();
+    let log = stage.registrator().log();
     assert_eq!(log.matches("refused: ").count(), 2 * 4 + 1, "{log}");
     let json = stage.registry.value("/json/b/host1:c4:80").await.unwrap();
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();

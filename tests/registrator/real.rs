@@ -93,7 +93,7 @@ async fn a_real_engine_has_no_missing_or_stale_keys() {
     let uri = format!("etcd://{}/registrator", url.trim_start_matches("http://"));
     let socket = "unix:///var/run/docker.sock";
     let binary = env!("CARGO_BIN_EXE_quorate-registrator");
-    let mut program = RegistratorProcess::start(binary, etcd.folder.path(), socket, &[&uri], &[]);
+    let mut program = RegistratorProcess::start(binary, etcd.temp_dir.path(), socket, &[&uri], &[]);
     let watcher = registry.watch("/registrator/").await;
     // Other containers may run on this engine.
     let ours = async || {

@@ -74,7 +74,7 @@ async fn stage() -> (Cluster, Registry) {
     (etcd, registry)
 }
 
-async fn becomes(registry: &Registry, key: &str, value: Option<&str>) {
+async fn wait_for_value(registry: &Registry, key: &str, value: Option<&str>) {
     let what = format!("{key} = {value:?}");
     eventually(&what, async || registry.value(key).await.as_deref() == value).await;
 }
@@ -84,7 +84,7 @@ async fn the_writer_is_out_of_sync_while_lease_renewal_fails() {
     let (mut etcd, registry) = stage().await;
     let host = Running::start(&etcd, &[], Duration::from_millis(500)).await;
     host.set_desired(&[(KEY, "a:1")]);
-    becomes(&registry, KEY, Some("a:1")).await;
+    wait_for_value(&registry, KEY, Some("a:1")).await;
     let in_sync = || host.metric("registrator_in_step") == 1;
     eventually("the writer is in sync", async || in_sync()).await;
     etcd.members[0].kill();
@@ -107,17 +107,17 @@ async fn without_a_lease_the_writer_tracks_its_own_keys() {
     // Neither ID contains the host name.
     let (own, other) = ("/registrator/web/web-1", "/registrator/web/web-2");
     host.set_desired(&[(own, "a:1"), (other, "a:2")]);
-    becomes(&registry, own, Some("a:1")).await;
+    wait_for_value(&registry, own, Some("a:1")).await;
     // The next full check of the keys restores a deleted key.
     registry.delete(other).await;
-    becomes(&registry, other, Some("a:2")).await;
+    wait_for_value(&registry, other, Some("a:2")).await;
     host.set_desired(&[(own, "a:3"), (other, "a:2")]);
-    becomes(&registry, own, Some("a:3")).await;
+    wait_for_value(&registry, own, Some("a:3")).await;
     // One transaction writes and deletes keys, and fails because of another writer's key.
     registry.put("/registrator/web/taken", "b:1", 0).await;
     host.set_desired(&[("/registrator/web/taken", "a:1"), (other, "a:4")]);
-    becomes(&registry, own, None).await;
-    becomes(&registry, other, Some("a:4")).await;
+    wait_for_value(&registry, own, None).await;
+    wait_for_value(&registry, other, Some("a:4")).await;
     assert_eq!(registry.value("/registrator/web/taken").await.as_deref(), Some("b:1"));
     host.leave().await;
     assert_eq!(registry.keys("").await, ["/registrator/web/taken"]);
@@ -132,8 +132,8 @@ async fn without_a_lease_hosts_with_the_same_name_leave_each_others_keys_alone()
         registry.put("/registrator/web/host1:gone:80", "10.9.17.202:80", 0).await;
         let host = Running::start(&etcd, &arguments, QUICK).await;
         host.set_desired(&[(KEY, "10.9.17.202:81")]);
-        becomes(&registry, KEY, Some("10.9.17.202:81")).await;
-        becomes(&registry, "/registrator/web/host1:gone:80", None).await;
+        wait_for_value(&registry, KEY, Some("10.9.17.202:81")).await;
+        wait_for_value(&registry, "/registrator/web/host1:gone:80", None).await;
         host.leave().await;
         assert_eq!(registry.keys("").await, [theirs]);
     }
@@ -144,11 +144,11 @@ async fn without_a_lease_keys_are_removed_on_exit_after_a_host_name_conflict() {
     let (etcd, registry) = stage().await;
     let host = Running::start(&etcd, &["-ttl=0"], QUICK).await;
     host.set_desired(&[(KEY, "10.9.17.201:80")]);
-    becomes(&registry, KEY, Some("10.9.17.201:80")).await;
+    wait_for_value(&registry, KEY, Some("10.9.17.201:80")).await;
     // Simulate a registrator that writes its marker at startup, then exits because its address differs.
     let (key, own) = registry.all("quorate/registrator/").await.pop_first().unwrap();
     registry.put(&key, "host1 10.9.17.202 Docker 1", 0).await;
-    becomes(&registry, &key, Some(&own)).await;
+    wait_for_value(&registry, &key, Some(&own)).await;
     host.leave().await;
     assert_eq!(registry.keys("").await, Vec::<String>::new());
 }
@@ -159,7 +159,7 @@ async fn two_registrators_with_the_same_service_id_do_not_keep_overwriting_each_
     let id = "/registrator/web/own-id";
     let host = Running::start(&etcd, &[], QUICK).await;
     host.set_desired(&[(id, "a:1")]);
-    becomes(&registry, id, Some("a:1")).await;
+    wait_for_value(&registry, id, Some("a:1")).await;
     let lease = registry.client.lease_client().grant(60, None).await.unwrap().id();
     registry.put(id, "a:2", lease).await;
     eventually("a conflict is reported", async || {
@@ -176,10 +176,10 @@ async fn a_wrong_value_on_the_same_lease_is_corrected() {
     let (etcd, registry) = stage().await;
     let host = Running::start(&etcd, &[], QUICK).await;
     host.set_desired(&[(KEY, "a:2")]);
-    becomes(&registry, KEY, Some("a:2")).await;
+    wait_for_value(&registry, KEY, Some("a:2")).await;
     // Simulate a snapshot restore, which brings back an older value on the same lease.
     registry.put(KEY, "a:1", registry.lease_of(KEY).await).await;
-    becomes(&registry, KEY, Some("a:2")).await;
+    wait_for_value(&registry, KEY, Some("a:2")).await;
     host.leave().await;
 }
 
@@ -190,7 +190,7 @@ async fn a_replaced_registrator_leaves_the_keys_even_if_it_wrote_the_marker_last
         let marker = async || registry.all("quorate/registrator/").await;
         let old = Running::start(&etcd, arguments, QUICK).await;
         old.set_desired(&[(KEY, "a:1")]);
-        becomes(&registry, KEY, Some("a:1")).await;
+        wait_for_value(&registry, KEY, Some("a:1")).await;
         let by_old = marker().await;
         let new = Running::start(&etcd, arguments, Duration::from_secs(10)).await;
         new.set_desired(&[(KEY, "a:1")]);
@@ -209,7 +209,7 @@ async fn a_killed_predecessor_is_not_a_duplicate_even_if_etcd_is_full() {
     let registry = Registry::connect(&etcd.members[0].client_url).await;
     let old = Running::start(&etcd, &[], QUICK).await;
     old.set_desired(&[(KEY, "a:1")]);
-    becomes(&registry, KEY, Some("a:1")).await;
+    wait_for_value(&registry, KEY, Some("a:1")).await;
     old.task.abort();
     let filler = "x".repeat(20_000);
     let full = async || registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();

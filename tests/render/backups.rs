@@ -13,7 +13,7 @@ use quorate_kubernetes::{
 use quorate_plan::ClusterId;
 use serde_json::{Value, json};
 
-use super::{cluster, member, named, surroundings};
+use super::{cluster, member, named, render_context};
 
 /// Returns a cluster with `spec.backup`, which was restored in place and has a database of `bytes`.
 fn restored(backup: &str, bytes: i64) -> EtcdCluster {
@@ -28,7 +28,7 @@ fn restored(backup: &str, bytes: i64) -> EtcdCluster {
 
 /// Renders the backup Pod, the recorder and the check Pod.
 fn pods(cluster: &EtcdCluster, member: &EtcdMember) -> [Result<Value, String>; 3] {
-    let (policy, members, around) = (cluster.spec.backup.as_ref().unwrap(), [member], surroundings());
+    let (policy, members, around) = (cluster.spec.backup.as_ref().unwrap(), [member], render_context());
     let backup = render::scheduled_backup(cluster, policy, Timestamp::UNIX_EPOCH);
     let check = StoreTask::Check { cluster_id: ClusterId(0xcd), expected: Some("s3://a/b") };
     [
@@ -182,10 +182,10 @@ fn only_a_pod_that_reads_a_backup_has_the_private_key() {
     let first = restoring(json!({"identity": identity}));
     let task = StoreTask::Run { verb: "verify", arguments: &[], identity: Some(&identity), status: None };
     let store = &first.spec.restores.as_ref().unwrap().store;
-    let verifying = render::store_pod(task, store, None, &[&first], &surroundings()).unwrap().unwrap();
+    let verifying = render::store_pod(task, store, None, &[&first], &render_context()).unwrap().unwrap();
     assert_eq!(secrets(&json!(verifying)), ["key"]);
     let has_key =
-        |started| secrets(&json!(render::pod(&first, started, &surroundings()).unwrap())).contains(&"key");
+        |started| secrets(&json!(render::pod(&first, started, &render_context()).unwrap())).contains(&"key");
     assert_eq!((has_key(false), has_key(true)), (true, false));
 }
 
@@ -199,7 +199,7 @@ fn restoring(mut from: Value) -> EtcdMember {
 #[test]
 fn only_a_member_that_has_not_started_gets_the_selection() {
     let selection = |member: &EtcdMember, started| {
-        let pod = json!(render::pod(member, started, &surroundings()).unwrap());
+        let pod = json!(render::pod(member, started, &render_context()).unwrap());
         named(&container(&pod)["env"], SELECTION)["value"]
             .as_str()
             .map(|text| serde_json::from_str(text).unwrap())
@@ -224,8 +224,8 @@ fn an_invalid_restore_request_is_refused_instead_of_restoring_the_latest_data() 
         json!({"identity": {"files": ["key.txt"]}}),
     ] {
         let member = restoring(from);
-        let error = render::pod(&member, false, &surroundings()).unwrap_err().to_string();
+        let error = render::pod(&member, false, &render_context()).unwrap_err().to_string();
         assert!(error.contains(REFUSED), "{error}");
-        render::pod(&member, true, &surroundings()).expect("a started member has data and must get a Pod");
+        render::pod(&member, true, &render_context()).expect("a started member has data and must get a Pod");
     }
 }

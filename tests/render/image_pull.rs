@@ -8,7 +8,7 @@ use quorate_kubernetes::{
 };
 use serde_json::{Value, json};
 
-use super::{cluster, member, surroundings};
+use super::{cluster, member, render_context};
 
 const MIRRORED: &str = "mirror.example:5000/etcd:v3.6.16";
 
@@ -21,7 +21,7 @@ fn annotated(spec: &str) -> EtcdMember {
 }
 
 fn pod_of(member: &EtcdMember) -> Value {
-    json!(render::pod(member, true, &surroundings()).unwrap())
+    json!(render::pod(member, true, &render_context()).unwrap())
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn without_valid_settings_a_pod_is_unchanged() {
 #[test]
 fn backup_pods_pull_their_images_as_members_do() {
     let cluster = cluster("{size: 3, backup: {store: {claimName: a}, schedule: '@daily'}}");
-    let (policy, around) = (cluster.spec.backup.as_ref().unwrap(), surroundings());
+    let (policy, around) = (cluster.spec.backup.as_ref().unwrap(), render_context());
     let backup = render::scheduled_backup(&cluster, policy, Timestamp::UNIX_EPOCH);
     let members = [&annotated("{size: 3, podTemplate: {spec: {imagePullSecrets: [{name: own}]}}}")];
     for pod in [

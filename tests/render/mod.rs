@@ -32,13 +32,13 @@ fn member(spec: &str) -> EtcdMember {
     let read = manifest::read(&text).unwrap();
     let desired = validate::check(&read.name, &read.spec).unwrap();
     let name = MemberName("demo-x4k2p".into());
-    let recipe = desired.recipe(Transport::default());
+    let recipe = desired.template(Transport::default());
     let mut member = render::member_spec(&cluster, &name, 3, &recipe, None);
     member.metadata.uid = Some("6d1c0f2e-0000-4000-8000-000000000002".into());
     member
 }
 
-fn surroundings() -> RenderContext {
+fn render_context() -> RenderContext {
     RenderContext {
         namespace: "tests".into(),
         cluster_domain: "cluster.local".into(),
@@ -47,13 +47,13 @@ fn surroundings() -> RenderContext {
 }
 
 fn pod(spec: &str) -> Value {
-    serde_json::to_value(render::pod(&member(spec), false, &surroundings()).unwrap()).unwrap()
+    serde_json::to_value(render::pod(&member(spec), false, &render_context()).unwrap()).unwrap()
 }
 
 fn with_template(template: &Value) -> Value {
     let mut member = member("{size: 3}");
     member.spec.pod_template = Some(template.clone());
-    serde_json::to_value(render::pod(&member, false, &surroundings()).unwrap()).unwrap()
+    serde_json::to_value(render::pod(&member, false, &render_context()).unwrap()).unwrap()
 }
 
 fn named<'a>(list: &'a Value, name: &str) -> &'a Value {
@@ -76,7 +76,7 @@ fn the_demo_pod_matches_the_golden_file() {
 #[test]
 fn the_pod_passes_the_assignment_to_the_guard() {
     let spec = "{size: 3, version: 3.5.35, etcd: {snapshotCount: 7, extraArgs: {max-txn-ops: $(POD_IP)}, extraEnv: {A: $b}}}";
-    let pod = render::pod(&member(spec), true, &surroundings()).unwrap();
+    let pod = render::pod(&member(spec), true, &render_context()).unwrap();
     let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
     let names: Vec<_> = env.iter().map(|one| one.name.as_str()).collect();
     assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "A"]);
@@ -102,8 +102,8 @@ fn a_template_cannot_move_a_backup_pod_to_another_namespace() {
     let (policy, members) = (cluster.spec.backup.as_ref().unwrap(), [&member("{size: 3}")]);
     let backup = render::scheduled_backup(&cluster, policy, jiff::Timestamp::UNIX_EPOCH);
     for pod in [
-        render::backup_pod(&backup, &members, &surroundings()),
-        render::recorder(&cluster, policy, &members, &surroundings()),
+        render::backup_pod(&backup, &members, &render_context()),
+        render::recorder(&cluster, policy, &members, &render_context()),
     ] {
         let Pod { metadata, spec, .. } = pod.unwrap().unwrap();
         assert_eq!(metadata.namespace.as_deref(), Some("tests"));

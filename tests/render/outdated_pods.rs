@@ -3,7 +3,7 @@
 use quorate_api::EtcdMember;
 use quorate_kubernetes::{labels, render};
 
-use crate::render::{cluster, member, surroundings};
+use crate::render::{cluster, member, render_context};
 
 #[test]
 fn differences_name_the_fields_that_need_a_new_pod() {
@@ -48,6 +48,6 @@ fn the_fingerprint_changes_only_with_the_inputs_of_the_pod() {
     ] {
         assert_ne!(fingerprint(&first), fingerprint(&member(other)), "{other}");
     }
-    let pod = render::pod(&first, true, &surroundings()).unwrap();
+    let pod = render::pod(&first, true, &render_context()).unwrap();
     assert_eq!(pod.metadata.annotations.unwrap()[labels::FINGERPRINT], fingerprint(&first));
 }

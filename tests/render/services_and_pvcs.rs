@@ -8,7 +8,7 @@ use crate::render::{cluster, member, named, pod};
 
 #[test]
 fn a_pvc_has_an_owner_only_with_deletion_policy_delete() {
-    let claim = render::claim(&member("{size: 3}")).unwrap();
+    let claim = render::pvc(&member("{size: 3}")).unwrap();
     let spec = serde_json::to_value(claim.spec.unwrap()).unwrap();
     assert_eq!(
         spec,
@@ -25,7 +25,7 @@ fn a_pvc_has_an_owner_only_with_deletion_policy_delete() {
 
     let chosen = "{size: 3, deletionPolicy: Delete, storage: {volumeClaimTemplate: {spec: {storageClassName: fast, \
                   accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}}}}}";
-    let claim = render::claim(&member(chosen)).unwrap();
+    let claim = render::pvc(&member(chosen)).unwrap();
     let spec = serde_json::to_value(claim.spec.unwrap()).unwrap();
     assert_eq!(
         spec,
@@ -38,7 +38,7 @@ fn a_pvc_has_an_owner_only_with_deletion_policy_delete() {
     );
 
     let memory = "{size: 3, storage: {emptyDir: {medium: Memory, sizeLimit: 1Gi}}}";
-    assert_eq!(render::claim(&member(memory)), None);
+    assert_eq!(render::pvc(&member(memory)), None);
     assert_eq!(
         named(&pod(memory)["spec"]["volumes"], "data")["emptyDir"],
         json!({"medium": "Memory", "sizeLimit": "1Gi"})

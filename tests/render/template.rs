@@ -6,7 +6,7 @@ use quorate_kubernetes::{
 };
 use serde_json::{Value, json};
 
-use crate::render::{cluster, member, named, pod, surroundings, with_template};
+use crate::render::{cluster, member, named, pod, render_context, with_template};
 
 #[test]
 fn a_template_adds_and_changes() {
@@ -233,9 +233,9 @@ fn only_members_with_a_pvc_are_safe_to_evict() {
 fn a_version_without_readyz_is_rejected() {
     let old = "{size: 3, version: 3.5.10}";
     let expected = "etcd 3.5.10 has no readiness endpoint (/readyz): use 3.5.11 or later";
-    let refused = render::pod(&member(old), false, &surroundings()).unwrap_err();
+    let refused = render::pod(&member(old), false, &render_context()).unwrap_err();
     assert_eq!(refused.to_string(), format!("cannot create Pod demo-x4k2p: {expected}"));
-    render::pod(&member(old), true, &surroundings()).expect("a started member has data and must get a Pod");
+    render::pod(&member(old), true, &render_context()).expect("a started member has data and must get a Pod");
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn an_invalid_template_reports_the_path() {
         assert!(reported.contains(expected), "{template}: {reported}");
         let mut member = member("{size: 3}");
         member.spec.pod_template = Some(template);
-        let error = render::pod(&member, false, &surroundings()).unwrap_err();
+        let error = render::pod(&member, false, &render_context()).unwrap_err();
         assert!(matches!(&error, RenderError::Template { template: Template::Pod, .. }));
         assert!(error.to_string().starts_with("invalid spec.podTemplate for Pod demo-x4k2p: "), "{error}");
     }

@@ -9,7 +9,7 @@ use quorate_plan::{
 };
 use serde_json::{Value, json};
 
-use crate::render::{cluster, member, named, surroundings};
+use crate::render::{cluster, member, named, render_context};
 
 #[test]
 fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
@@ -25,7 +25,7 @@ fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
     let (plain, secure) = (member(spec), with(Listen::Tls));
     assert_ne!(render::pod_fingerprint(&plain), render::pod_fingerprint(&secure));
     let pod =
-        |one: &EtcdMember| serde_json::to_value(render::pod(one, false, &surroundings()).unwrap()).unwrap();
+        |one: &EtcdMember| serde_json::to_value(render::pod(one, false, &render_context()).unwrap()).unwrap();
     let ports = |pod: &Value| -> Vec<u64> {
         let ports = pod["spec"]["containers"][0]["ports"].as_array().unwrap();
         ports.iter().map(|port| port["containerPort"].as_u64().unwrap()).collect()
@@ -66,7 +66,7 @@ fn a_tls_member_listens_on_the_default_endpoint_of_etcdctl() {
     let command = |listen| {
         let mut one = member("{size: 3}");
         one.spec.transport.client = Channel { listen, trust: Default::default() };
-        render::pod(&one, false, &surroundings()).unwrap().spec.unwrap().containers[0]
+        render::pod(&one, false, &render_context()).unwrap().spec.unwrap().containers[0]
             .command
             .clone()
             .unwrap()
@@ -92,7 +92,7 @@ fn the_guard_binary_comes_first_in_the_path_of_a_tls_member() {
     ] {
         let mut one = member(spec);
         one.spec.transport.client = Channel { listen, trust: Default::default() };
-        let pod = render::pod(&one, false, &surroundings()).unwrap();
+        let pod = render::pod(&one, false, &render_context()).unwrap();
         let env = pod.spec.unwrap().containers.remove(0).env.unwrap();
         let found: Vec<_> = env.into_iter().filter(|one| one.name == "PATH").collect();
         assert!(found.len() <= 1, "{found:?}");
@@ -106,7 +106,7 @@ fn etcdctl_needs_no_flags_in_a_member_container() {
         let mut one = member(spec);
         let trust = std::collections::BTreeSet::from([AuthorityId("1a2b".into())]);
         one.spec.transport.client = Channel { listen, trust };
-        let pod = render::pod(&one, false, &surroundings()).unwrap();
+        let pod = render::pod(&one, false, &render_context()).unwrap();
         let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
         let told = env.into_iter().filter(|one| one.name.starts_with("ETCDCTL_"));
         told.map(|one| format!("{}={}", one.name, one.value.unwrap_or_default())).collect::<Vec<_>>()

@@ -17,7 +17,7 @@ use crate::common::{hosts::assert_refused, in_process::runtime, up::command};
 const MEMBER: &str = "demo-bcdfg";
 
 /// Answers for a cluster whose operator is scaled to zero, and for a user who may not list PVCs.
-async fn answer(uri: Uri) -> (StatusCode, String) {
+async fn handle(uri: Uri) -> (StatusCode, String) {
     let list = |items: Value| json!({"metadata": {}, "items": items}).to_string();
     let failure = |code: StatusCode, reason: &str| {
         (
@@ -65,7 +65,7 @@ fn a_stopped_operator_and_missing_permissions_are_listed() {
     let server = format!("http://{}", listener.local_addr().unwrap());
     listener.set_nonblocking(true).unwrap();
     std::thread::spawn(|| {
-        let app = Router::new().fallback(answer);
+        let app = Router::new().fallback(handle);
         runtime()
             .block_on(async { axum::serve(tokio::net::TcpListener::from_std(listener).unwrap(), app).await })
     });

@@ -93,7 +93,7 @@ fn a_report_overwrites_nothing_and_needs_a_cluster() {
     assert_refused(&report(&absent.join("report.tar.gz")), 1, "No such file or directory");
     assert_eq!((&*fs::read_to_string(&taken).unwrap(), absent.exists()), ("mine", false));
 
-    let mut unnamed = std::process::Command::new(crate::common::up::program());
+    let mut unnamed = std::process::Command::new(crate::common::up::quorate_path());
     let output = unnamed.args(["report", "--dir", "cluster"]).current_dir(dir.path()).output().unwrap();
     let said = crate::common::hosts::succeeded(output);
     let name = said.split(' ').nth(1).unwrap();

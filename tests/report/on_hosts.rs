@@ -52,8 +52,8 @@ fn a_report_has_no_secrets_and_survives_failures() {
     report.assert_lacks("hosts/host3/agent.log", "cannot connect over SSH");
 
     // Without a quorum: one host is silent, another has lost power.
-    hosts.turn("cut", &[2]);
-    hosts.turn("off", &[3]);
+    hosts.switch("cut", &[2]);
+    hosts.switch("off", &[3]);
     let report = take();
     report.assert_has("spec.yaml", "logLevel: debug");
     report.assert_has("status.yaml", "host3");

@@ -37,13 +37,13 @@ fn reboot_cleanly(hosts: &Hosts, rebooted: &[usize]) {
 
 /// Reboots the leader's host without a drain, and asserts that etcd handed over its leadership.
 fn reboot_leader(hosts: &Hosts) {
-    let (members, leader) = (hosts.wait_well(), hosts.leader());
+    let (members, leader) = (hosts.wait_healthy(), hosts.leader());
     let count = format!("grep -c 'leadership transfer finished' {MEMBERS}/demo-*/etcd.log || true");
     let transfers = || hosts.sh(leader, &count).parse::<u32>().unwrap();
     let before = transfers();
     reboot_cleanly(hosts, &[leader]);
     assert_eq!(transfers(), before + 1);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
 }
 
 /// Asserts that a host's agent runs, and that neither it nor systemd starts etcd.

@@ -32,11 +32,11 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     let hosts = Hosts::with_systemd(3);
     on_all(&hosts, SHARE);
     hosts.up("size: 3", 3);
-    let (members, pids) = (hosts.wait_well(), etcd_pids(&hosts));
+    let (members, pids) = (hosts.wait_healthy(), etcd_pids(&hosts));
     let recording =
         || hosts.wait("changes are recorded", |status| status.is("Recording") && status.is("BackedUp"));
     let failing = |why: &str| {
-        let status = hosts.wait_told(why);
+        let status = hosts.wait_for_message(why);
         assert!(!status.is("Recording"), "{:#?}", status.conditions);
     };
 
@@ -51,7 +51,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     // Even a writable mount point gets no backups.
     on_all(&hosts, "echo down >/etc/share; umount --lazy /mnt/share; chown quorate /mnt/share");
     hosts.reboot(&ALL);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
     failing("/mnt/share is not mounted");
     hosts.sh(2, "quorate backup 2>&1 | grep '/mnt/share is not mounted'");
     assert_refused(&hosts.try_up(WITH_SHARE, 3, 180), 0, "will fail on host3: /mnt/share is not mounted");
@@ -65,7 +65,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
 
     on_all(&hosts, "echo hung >/etc/share");
     hosts.reboot(&ALL);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
     failing("did not respond");
     assert_refused(
         &hosts.try_up(WITH_SHARE, 3, 180),
@@ -75,7 +75,7 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     let engine = hosts.engine();
     hosts.sh(engine, &format!("kill -KILL {}", etcd_pids(&hosts)[engine - 1]));
     hosts.wait_on(engine, "pgrep -x etcd");
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
 
     hosts.succeed(&["host", "uninstall", "-f", &hosts.manifest(WITH_SHARE, 3), "--wipe", "--yes"]);
     assert_eq!(on_all(&hosts, "find /etc/systemd -name '*quorate*'"), ["", "", ""]);
@@ -94,9 +94,9 @@ fn etcd_ignores_the_settings_of_the_agent_and_its_crashes_are_in_the_journal() {
     }
     let backup = "backup: {store: {url: 's3://bucket/etcd'}, schedule: 0 0 29 2 *}";
     hosts.up(&format!("size: 3, etcd: {{extraEnv: {{GOGC: '80'}}}}, {backup}"), 3);
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     hosts.reboot(&ALL);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
     let variables = r"tr '\0' '\n' </proc/$(pgrep -x etcd)/environ | cut -d= -f1 | sort | xargs";
     assert_eq!(on_all(&hosts, variables), ["GOGC HOME PATH"; 3]);
     on_all(&hosts, "journalctl -b -u quorate -p warning..warning | grep 'cannot serve metrics'");
@@ -116,11 +116,11 @@ fn etcd_ignores_the_settings_of_the_agent_and_its_crashes_are_in_the_journal() {
     );
     // The next agent is not the parent of etcd.
     hosts.sh(1, "systemctl restart quorate");
-    hosts.wait_well();
+    hosts.wait_healthy();
     hosts.wait_on(1, "curl -fs 127.0.0.1:2381/readyz && [ $(ps -o etimes= -C quorate) -gt 2 ]");
     crash("QUIT", "SIGQUIT.*crash.log");
 
     let logged = hosts.sh(1, errors);
-    hosts.carry_out(&["restart", &hosts.member_on(1).name]);
+    hosts.run_and_wait(&["restart", &hosts.member_on(1).name]);
     assert_eq!(hosts.sh(1, errors).matches("etcd exited").count(), logged.matches("etcd exited").count());
 }

@@ -15,42 +15,42 @@ fn members_stop_cleanly_and_start_only_when_they_should() {
     hosts.sh(1, &disk(MEMBERS));
     hosts.sh(2, &format!("{}; mkdir /data/etcd /var/lib/quorate; ln -s /data/etcd {MEMBERS}", disk("/data")));
     hosts.up("size: 3", 3);
-    let members = hosts.wait_well();
+    let members = hosts.wait_healthy();
     hosts.sh(2, "ls /data/etcd/demo-*/data/member");
     hosts.begin_load(RATE);
 
     let pids = etcd_pids(&hosts);
     on_all(&hosts, "systemctl restart quorate");
-    assert_eq!((hosts.wait_well(), etcd_pids(&hosts)), (members.clone(), pids));
+    assert_eq!((hosts.wait_healthy(), etcd_pids(&hosts)), (members.clone(), pids));
 
     reboot_leader(&hosts);
     for host in ALL {
         reboot_cleanly(&hosts, &[host]);
-        assert_eq!(hosts.wait_well(), members);
+        assert_eq!(hosts.wait_healthy(), members);
     }
 
     hosts.succeed(&["host", "drain", "host1"]);
     reboot_cleanly(&hosts, &[1]);
     assert_stays_stopped(&hosts, 1);
-    hosts.carry_out(&["host", "undrain", "host1"]);
-    hosts.end_load("one host at a time");
+    hosts.run_and_wait(&["host", "undrain", "host1"]);
+    hosts.finish_load("one host at a time");
 
     hosts.begin_load(RATE);
     reboot_cleanly(&hosts, &ALL);
-    assert_eq!(hosts.wait_well(), members);
+    assert_eq!(hosts.wait_healthy(), members);
     for off in [&[hosts.leader()][..], &ALL] {
-        hosts.turn("off", off);
-        hosts.turn("on", off);
-        assert_eq!(hosts.wait_well(), members);
+        hosts.switch("off", off);
+        hosts.switch("on", off);
+        assert_eq!(hosts.wait_healthy(), members);
     }
-    hosts.end_load("all hosts at once, and power losses");
+    hosts.finish_load("all hosts at once, and power losses");
 
     succeeded(hosts.try_up("size: 3, asleep: true", 3, 120));
     hosts.reboot(&[2]);
     assert_stays_stopped(&hosts, 2);
 
     hosts.up("size: 3", 4);
-    hosts.carry_out(&["host", "remove", "host3"]);
+    hosts.run_and_wait(&["host", "remove", "host3"]);
     hosts.wait_on(3, "! pgrep -x etcd");
     hosts.reboot(&[3]);
     assert_stays_stopped(&hosts, 3);

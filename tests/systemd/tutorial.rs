@@ -13,7 +13,7 @@ fn the_tutorial_runs_and_uninstalling_leaves_nothing() {
             hosts.install(WORKSTATION, &package, "/root/quorate.deb");
             hosts.sh(WORKSTATION, "dpkg --install /root/quorate.deb");
         }
-        None => hosts.install(WORKSTATION, &hosts.program, "/usr/bin/quorate"),
+        None => hosts.install(WORKSTATION, &hosts.quorate, "/usr/bin/quorate"),
     }
     hosts.sh(WORKSTATION, &format!("ln -s /opt/etcd/etcd-{}/etcd* /usr/local/bin", hosts.binary.version));
     let as_admin =

@@ -13,10 +13,10 @@ use crate::common::{
 #[test]
 fn an_upgrade_from_08effe3_restarts_no_member() {
     let mut hosts = Hosts::with_systemd(3);
-    let new = replace(&mut hosts.program, release("08effe3"));
+    let new = replace(&mut hosts.quorate, release("08effe3"));
     hosts.up("size: 3", 3);
-    hosts.program = new;
-    let (members, pids) = (hosts.wait_well(), etcd_pids(&hosts));
+    hosts.quorate = new;
+    let (members, pids) = (hosts.wait_healthy(), etcd_pids(&hosts));
     let running = || on_all(&hosts, "cksum </proc/$(systemctl show --property MainPID --value quorate)/exe");
     let [old, ..] = running();
     hosts.begin_load(RATE);
@@ -45,8 +45,8 @@ fn an_upgrade_from_08effe3_restarts_no_member() {
     assert!(!String::from_utf8_lossy(&output.stderr).contains("edited"), "{output:?}");
     succeeded(output);
     assert!(!running().contains(&old));
-    assert_eq!((hosts.wait_well(), etcd_pids(&hosts)), (members, pids));
+    assert_eq!((hosts.wait_healthy(), etcd_pids(&hosts)), (members, pids));
 
     reboot_leader(&hosts);
-    hosts.end_load("upgrade");
+    hosts.finish_load("upgrade");
 }

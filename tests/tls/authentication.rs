@@ -10,7 +10,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_engine::{Clients, look};
+use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{
     Credentials,
     http::{Http, HttpError},
@@ -111,7 +111,7 @@ fn members_are_observed_without_credentials(minor: Minor) {
         let told = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;
         assert!(matches!(told, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{told:?}");
         let mut clients = Clients::new(Metrics::default().into());
-        let world = look(observed, &mut clients, Policy::default(), None).await;
+        let world = observe_world(observed, &mut clients, Policy::default(), None).await;
         let Membership::Known(list) = &world.membership else { panic!("{:?}", world.membership) };
         assert_eq!(list.len(), 3, "{list:?}");
         let now = Timestamp::now();

@@ -12,14 +12,14 @@ use super::{
     under_load,
 };
 use crate::common::{
-    in_process::{AfterStep, brisk, drive},
+    in_process::{AfterStep, drive, fast_policy},
     load::{Load, RATE, connect_with},
     up::Up,
 };
 
 /// Returns a policy with certificates that are valid for 30 s, and are therefore renewed after 20 s.
 fn short_lived() -> Policy {
-    Policy { leaf_life: SECONDS(30), ..brisk() }
+    Policy { leaf_life: SECONDS(30), ..fast_policy() }
 }
 
 async fn reconcile_until(up: &Up, done: impl FnMut(&World, &Decision) -> bool) -> World {
@@ -59,7 +59,8 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
 
     // Peer connections outlive their certificates. A restart forces new handshakes in both directions.
     let restarted = &names[0];
-    requests::ask(&ClusterDir::new(up.dir()).member(restarted).restart_request(), Timestamp::now()).unwrap();
+    requests::write_request(&ClusterDir::new(up.dir()).member(restarted).restart_request(), Timestamp::now())
+        .unwrap();
     let old = up.member_pid(&restarted.0);
     let world = runtime.block_on(reconcile_until(&up, |world, decision| {
         settled(world, decision)

@@ -37,8 +37,9 @@ pub fn measure(report: &mut Report, binary: &Binary) {
     let (cloud, age) = (Cloud::versitygw(LOOPBACK, away.path()), tree::tool("age"));
     let [key, saved, sealed] =
         ["key.txt", "by-hand.db", "by-hand.db.zst.age"].map(|name| folder.path().join(name));
-    let keygen =
-        |flag| tree::said(&tree::run(&age.with_file_name("age-keygen"), &[flag, &text(&key)])).unwrap();
+    let keygen = |flag| {
+        tree::output_text(&tree::run(&age.with_file_name("age-keygen"), &[flag, &text(&key)])).unwrap()
+    };
     keygen("-o");
     let recipient = keygen("-y").trim().to_owned();
     let mut up = Up::prepare(binary, 3);
@@ -53,7 +54,7 @@ pub fn measure(report: &mut Report, binary: &Binary) {
     up.run();
     up.wait_ready(3);
     let clear = || {
-        quorate_util::files::make_empty(&away.path().join("backups/store")).unwrap();
+        quorate_util::files::create_empty_dir(&away.path().join("backups/store")).unwrap();
         [&saved, &sealed].into_iter().for_each(|file| quorate_util::files::remove(file).unwrap());
         rustix::fs::sync();
         sleep(PAUSE);

@@ -89,7 +89,7 @@ use super::{
     validation = rules::name_format(),
     validation = rules::name_length(),
     validation = rules::name_immutable(),
-    validation = rules::claim_does_not_shrink()
+    validation = rules::pvc_does_not_shrink()
 )]
 #[x_kube(
     validation = rules::token_immutable(),

@@ -7,7 +7,7 @@ use super::rules::{self, rule};
 
 pub(super) const INVALID_ENDPOINTS: &str =
     "must be 1 to 9 client URLs like https://10.9.17.201:2379, with a port and without a user or a path";
-pub(super) const SECRET_OR_FOLDER: &str = "set either secretName or folder";
+pub(super) const SECRET_OR_DIR: &str = "set either secretName or folder";
 pub(super) const EXCLUSIVE_BOOTSTRAP: &str =
     "a migration keeps the data of the source cluster; remove adopt and from, or remove join";
 const URL: &str = r"^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\]):[0-9]{1,5}$";
@@ -38,7 +38,7 @@ pub struct JoinSpec {
 /// The location of the source cluster's TLS files or credentials. They are read only when the migration
 /// begins.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = rule("has(self.secretName) != has(self.folder)", SECRET_OR_FOLDER))]
+#[x_kube(validation = rule("has(self.secretName) != has(self.folder)", SECRET_OR_DIR))]
 #[serde(rename_all = "camelCase")]
 pub struct JoinSecret {
     /// Name of a Secret in the same namespace, with one key per file. Kubernetes only. Exactly one of

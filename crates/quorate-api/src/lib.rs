@@ -18,6 +18,7 @@ pub mod added;
 mod backup;
 mod backup_rules;
 pub mod cluster;
+mod compat;
 pub mod crds;
 mod join;
 mod maintenance;

@@ -47,7 +47,7 @@ pub(super) const PULL_POLICIES: [&str; 3] = ["Always", "IfNotPresent", "Never"];
 /// The values of `spec.deletionPolicy`.
 pub(super) const DELETION_POLICIES: [&str; 2] = ["Retain", "Delete"];
 /// The path of the volume size, relative to `spec.storage`.
-const CLAIM_SIZE: &str = ".volumeClaimTemplate.spec.resources.requests.storage";
+const PVC_SIZE: &str = ".volumeClaimTemplate.spec.resources.requests.storage";
 /// The values of `spec.storage.resizePolicy`.
 pub(super) const RESIZE_POLICIES: [&str; 2] = ["Expand", "Replace"];
 
@@ -387,10 +387,10 @@ pub(super) fn quantity_positive() -> Rule {
 
 /// Rejects a smaller volume size, unless `SpecApplied` has the reason `NotApplied`. The exception lets a user
 /// revert an expansion that could not be applied to the volumes.
-pub(super) fn claim_does_not_shrink() -> Rule {
+pub(super) fn pvc_does_not_shrink() -> Rule {
     let has_claim =
         |of: &str| format!("has({of}.spec.storage) && has({of}.spec.storage.volumeClaimTemplate)");
-    let size = |of: &str| format!("string({of}.spec.storage{CLAIM_SIZE})");
+    let size = |of: &str| format!("string({of}.spec.storage{PVC_SIZE})");
     let (old, new) = (size("oldSelf"), size("self"));
     rule(
         format!(
@@ -402,7 +402,7 @@ pub(super) fn claim_does_not_shrink() -> Rule {
         ),
         "a volume cannot shrink; keep the previous size or use a larger one",
     )
-    .field_path(format!(".spec.storage{CLAIM_SIZE}"))
+    .field_path(format!(".spec.storage{PVC_SIZE}"))
 }
 
 pub(super) fn medium() -> Rule {

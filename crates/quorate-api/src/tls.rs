@@ -179,7 +179,7 @@ impl Tls {
 
     /// Returns the certificate source that the spec requests, or `None` if the mode is unset. See
     /// [`Source::of`] for the default.
-    pub fn asked(spec: Option<&Self>, side: Side) -> Option<Source> {
+    pub fn requested_source(spec: Option<&Self>, side: Side) -> Option<Source> {
         Some(match Self::side(spec, side).mode? {
             "Managed" => Source::Managed,
             "Secret" | "CertManager" => Source::Given,
@@ -189,7 +189,7 @@ impl Tls {
 
     /// Returns the external certificate source if the mode is `Secret` or `CertManager`, and `None`
     /// otherwise.
-    pub fn given(spec: Option<&Self>, side: Side) -> Option<ExternalCertificates> {
+    pub fn external_source(spec: Option<&Self>, side: Side) -> Option<ExternalCertificates> {
         let settings = Self::side(spec, side);
         match settings.mode? {
             "Secret" => {

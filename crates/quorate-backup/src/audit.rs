@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_etcd::snapshot::check_room;
+use quorate_etcd::snapshot::check_free_space;
 use quorate_util::files;
 
 use crate::{
@@ -136,10 +136,10 @@ impl Audit<'_> {
         on_progress: OnProgress<'_>,
     ) -> Result<(Verdict, Digests), VerifyError> {
         let (file, dir) = (self.scratch.join("snapshot.db"), self.scratch.join("restored"));
-        files::make_empty(self.scratch)?;
-        files::make_empty(&dir)?;
+        files::create_empty_dir(self.scratch)?;
+        files::create_empty_dir(&dir)?;
         let secrets = self.store.secrets(place).await?;
-        check_room(self.scratch, secrets.plain_size)?;
+        check_free_space(self.scratch, secrets.plain_size)?;
         self.store.fetch(place, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
         check_version(self.programs, &file).await?;
@@ -148,7 +148,7 @@ impl Audit<'_> {
             Ok(_) | Err(VerifyError::Compacted(_)) => Verdict::Restores,
             Err(error) => return Err(error),
         };
-        files::remove_folder(&dir)?;
+        files::remove_dir(&dir)?;
         Ok((verdict, secrets.recent))
     }
 

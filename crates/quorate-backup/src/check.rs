@@ -42,9 +42,7 @@ pub async fn check_store(
         expected.as_deref().filter(|place| place.starts_with(&format!("{location}/"))).filter(|place| {
             let is_newer =
                 |place: BackupLocation| verified.is_none_or(|(backup, _)| backup.place.time < place.time);
-            BackupLocation::of_folder(place)
-                .filter(|place| place.cluster_id == cluster_id)
-                .is_some_and(is_newer)
+            BackupLocation::of_dir(place).filter(|place| place.cluster_id == cluster_id).is_some_and(is_newer)
         });
     let lost = lost.map(|place| {
         format!("backup {place} is missing from the backup store or is damaged; run `quorate backup` to take a new one")
@@ -81,7 +79,7 @@ async fn load(
     let Some(own) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
         return Ok((None, Vec::new()));
     };
-    let own = whole(store, directories.remove(own)).await?;
+    let own = full_timeline(store, directories.remove(own)).await?;
     let mut others = Vec::new();
     for directory in directories {
         others.push(store.timeline(directory, 0).await?);
@@ -112,7 +110,7 @@ pub async fn inventory(
     for (owner, directories) in clusters {
         let mut timelines = Vec::new();
         for directory in directories {
-            timelines.push(whole(store, directory).await?);
+            timelines.push(full_timeline(store, directory).await?);
         }
         timelines.retain(|timeline| !timeline.is_empty());
         timelines.sort_by_key(Timeline::started);
@@ -121,7 +119,7 @@ pub async fn inventory(
     Ok(inventory)
 }
 
-async fn whole(store: &Store, directory: (TimelineId, String)) -> Result<Timeline, StoreError> {
+async fn full_timeline(store: &Store, directory: (TimelineId, String)) -> Result<Timeline, StoreError> {
     let mut timeline = store.timeline(directory, usize::MAX).await?;
     store.load_log(&mut timeline, None, None).await?;
     Ok(timeline)

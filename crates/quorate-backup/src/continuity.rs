@@ -170,7 +170,7 @@ async fn read(member: &MemberClient, first: i64, last: i64) -> Result<Digests, H
     loop {
         let news = tokio::select! {
             _ = ticks.tick() => {
-                history.ask().await?;
+                history.request_progress().await?;
                 continue;
             }
             news = history.next() => news?,

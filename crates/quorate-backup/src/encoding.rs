@@ -125,7 +125,7 @@ pub(crate) fn decode(
     if compressed {
         input = Box::new(zstd::Decoder::new(input).map_err(damaged)?);
     }
-    let mut part = vec![0; worker::PIECE];
+    let mut part = vec![0; worker::CHUNK_SIZE];
     while let count @ 1.. = input.read(&mut part).map_err(damaged)? {
         output.write_all(part.get(..count).unwrap_or_default())?;
     }

@@ -43,7 +43,7 @@ pub enum FindError {
 #[derive(Debug, Clone)]
 pub struct FoundBackup {
     /// The location of the backup.
-    pub place: BackupLocation,
+    pub location: BackupLocation,
     /// The backup's manifest.
     pub manifest: Manifest,
     /// The highest revision that the store has of the cluster, which clients may have seen.
@@ -65,7 +65,7 @@ impl FoundBackup {
     /// the change log makes up the difference, or the request permits the nearest point.
     pub(crate) async fn without_backup(&self, store: &Store) -> Result<Result<Self, Refusal>, StoreError> {
         let (source, selection) = &self.request;
-        let damaged = self.damaged.iter().chain([&self.place]).cloned().collect();
+        let damaged = self.damaged.iter().chain([&self.location]).cloned().collect();
         find_except(store, source, selection, damaged).await
     }
 }
@@ -111,7 +111,7 @@ async fn load_and_select(
     damaged: Vec<BackupLocation>,
 ) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
-    let named = BackupLocation::of_folder(store.prefix());
+    let named = BackupLocation::of_dir(store.prefix());
     let at = source.at.or(named.as_ref().map(|place| RecoveryTarget::Time(place.time)));
     let mut timelines = Vec::new();
     for directory in directories(store, source, selection).await? {
@@ -149,7 +149,7 @@ async fn load_and_select(
     }
     choice.segments.retain(|name| name.first <= revision && revision > choice.manifest.revision);
     Ok(FoundBackup {
-        place: choice.backup.place.clone(),
+        location: choice.backup.place.clone(),
         manifest: choice.manifest.clone(),
         newest: timelines.iter().filter_map(Timeline::highest_revision).max(),
         chain: Chain { segments: choice.segments, gap: None },

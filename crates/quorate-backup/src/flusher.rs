@@ -13,8 +13,8 @@ pub(crate) struct Ticket(u64);
 
 #[derive(Debug, Default)]
 struct Requests {
-    made: Ticket,
-    answered: Ticket,
+    requested: Ticket,
+    completed: Ticket,
     succeeded: bool,
     closed: bool,
 }
@@ -27,9 +27,9 @@ impl Flusher {
     /// Waits until every write that the cluster has acknowledged is in the store. Returns `false` if the recorder
     /// fails or takes too long. The recorder must keep running meanwhile.
     pub async fn flush(&self) -> bool {
-        self.0.send_modify(|requests| requests.made.0 += 1);
+        self.0.send_modify(|requests| requests.requested.0 += 1);
         let (ticket, mut requests) = (self.ticket(), self.0.subscribe());
-        let answered = timeout(TIMEOUT, requests.wait_for(|requests| requests.answered >= ticket)).await;
+        let answered = timeout(TIMEOUT, requests.wait_for(|requests| requests.completed >= ticket)).await;
         answered.is_ok_and(|requests| requests.is_ok_and(|requests| requests.succeeded))
     }
 
@@ -50,21 +50,21 @@ impl Flusher {
     }
 
     pub(crate) fn ticket(&self) -> Ticket {
-        self.0.borrow().made
+        self.0.borrow().requested
     }
 
     /// Waits until a request is unanswered.
     pub(crate) async fn requested(&self) -> Ticket {
         // The wait cannot fail, because this handle holds the sender.
-        let _ = self.0.subscribe().wait_for(|requests| requests.made > requests.answered).await;
+        let _ = self.0.subscribe().wait_for(|requests| requests.requested > requests.completed).await;
         self.ticket()
     }
 
     pub(crate) fn served(&self, ticket: Ticket) {
-        self.0.send_modify(|requests| (requests.answered, requests.succeeded) = (ticket, true));
+        self.0.send_modify(|requests| (requests.completed, requests.succeeded) = (ticket, true));
     }
 
     pub(crate) fn failed(&self) {
-        self.0.send_modify(|requests| (requests.answered, requests.succeeded) = (requests.made, false));
+        self.0.send_modify(|requests| (requests.completed, requests.succeeded) = (requests.requested, false));
     }
 }

@@ -98,7 +98,7 @@ impl PodWork {
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
-        let programs = verify.then(|| EtcdBinaries::beside(&self.etcd)).transpose()?;
+        let programs = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
         let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
         let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);

@@ -88,17 +88,17 @@ impl BackupLocation {
     }
 
     /// Returns the directory of the backup's timeline.
-    pub fn life(&self) -> &str {
+    pub fn timeline_dir(&self) -> &str {
         self.folder.rsplit_once('/').map_or("", |(life, _)| life)
     }
 
     /// Parses the key of a manifest. Returns `None` for any other key.
     pub fn of(key: &str) -> Option<Self> {
-        Self::of_folder(key.strip_suffix(MANIFEST)?.strip_suffix('/')?)
+        Self::of_dir(key.strip_suffix(MANIFEST)?.strip_suffix('/')?)
     }
 
     /// Parses the key of a backup directory, without checking its contents.
-    pub fn of_folder(folder: &str) -> Option<Self> {
+    pub fn of_dir(folder: &str) -> Option<Self> {
         let mut parts = folder.rsplit('/');
         let time = parse_time(parts.next()?)?;
         let cluster_id = parts.next()?.parse::<TimelineId>().ok()?.cluster_id;
@@ -317,14 +317,14 @@ pub fn choose(places: &[BackupLocation], named: Option<Owner>, own: Owner) -> Re
 mod tests {
     use super::*;
 
-    fn place(namespace: &str, name: &str, time: &str) -> BackupLocation {
+    fn location(namespace: &str, name: &str, time: &str) -> BackupLocation {
         let owner = Owner { namespace: namespace.into(), name: name.into() };
         BackupLocation::new("a/b", owner, ClusterId(0xcdf8), time.parse().unwrap())
     }
 
     #[test]
     fn a_place_round_trips_through_its_key() {
-        let one = place("prod", "demo", "2026-12-20T06:18:18.123Z");
+        let one = location("prod", "demo", "2026-12-20T06:18:18.123Z");
         assert_eq!(one.manifest(), "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/manifest.json");
         let long = "x".repeat(300);
         for (namespace, name) in [
@@ -336,7 +336,7 @@ mod tests {
             ("%2F", "ü\n"),
             ("", long.as_str()),
         ] {
-            let one = place(namespace, name, "2026-12-20T06:18:18Z");
+            let one = location(namespace, name, "2026-12-20T06:18:18Z");
             assert_eq!(
                 one.folder.split('/').count(),
                 6,
@@ -376,7 +376,8 @@ mod tests {
 
     #[test]
     fn an_ambiguous_owner_is_never_guessed() {
-        let both = [place("", "demo", "2026-12-20T06:00:00Z"), place("prod", "demo", "2026-12-20T07:00:00Z")];
+        let both =
+            [location("", "demo", "2026-12-20T06:00:00Z"), location("prod", "demo", "2026-12-20T07:00:00Z")];
         let [demo, prod, other] = ["demo", "prod/demo", "other"].map(|name| move || Owner::named(name));
         assert_eq!(choose(&both, None, demo()), Ok(demo()));
         assert_eq!(choose(&both, Some(prod()), demo()), Ok(prod()));

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_etcd::snapshot::{SnapshotError, check_room};
+use quorate_etcd::snapshot::{SnapshotError, check_free_space};
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
@@ -184,7 +184,7 @@ impl Origin {
             }
             Self::Backup(store, found, at) => {
                 let (store, mut segments) = (store.with_identities(identities), found.chain.segments.iter());
-                tolerate(store.secrets(&found.place).await.map(drop))?;
+                tolerate(store.secrets(&found.location).await.map(drop))?;
                 for name in [segments.next(), segments.next_back()].into_iter().flatten() {
                     tolerate(store.next_segment(name, &mut Digests::new()).await.map(drop))?;
                 }
@@ -202,8 +202,8 @@ impl Origin {
     pub async fn credentials(&self, name: &str) -> Result<Option<ClusterCredentials>, StoreError> {
         let Self::Backup(store, found, _) = self else { return Ok(None) };
         let mut found = FoundBackup::clone(found);
-        while found.place.owner.name == name {
-            match store.secrets(&found.place).await {
+        while found.location.owner.name == name {
+            match store.secrets(&found.location).await {
                 Ok(secrets) => {
                     return Ok(secrets.credentials.filter(|found| *found != ClusterCredentials::default()));
                 }
@@ -226,12 +226,12 @@ impl Origin {
         on_progress: OnProgress<'_>,
     ) -> Result<(Restored, Option<Branch>), RestoreError> {
         let work = seed.folder.join("fetched");
-        files::make_empty(&work)?;
+        files::create_empty_dir(&work)?;
         let (Fetched { file, notes, newest }, parent) =
             self.fetch_with_parent(programs, &work, on_progress).await?;
         on_progress("restoring", 0, 0);
         let mut restored = restore(programs, &file, seed, seen.max(newest)).await?;
-        files::remove_folder(&work)?;
+        files::remove_dir(&work)?;
         restored.notes.splice(..0, notes);
         Ok((restored, parent))
     }
@@ -265,7 +265,7 @@ impl Origin {
             Self::File(there) | Self::Survivor(_, there) => file.clone_from(there),
             Self::Folder(data) => file = salvage(programs, data, work, on_progress).await?.file,
             Self::Object(store, size) => {
-                check_room(work, *size)?;
+                check_free_space(work, *size)?;
                 store.download(store.prefix(), *size, &file, on_progress).await?;
             }
             Self::Backup(store, found, _) => {
@@ -287,10 +287,13 @@ async fn fetch_backup(
 ) -> Result<(Fetched, Branch), RestoreError> {
     let (file, mut found) = (work.join("snapshot.db"), found.clone());
     let recent = loop {
-        let fetched = match store.secrets(&found.place).await {
+        let fetched = match store.secrets(&found.location).await {
             Ok(secrets) => {
-                check_room(work, secrets.plain_size)?;
-                store.fetch(&found.place, &found.manifest, &file, on_progress).await.map(|()| secrets.recent)
+                check_free_space(work, secrets.plain_size)?;
+                store
+                    .fetch(&found.location, &found.manifest, &file, on_progress)
+                    .await
+                    .map(|()| secrets.recent)
             }
             Err(error) => Err(error),
         };
@@ -340,7 +343,7 @@ fn encoded_size(path: &Path) -> Option<u64> {
 
 fn describe(
     store: &Store,
-    FoundBackup { place, manifest, chain, missing, branch, .. }: &FoundBackup,
+    FoundBackup { location: place, manifest, chain, missing, branch, .. }: &FoundBackup,
 ) -> String {
     let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
     let mut text = format!(

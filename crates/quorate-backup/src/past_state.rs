@@ -15,7 +15,7 @@ use crate::{
 /// A temporary etcd with the data of an [`Origin`], at its original revision numbers. No lease expires in it. Only
 /// its last revision is certain to be readable. Dropping this value kills the process.
 pub struct PastState {
-    alone: TemporaryEtcd,
+    etcd: TemporaryEtcd,
     revision: i64,
     dir: PathBuf,
 }
@@ -34,20 +34,20 @@ impl PastState {
     ) -> Result<Self, RestoreError> {
         let dir = scratch.join("past");
         let fetched = dir.join("fetched");
-        files::make_empty(&dir)?;
-        files::make_empty(&fetched)?;
+        files::create_empty_dir(&dir)?;
+        files::create_empty_dir(&fetched)?;
         let file = origin.fetch(programs, &fetched, on_progress).await?.file;
         on_progress("opening", 0, 0);
         check_version(programs, &file).await?;
         let alone = start_copy(programs, &file, &dir, &[]).await?;
-        files::remove_folder(&fetched)?;
+        files::remove_dir(&fetched)?;
         let revision = alone.report().await.map_err(ToolError::from)?.revision;
-        Ok(Self { alone, revision, dir })
+        Ok(Self { etcd: alone, revision, dir })
     }
 
     /// Returns a client that can read all keys, even if the data has authentication enabled.
     pub fn client(&self) -> &MemberClient {
-        self.alone.client()
+        self.etcd.client()
     }
 
     /// Returns the revision of the data.
@@ -59,8 +59,8 @@ impl PastState {
     ///
     /// # Errors
     /// Returns an error if the files cannot be deleted.
-    pub async fn end(self) -> Result<(), ToolError> {
-        self.alone.end().await?;
-        Ok(files::remove_folder(&self.dir)?)
+    pub async fn stop(self) -> Result<(), ToolError> {
+        self.etcd.stop().await?;
+        Ok(files::remove_dir(&self.dir)?)
     }
 }

@@ -189,9 +189,9 @@ impl<'s> Session<'s> {
         let mut goal: Option<(i64, Ticket)> = Some((self.confirm(buffer).await?, ticket));
         loop {
             tokio::select! {
-                _ = progress.tick(), if buffer.is_open() => history.ask().await?,
+                _ = progress.tick(), if buffer.is_open() => history.request_progress().await?,
                 _ = reads.tick() => {
-                    history.ask().await?;
+                    history.request_progress().await?;
                     match self.confirm(buffer).await {
                         Ok(_) => failed_reads = 0,
                         Err(_) if failed_reads < MAX_FAILED_READS => failed_reads += 1,
@@ -270,7 +270,7 @@ impl<'s> Session<'s> {
         }
         if let Some(mark) = superseded {
             // A write-once bucket refuses this, and a leftover mark is harmless.
-            let _ = self.store.delete(&SegmentName::folder(life), &[mark.key(life)]).await;
+            let _ = self.store.delete(&SegmentName::dir(life), &[mark.key(life)]).await;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use quorate_etcd::{
     Change, Failure, MemberClient,
-    snapshot::{SnapshotError, check_room},
+    snapshot::{SnapshotError, check_free_space},
 };
 use quorate_util::files::{self, FileError};
 
@@ -103,7 +103,7 @@ pub async fn replay(
     let total = u64::try_from(until - begin).unwrap_or_default();
     for name in segments {
         if budget == 0 {
-            end_round(alone, reached.revision, file, work).await?;
+            finish_round(alone, reached.revision, file, work).await?;
             (alone, budget) = begin_round(programs, file, work).await?;
         }
         let segment = store.next_segment(name, &mut known).await?;
@@ -111,7 +111,7 @@ pub async fn replay(
         budget = budget.saturating_sub(size(&segment));
         replay_segment(alone.client(), segment, until, &mut leases, &mut reached).await?;
     }
-    end_round(alone, reached.revision, file, work).await?;
+    finish_round(alone, reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
     database::seal(file).await?;
     Ok(reached)
@@ -125,9 +125,9 @@ async fn begin_round(
 ) -> Result<(TemporaryEtcd, u64), ReplayError> {
     let size = fs::metadata(file).map_err(|error| FileError::io("reading", file, error))?.len();
     let budget = MIN_ROUND.max(size / 4);
-    files::make_empty(work)?;
+    files::create_empty_dir(work)?;
     // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
-    check_room(work, size + budget * 3 / 2)?;
+    check_free_space(work, size + budget * 3 / 2)?;
     let alone = start_copy(programs, file, work, &FLAGS).await?;
     files::remove(file)?;
     alone.disarm().await?;
@@ -135,7 +135,12 @@ async fn begin_round(
 }
 
 /// Drops the history from the database of a temporary etcd, stops it, and moves the database to `file`.
-async fn end_round(alone: TemporaryEtcd, revision: i64, file: &Path, work: &Path) -> Result<(), ReplayError> {
+async fn finish_round(
+    alone: TemporaryEtcd,
+    revision: i64,
+    file: &Path,
+    work: &Path,
+) -> Result<(), ReplayError> {
     let found = alone.report().await?.revision;
     if found != revision {
         return Err(ReplayError::Shifted(revision, found));
@@ -144,9 +149,9 @@ async fn end_round(alone: TemporaryEtcd, revision: i64, file: &Path, work: &Path
     alone.client().drop_history(revision - 1).await?;
     // Defragmentation also commits all changes to the database, so the WAL is no longer needed.
     alone.client().defragment().await?;
-    alone.end().await?;
+    alone.stop().await?;
     files::rename(&work.join(DATABASE), file)?;
-    Ok(files::remove_folder(work)?)
+    Ok(files::remove_dir(work)?)
 }
 
 /// Estimates how many bytes a segment adds to the database.

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_etcd::snapshot::{Checksum, HASH, check_room};
+use quorate_etcd::snapshot::{Checksum, HASH, check_free_space};
 use quorate_plan::{ClusterId, MemberId, MemberName, Report, version::Minor};
 use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
@@ -119,7 +119,7 @@ pub async fn restore(
     let alone = TemporaryEtcd::start(programs, seed.name, seed.folder, &[]).await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = alone.report().await?;
     // Free pages count against the quota, and every member that joins would receive them.
-    let has_room = || check_room(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
+    let has_room = || check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
     if db_size - db_size_in_use > db_size / 10 && has_room() {
         alone.client().defragment().await?;
     }
@@ -134,7 +134,7 @@ pub async fn restore(
             "authentication is enabled, with the users and passwords from the backup".to_owned(),
         ));
     }
-    alone.end().await?;
+    alone.stop().await?;
     if !suspended.is_empty() {
         database::set_leases(&database, suspended).await?;
     }

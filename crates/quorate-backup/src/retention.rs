@@ -26,7 +26,7 @@ pub(super) async fn apply(
     verified: &BackupLocation,
     oldest: Option<Timestamp>,
 ) -> Result<usize, StoreError> {
-    let life = verified.life();
+    let life = verified.timeline_dir();
     let keys = store.keys(life).await?;
     let Contents { mut expired, unfinished, mut log } = Contents::of(&keys, verified, oldest);
     // With a change log, keep the last verified backup before `oldest`. It is the base for a recovery target
@@ -72,9 +72,10 @@ struct Contents {
 
 impl Contents {
     fn of(keys: &BTreeSet<String>, verified: &BackupLocation, oldest: Option<Timestamp>) -> Self {
-        let life = verified.life();
+        let life = verified.timeline_dir();
         let dirs: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
-        let places = dirs.into_iter().filter_map(BackupLocation::of_folder).filter(|one| one.life() == life);
+        let places =
+            dirs.into_iter().filter_map(BackupLocation::of_dir).filter(|one| one.timeline_dir() == life);
         let (mut expired, mut unfinished): (Vec<_>, Vec<_>) =
             places.partition(|one| keys.contains(&one.manifest()));
         expired.retain(|one| oldest.is_some_and(|oldest| one.time < oldest.min(verified.time)));

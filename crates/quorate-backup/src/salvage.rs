@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_etcd::snapshot::{SnapshotError, check_room};
+use quorate_etcd::snapshot::{SnapshotError, check_free_space};
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
@@ -73,7 +73,7 @@ pub async fn salvage(
     check_version(programs, &path).await?;
     let member = data.join("member");
     let size = size(&member).map_err(|error| FileError::io("reading", &member, error))?;
-    check_room(work, size)?;
+    check_free_space(work, size)?;
     on_progress("copying", 0, 0);
     let copy = work.join("salvaged");
     let (from, to) = (member, copy.join("data/member"));
@@ -88,8 +88,8 @@ pub async fn salvage(
     // Do this immediately, because an expiring lease would add a revision that the member did not have.
     let report = alone.report().await.map_err(ToolError::from)?;
     alone.client().save_snapshot(&file).await?;
-    alone.end().await?;
-    files::remove_folder(&copy)?;
+    alone.stop().await?;
+    files::remove_dir(&copy)?;
     Ok(Salvaged { file, revision: report.revision })
 }
 

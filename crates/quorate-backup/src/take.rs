@@ -74,7 +74,7 @@ pub(super) async fn take(
     }
     let place = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
     if let Some(lineage) = lineage {
-        store.begin_timeline(place.life(), &Header { started: time, lineage }).await?;
+        store.begin_timeline(place.timeline_dir(), &Header { started: time, lineage }).await?;
     }
     let plain_size = snapshot.size();
     let (size, sha256) = store.upload::<BackupError>(snapshot, &place, on_progress).await?;

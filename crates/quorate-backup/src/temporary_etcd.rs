@@ -16,7 +16,7 @@ use quorate_etcd::{Credentials, CredentialsError, Endpoint, Failure, MemberClien
 use quorate_pki::{Authority, PkiError, Request};
 use quorate_plan::{
     MemberName, Report,
-    evidence::{shorten, telling_line},
+    evidence::{exit_cause, shorten},
 };
 use quorate_util::{
     files::{self, FileError},
@@ -83,7 +83,7 @@ impl EtcdBinaries {
     ///
     /// # Errors
     /// Returns an error if `etcdutl` does not exist there.
-    pub fn beside(etcd: &Path) -> Result<Self, ToolError> {
+    pub fn locate(etcd: &Path) -> Result<Self, ToolError> {
         let etcdutl = etcd.with_file_name("etcdutl");
         if !etcdutl.is_file() {
             return Err(ToolError::NoEtcdutl(etcd.to_owned()));
@@ -127,7 +127,7 @@ fn pid(child: &Child) -> Option<Pid> {
 
 /// Extracts the most relevant line from a process's error output.
 fn error_line(output: &str) -> String {
-    shorten(telling_line(output).unwrap_or("no output")).trim_start_matches("Error: ").to_owned()
+    shorten(exit_cause(output).unwrap_or("no output")).trim_start_matches("Error: ").to_owned()
 }
 
 /// A temporary single-member etcd that listens on loopback. Dropping this value kills the process, and so does
@@ -267,7 +267,7 @@ impl TemporaryEtcd {
     ///
     /// # Errors
     /// Returns an error if the files cannot be deleted.
-    pub async fn end(mut self) -> Result<(), ToolError> {
+    pub async fn stop(mut self) -> Result<(), ToolError> {
         // The child has not been reaped, so its PID cannot have been reused.
         if let Some(pid) = pid(&self.child) {
             let _ = kill_process(pid, Signal::TERM);
@@ -275,7 +275,7 @@ impl TemporaryEtcd {
         if tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             let _ = self.child.kill().await;
         }
-        Ok(files::remove_folder(&self.private_dir)?)
+        Ok(files::remove_dir(&self.private_dir)?)
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use quorate_etcd::{
     Failure,
-    snapshot::{SnapshotError, check_room},
+    snapshot::{SnapshotError, check_free_space},
 };
 use quorate_util::files::{self, FileError};
 
@@ -77,11 +77,11 @@ pub(super) async fn verify(
 ) -> Result<Manifest, VerifyError> {
     let dir = scratch.join("verified");
     let file = dir.join("snapshot.db");
-    files::make_empty(&dir)?;
+    files::create_empty_dir(&dir)?;
     let compared = async {
         let secrets = store.secrets(place).await?;
         let expected = secrets.hash_kv.ok_or(VerifyError::Unknown)?;
-        check_room(&dir, secrets.plain_size)?;
+        check_free_space(&dir, secrets.plain_size)?;
         store.fetch(place, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
         compare(manifest, Some(expected), programs, &file, &dir).await
@@ -99,7 +99,7 @@ pub(super) async fn verify(
         // The file may not exist, and removing the directory deletes whatever remains.
         let _ = flush::shrink(&large).await;
     }
-    files::remove_folder(&dir)?;
+    files::remove_dir(&dir)?;
     compared
 }
 
@@ -118,19 +118,19 @@ pub(crate) async fn compare(
     if let Some(expected) = expected {
         let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
         if compacted != expected.compacted {
-            alone.end().await?;
+            alone.stop().await?;
             return Err(VerifyError::Compacted(compacted));
         }
         if current != expected.revision {
             (found, _) = alone.client().hash_kv(expected.revision).await?;
         }
         if found != expected.hash {
-            alone.end().await?;
+            alone.stop().await?;
             return Err(VerifyError::Differs { revision: expected.revision, found, expected: expected.hash });
         }
     }
     let authentication = alone.has_authentication().await;
-    alone.end().await?;
+    alone.stop().await?;
     Ok(Manifest {
         revision,
         highest_revision: revision,

@@ -8,7 +8,7 @@ use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     self as plan, ClusterId, Membership, World,
-    auth::{AuthChange, AuthStore, OWN},
+    auth::{AuthChange, AuthStore, ROLE_PREFIX},
 };
 use tokio::time::Instant;
 use tracing::debug;
@@ -24,7 +24,7 @@ const BACKOFF: Duration = Duration::from_secs(3);
 /// Returns the prefix of the role that marks users with the current password. A fingerprint of the admin
 /// password completes the name.
 pub(super) fn password_role_prefix() -> String {
-    format!("{OWN}:password:")
+    format!("{ROLE_PREFIX}:password:")
 }
 
 #[derive(Default)]

@@ -55,7 +55,7 @@ use tracing::{Instrument, info_span, warn};
 pub use self::{
     act::StepError,
     connection_limit::ConnectionLimit,
-    observe::{Clients, look},
+    observe::{Clients, observe_world},
     platform::{Observed, Platform},
     run::{Driver, PassError, Retries, Turn},
 };
@@ -88,7 +88,7 @@ pub struct Engine<P> {
     awaits_authentication: bool,
     published_at: Option<Instant>,
     poll_interval: PollInterval,
-    complaint: LastError,
+    last_error: LastError,
 }
 
 /// The result of an attempted step.
@@ -127,7 +127,7 @@ struct Acted {
     /// The original decision, or a `Wait` if a step failed.
     decision: Decision,
     outcomes: Vec<Outcome>,
-    rest: Duration,
+    delay: Duration,
 }
 
 impl<P: Platform> Engine<P> {
@@ -150,7 +150,7 @@ impl<P: Platform> Engine<P> {
             awaits_authentication: false,
             published_at: None,
             poll_interval: PollInterval::default(),
-            complaint: LastError::default(),
+            last_error: LastError::default(),
         }
     }
 
@@ -187,7 +187,7 @@ impl<P: Platform> Engine<P> {
     }
 
     /// Waits for `rest`, or until the cluster changes.
-    pub async fn rest(&self, rest: Duration) {
+    pub async fn wait(&self, rest: Duration) {
         tokio::select! {
             () = self.until_due(rest) => {}
             () = self.platform.changed() => {}
@@ -227,13 +227,13 @@ impl<P: Platform> Engine<P> {
             warn!(%refusal, "refused a recovery request");
             self.platform.refuse_restore(&refusal).await?;
         }
-        let Acted { decision, outcomes, rest } = self.act(&world, ruling.decision.clone()).await;
+        let Acted { decision, outcomes, delay: rest } = self.act(&world, ruling.decision.clone()).await;
         let previous = self.published.as_ref();
         let mut status = plan::status::describe(&world, &decision, generation, previous, now);
         plan::status::add_failures(&mut status, &self.platform.optional_failures(), previous, now);
         self.route(&world, &status).await?;
         if let Some(store) = &world.auth {
-            self.platform.hand_out(store, &world);
+            self.platform.distribute_credentials(store, &world);
         }
         self.metrics.record_pass(started.elapsed(), &world.desired, &status);
         self.platform.publish_ruling(&world, &ruling).await;
@@ -298,7 +298,8 @@ impl<P: Platform> Engine<P> {
         }
         self.collect_comparison().await;
         self.maintenance.collect().await;
-        let mut world = look(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
+        let mut world =
+            observe_world(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
         if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
         {
             let why =
@@ -325,10 +326,10 @@ impl<P: Platform> Engine<P> {
     async fn act(&mut self, world: &World, decision: Decision) -> Acted {
         let mut outcomes = Vec::new();
         for step in decision.steps() {
-            let Err(error) = self.carry_out(world, step).await else {
+            let Err(error) = self.execute(world, step).await else {
                 step_log::success(step, decision.reason());
                 self.metrics.step(step.kind(), "done");
-                self.complaint.settle();
+                self.last_error.settle();
                 outcomes.push(Outcome { step: step.clone(), error: None });
                 continue;
             };
@@ -339,13 +340,17 @@ impl<P: Platform> Engine<P> {
             let rest = error.pause();
             let reason = format!("{}; {error}", decision.reason());
             let operation = decision.operation().cloned();
-            return Acted { decision: Decision::Wait { operation, reason, again: rest }, outcomes, rest };
+            return Acted {
+                decision: Decision::Wait { operation, reason, again: rest },
+                outcomes,
+                delay: rest,
+            };
         }
         if decision == Decision::Settled {
             self.maintenance.scan_if_full(world, &self.clients);
         }
         let rest = self.poll_interval.next(&decision, &self.policy);
-        Acted { decision, outcomes, rest }
+        Acted { decision, outcomes, delay: rest }
     }
 
     /// Runs one step.
@@ -353,21 +358,21 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the step was rejected or its response was lost. The step is not retried: the next
     /// observation shows whether it took effect.
-    pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
+    pub async fn execute(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
         act::run_step(&self.platform, &self.clients, &mut self.auth, &mut self.maintenance, world, step).await
     }
 
     /// Logs a failed step. Consecutive failures with the same error produce only one warning.
     fn log_failure(&mut self, step: &Step, error: &StepError) {
         let message = error.to_string();
-        let repeated = !self.complaint.is_new(&message);
+        let repeated = !self.last_error.is_new(&message);
         step_log::failure(step, &message, repeated);
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
     pub fn pass_failed(&self, why: &str) -> ClusterStatus {
-        let status = plan::status::blind(self.status(), why, Timestamp::now());
+        let status = plan::status::unobserved(self.status(), why, Timestamp::now());
         self.metrics.failed_pass();
         self.metrics.unobserved(&status);
         status

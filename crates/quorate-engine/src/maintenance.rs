@@ -73,7 +73,7 @@ impl Maintenance {
             self.findings.compacted = Some(compacted);
             self.findings.defragmented.clear();
         }
-        self.findings.agreed = comparison::agreed(world).or(self.findings.agreed);
+        self.findings.agreed = comparison::last_match(world).or(self.findings.agreed);
         world.findings = self.findings.clone();
         if self.findings.defragmenting.is_none() {
             world.findings.defragmenting = Box::pin(inherited_defragmentation(world, clients)).await;

@@ -146,7 +146,7 @@ impl Clients {
 /// Builds the observed state. Queries all running members concurrently, then reads the member list.
 ///
 /// The readiness check is skipped for members in [`Observed::ready_by_kubelet`].
-pub async fn look(
+pub async fn observe_world(
     observed: Observed,
     clients: &mut Clients,
     policy: Policy,
@@ -247,10 +247,10 @@ async fn report(
     let answer = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
     match answer {
         Ok(mut report) => {
-            if version::asks_cluster_version(member.version, desired) {
+            if version::should_query_cluster_version(member.version, desired) {
                 report.cluster_version = client.cluster_version().await.ok();
             }
-            if version::asks_raft_snapshots(member.version, desired) {
+            if version::should_query_raft_snapshots(member.version, desired) {
                 report.raft_snapshots = client.raft_snapshots().await.ok();
             }
             Some(Ok(report))
@@ -286,7 +286,7 @@ async fn membership(
             }
             // The member's `/readyz` has just done a linearizable read, so its peer endpoint is up to date.
             Err(Failure { class: Class::Forbidden, .. }) if is_ready(member, expected) => {
-                match client.hearsay().await {
+                match client.unconfirmed_members().await {
                     Ok(list) => return Membership::Known(list),
                     Err(_) if clients.http.credentials().is_bound() => {
                         return Membership::Known(list_from_reports(incarnations));
@@ -297,7 +297,7 @@ async fn membership(
             Err(error) => why = error.to_string(),
         }
     }
-    Membership::Unknown { why, hearsay: hearsay(clients, incarnations).await }
+    Membership::Unknown { why, hearsay: unconfirmed_members(clients, incarnations).await }
 }
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
@@ -332,10 +332,10 @@ fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
 
 /// Returns the longest member list that a running member serves on its peer URL. This needs no quorum, so the
 /// list may be stale.
-async fn hearsay(clients: &Clients, incarnations: &[Incarnation]) -> Vec<Listed> {
+async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation]) -> Vec<Listed> {
     let queries =
         incarnations.iter().filter(|member| member.running()).filter_map(|member| clients.get(&member.name));
-    let answers = join_all(queries.map(MemberClient::hearsay)).await;
+    let answers = join_all(queries.map(MemberClient::unconfirmed_members)).await;
     answers.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
 

@@ -168,7 +168,7 @@ pub trait Platform {
     }
     /// Issues certificates to the desired users that exist in etcd. A failure must not block the
     /// reconciliation of members.
-    fn hand_out(&self, store: &Arc<AuthStore>, world: &World);
+    fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World);
     /// Publishes the planner's ruling for commands that cannot observe the cluster themselves. A failure must not
     /// block the reconciliation of members.
     fn publish_ruling(&self, _world: &World, _ruling: &Ruling) -> impl Future<Output = ()> {

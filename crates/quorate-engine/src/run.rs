@@ -65,7 +65,7 @@ pub enum PassError<E> {
 #[derive(Default)]
 pub struct Retries {
     failures: u32,
-    complaint: LastError,
+    last_error: LastError,
 }
 
 impl<P: Platform> Engine<P> {
@@ -93,20 +93,20 @@ impl<P: Platform> Engine<P> {
         retries: &mut Retries,
     ) -> ControlFlow<()> {
         // Boxed, so that the future of an idle cluster does not hold the memory of a pass.
-        let rest = Box::pin(self.take_turn(driver, turn, retries)).await?;
+        let rest = Box::pin(self.run_pass(driver, turn, retries)).await?;
         if began.elapsed() < D::MIN_INTERVAL {
             sleep_until(began + D::MIN_INTERVAL).await;
         }
-        self.rest(rest).await;
+        self.wait(rest).await;
         ControlFlow::Continue(())
     }
 
     /// Runs one pass and reports its result. Returns how long to wait before the next pass.
-    async fn take_turn<D: Driver<P>>(
+    async fn run_pass<D: Driver<P>>(
         &mut self,
         driver: &mut D,
         turn: Turn<D::Guard>,
-        Retries { failures, complaint }: &mut Retries,
+        Retries { failures, last_error: complaint }: &mut Retries,
     ) -> ControlFlow<(), Duration> {
         let result = match turn {
             Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass()).await {

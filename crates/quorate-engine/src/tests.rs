@@ -28,7 +28,7 @@ macro_rules! does_nothing {
 impl Platform for EmptyPlatform {
     type Error = Infallible;
 
-    fn hand_out(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
+    fn distribute_credentials(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
 
     async fn ensure(&self) -> Result<Vec<String>, Infallible> {
         Ok(Vec::new())
@@ -125,7 +125,7 @@ async fn a_lost_leader_ends_the_wait_early() {
     let minute = Duration::from_secs(60);
     let waited = async |engine: &Engine<EmptyPlatform>| {
         let start = Instant::now();
-        engine.rest(minute).await;
+        engine.wait(minute).await;
         start.elapsed()
     };
     engine.settled = true;

@@ -5,7 +5,7 @@ use etcd_client::{PermissionType, RoleRevokePermissionOptions, UserAddOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 use quorate_pki::Password;
-use quorate_plan::auth::{AccessLevel, AuthChange, AuthStore, OWN, Permission};
+use quorate_plan::auth::{AccessLevel, AuthChange, AuthStore, Permission, ROLE_PREFIX};
 
 use super::{Call, MemberClient, client::Result};
 
@@ -71,7 +71,7 @@ impl MemberClient {
             .await?
             .roles()
             .to_vec();
-        roles.retain(|role| role.starts_with(OWN));
+        roles.retain(|role| role.starts_with(ROLE_PREFIX));
         store.roles = stream::iter(roles)
             .map(|role| self.role(role))
             .buffer_unordered(CONCURRENCY)

@@ -81,7 +81,7 @@ pub enum Scope {
 /// The pattern that a row matches against an [`RawError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorPattern {
-    /// etcd's exact message, as [`bare`] returns it.
+    /// etcd's exact message, as [`strip_component`] returns it.
     Says(&'static str),
     /// A prefix of etcd's message.
     Begins(&'static str),
@@ -342,7 +342,7 @@ pub fn classify(call: Call, answer: RawError<'_>) -> &'static Row {
 
 /// Strips the component prefix from an etcd message. etcd 3.5 prefixes the same error with either
 /// `etcdserver: ` or `auth: `.
-pub fn bare(message: &str) -> &str {
+pub fn strip_component(message: &str) -> &str {
     let part = ["etcdserver: ", "auth: "].into_iter().find_map(|part| message.strip_prefix(part));
     part.unwrap_or(message).trim()
 }
@@ -362,8 +362,10 @@ impl Scope {
 impl ErrorPattern {
     fn matches(self, answer: RawError<'_>) -> bool {
         match (self, answer) {
-            (ErrorPattern::Says(text), RawError::Said { message, .. }) => bare(message) == text,
-            (ErrorPattern::Begins(text), RawError::Said { message, .. }) => bare(message).starts_with(text),
+            (ErrorPattern::Says(text), RawError::Said { message, .. }) => strip_component(message) == text,
+            (ErrorPattern::Begins(text), RawError::Said { message, .. }) => {
+                strip_component(message).starts_with(text)
+            }
             (ErrorPattern::Codes(codes), RawError::Said { code, .. }) => codes.contains(&code),
             (ErrorPattern::Otherwise, _)
             | (ErrorPattern::NotSent, RawError::NotSent)
@@ -379,7 +381,7 @@ impl ErrorPattern {
 mod tests {
     use super::*;
 
-    fn said(call: Call, code: i32, message: &str) -> Class {
+    fn classify_status(call: Call, code: i32, message: &str) -> Class {
         classify(call, RawError::Said { code: code.into(), message }).class
     }
 
@@ -416,7 +418,7 @@ mod tests {
             (Call::Remove, 13, "a text of a later version", Ambiguous),
             (Call::Remove, 9, "a text of a later version", Refused),
         ] {
-            assert_eq!(said(call, code, message), class, "{call:?} {code} {message}");
+            assert_eq!(classify_status(call, code, message), class, "{call:?} {code} {message}");
         }
     }
 
@@ -427,7 +429,7 @@ mod tests {
                 assert_eq!(classify(call, answer).class, Ambiguous, "{call:?} {answer:?}");
             }
             for code in [1, 2, 4, 10, 13, 14, 99] {
-                assert_eq!(said(call, code, "unheard of"), Ambiguous, "{call:?} {code}");
+                assert_eq!(classify_status(call, code, "unheard of"), Ambiguous, "{call:?} {code}");
             }
             assert_eq!(classify(call, RawError::NotSent).class, after(500));
         }

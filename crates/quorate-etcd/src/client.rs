@@ -304,7 +304,7 @@ impl MemberClient {
                 let failure = match tokio::time::timeout(call.deadline(), work(connection.clone())).await {
                     Ok(Ok(answer)) => return Ok(answer),
                     Ok(Err(error)) => Failure::of_client(call, member, &error),
-                    Err(_) => Failure::no_answer(call, member),
+                    Err(_) => Failure::timed_out(call, member),
                 };
                 match again.take().filter(|_| failure.needs_login()) {
                     Some(same) if connection.log_in().await => work = same,
@@ -336,6 +336,10 @@ impl MemberClient {
     }
 
     fn incomplete(&self, call: Call) -> Failure {
-        Failure::nonsense(call, &self.inner.endpoint.client_url, "the response is incomplete".into())
+        Failure::unexpected_response(
+            call,
+            &self.inner.endpoint.client_url,
+            "the response is incomplete".into(),
+        )
     }
 }

@@ -5,7 +5,7 @@ use std::error::Error;
 use super::{
     Call,
     causes::chain,
-    class::{Class, RawError, bare, classify},
+    class::{Class, RawError, classify, strip_component},
     http::HttpError,
 };
 
@@ -32,7 +32,7 @@ impl Failure {
     pub fn new(call: Call, member: &str, answer: RawError<'_>, message: String) -> Self {
         let row = classify(call, answer);
         let (code, message) = match answer {
-            RawError::Said { code, message } => (Some(code), bare(message).to_owned()),
+            RawError::Said { code, message } => (Some(code), strip_component(message).to_owned()),
             _ => (None, message),
         };
         Self { call, member: member.to_owned(), class: row.class, code, message, why: row.why }
@@ -49,13 +49,13 @@ impl Failure {
     }
 
     /// Creates the failure for a call that exceeded its deadline.
-    pub(super) fn no_answer(call: Call, member: &str) -> Self {
+    pub(super) fn timed_out(call: Call, member: &str) -> Self {
         let message = format!("no response within {} s", call.deadline().as_secs_f64());
         Self::new(call, member, RawError::NoAnswer, message)
     }
 
     /// Creates the failure for an unexpected response.
-    pub(super) fn nonsense(call: Call, member: &str, message: String) -> Self {
+    pub(super) fn unexpected_response(call: Call, member: &str, message: String) -> Self {
         Self::new(call, member, RawError::Nonsense, message)
     }
 
@@ -63,7 +63,7 @@ impl Failure {
     pub(super) fn of_http(call: Call, url: &str, fault: &HttpError) -> Self {
         let answer = match fault {
             HttpError::NotSent(_) => RawError::NotSent,
-            HttpError::NoAnswer(_) => return Self::no_answer(call, url),
+            HttpError::NoAnswer(_) => return Self::timed_out(call, url),
             HttpError::TooLarge | HttpError::Url(_) => RawError::Nonsense,
             HttpError::Lost(_) => RawError::Lost,
         };
@@ -127,7 +127,7 @@ mod tests {
             ),
             "{text}"
         );
-        let text = Failure::no_answer(Call::Status, "http://a:1").to_string();
+        let text = Failure::timed_out(Call::Status, "http://a:1").to_string();
         assert!(text.contains("no response within 1.5 s"), "{text}");
     }
 }

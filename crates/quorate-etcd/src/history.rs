@@ -62,7 +62,7 @@ impl MemberClient {
         let mut watch = connection.watch.max_decoding_message_size(usize::MAX);
         let options = WatchOptions::new().with_all_keys().with_start_revision(from).with_fragment();
         let result = tokio::time::timeout(Call::Watch.deadline(), watch.watch("", Some(options))).await;
-        let stream = result.map_err(|_| Failure::no_answer(Call::Watch, &member))?.map_err(failed)?;
+        let stream = result.map_err(|_| Failure::timed_out(Call::Watch, &member))?.map_err(failed)?;
         Ok(History { member, stream, last_message: Instant::now(), revision: 0 })
     }
 
@@ -76,13 +76,15 @@ impl MemberClient {
             self.grpc(Call::Get, async move |mut etcd| etcd.kv.get("/", Some(options)).await).await?;
         let header = answer.header().map(|header| (ClusterId(header.cluster_id()), header.revision()));
         let member = &self.inner.endpoint.client_url;
-        header.ok_or_else(|| Failure::nonsense(Call::Get, member, "the response has no header".to_owned()))
+        header.ok_or_else(|| {
+            Failure::unexpected_response(Call::Get, member, "the response has no header".to_owned())
+        })
     }
 
     /// Returns the failure for a member that turns out to belong to the cluster `found` instead of the expected one.
     pub fn other_cluster(&self, found: ClusterId) -> Failure {
         let why = format!("it now belongs to another cluster ({found})");
-        Failure::nonsense(Call::Status, &self.inner.endpoint.client_url, why)
+        Failure::unexpected_response(Call::Status, &self.inner.endpoint.client_url, why)
     }
 }
 
@@ -96,7 +98,7 @@ impl History {
     ///
     /// # Errors
     /// Fails if the connection is broken.
-    pub async fn ask(&mut self) -> Result<()> {
+    pub async fn request_progress(&mut self) -> Result<()> {
         let result = self.stream.request_progress().await;
         result.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))
     }
@@ -109,13 +111,14 @@ impl History {
         loop {
             let silent = self.last_message + Call::Watch.deadline();
             let answer = timeout_at(silent, self.stream.message()).await;
-            let answer = answer.map_err(|_| Failure::no_answer(Call::Watch, &self.member))?;
+            let answer = answer.map_err(|_| Failure::timed_out(Call::Watch, &self.member))?;
             let answer = answer.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
             self.last_message = Instant::now();
             let header = answer.as_ref().and_then(WatchResponse::header);
             self.revision = header.map_or(self.revision, |header| header.revision());
-            let ended =
-                |why: &str| Failure::nonsense(Call::Watch, &self.member, format!("the watch ended: {why}"));
+            let ended = |why: &str| {
+                Failure::unexpected_response(Call::Watch, &self.member, format!("the watch ended: {why}"))
+            };
             match answer {
                 None => return Err(ended("the member is stopping").into()),
                 Some(answer) if answer.compact_revision() > 0 => {

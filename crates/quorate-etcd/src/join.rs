@@ -1,7 +1,7 @@
 //! Calls that inspect and claim an existing cluster for a migration.
 
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
-use quorate_plan::{MemberId, join::CLAIM};
+use quorate_plan::{MemberId, join::CLAIM_KEY};
 
 use super::{Call, MemberClient, client::Result, connection::Connection};
 
@@ -53,11 +53,11 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn claim(&self, own: &str) -> Result<String> {
-        let absent = Compare::version(CLAIM, CompareOp::Equal, 0);
+        let absent = Compare::version(CLAIM_KEY, CompareOp::Equal, 0);
         let txn = Txn::new()
             .when([absent])
-            .and_then([TxnOp::put(CLAIM, own, None)])
-            .or_else([TxnOp::get(CLAIM, None)]);
+            .and_then([TxnOp::put(CLAIM_KEY, own, None)])
+            .or_else([TxnOp::get(CLAIM_KEY, None)]);
         let answer = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
         Ok(match answer.op_responses().first() {
             Some(TxnOpResponse::Get(found)) => {
@@ -72,6 +72,6 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
     pub async fn release_claim(&self) -> Result<()> {
-        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM, None).await).await
+        self.change(Call::Coordinate, async move |mut etcd| etcd.kv.delete(CLAIM_KEY, None).await).await
     }
 }

@@ -24,7 +24,7 @@ impl MemberClient {
         let (found, ..) = self.identity(Call::Get, answer.header())?;
         if found != cluster {
             let member = &self.inner.endpoint.client_url;
-            return Err(Failure::nonsense(
+            return Err(Failure::unexpected_response(
                 Call::Get,
                 member,
                 format!("the member belongs to another cluster (ID {found})"),

@@ -15,6 +15,7 @@ mod call;
 mod causes;
 pub mod class;
 mod client;
+mod compat;
 mod connection;
 mod credentials;
 mod failure;

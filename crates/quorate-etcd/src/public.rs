@@ -17,7 +17,7 @@ impl MemberClient {
     ///
     /// # Errors
     /// Fails if the peer URL does not return a member list.
-    pub async fn hearsay(&self) -> Result<Vec<Listed>> {
+    pub async fn unconfirmed_members(&self) -> Result<Vec<Listed>> {
         let read = |reply: &Reply| match (reply.status, PeerMember::list(&reply.body)) {
             (200, Ok(list)) => Ok(list.into_iter().map(Listed::from).collect()),
             (200, Err(error)) => Err(error.to_string()),
@@ -231,7 +231,7 @@ impl MemberClient {
         self.observed(call, async {
             let result = self.inner.http.get_as(side, &url, call.deadline()).await;
             let reply = result.map_err(|fault| Failure::of_http(call, &url, &fault))?;
-            read(&reply).map_err(|why| Failure::nonsense(call, &url, why))
+            read(&reply).map_err(|why| Failure::unexpected_response(call, &url, why))
         })
         .await
     }

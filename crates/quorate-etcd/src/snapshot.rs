@@ -91,7 +91,7 @@ impl Snapshot {
         let failed = |error| Failure::of_client(Call::Snapshot, client_url, &error);
         let mut connection = Connection::logged_in(client_url, credentials).await.map_err(failed)?;
         let result = tokio::time::timeout(Call::Snapshot.deadline(), connection.maintenance.snapshot()).await;
-        let stream = result.map_err(|_| Failure::no_answer(Call::Snapshot, client_url))?.map_err(failed)?;
+        let stream = result.map_err(|_| Failure::timed_out(Call::Snapshot, client_url))?.map_err(failed)?;
         let (member, sum) = (client_url.to_owned(), Checksum::default());
         let mut snapshot = Self { member, stream, first: None, size: 0, sum };
         snapshot.first = snapshot.receive().await?;
@@ -135,7 +135,7 @@ impl Snapshot {
     async fn receive(&mut self) -> Result<Option<SnapshotResponse>, Failure> {
         // The deadline applies to each chunk.
         let received = tokio::time::timeout(Call::Snapshot.deadline(), self.stream.message()).await;
-        let received = received.map_err(|_| Failure::no_answer(Call::Snapshot, &self.member))?;
+        let received = received.map_err(|_| Failure::timed_out(Call::Snapshot, &self.member))?;
         received.map_err(|error| Failure::of_client(Call::Snapshot, &self.member, &error))
     }
 }
@@ -202,7 +202,7 @@ async fn write(client_url: &str, credentials: &Credentials, path: &Path) -> Resu
     }
     let mut file = private(path).map_err(write_failed)?;
     let mut snapshot = Snapshot::begin(client_url, credentials).await?;
-    check_room(path.parent().unwrap_or(path), snapshot.size())?;
+    check_free_space(path.parent().unwrap_or(path), snapshot.size())?;
     while let Some(part) = snapshot.part().await? {
         file.write_all(part.blob()).map_err(write_failed)?;
     }
@@ -227,7 +227,7 @@ pub fn private(path: &Path) -> io::Result<File> {
 ///
 /// # Errors
 /// Returns [`SnapshotError::NoRoom`] if there is not enough space.
-pub fn check_room(dir: &Path, needed: u64) -> Result<(), SnapshotError> {
+pub fn check_free_space(dir: &Path, needed: u64) -> Result<(), SnapshotError> {
     let Ok(stat) = rustix::fs::statvfs(dir) else { return Ok(()) };
     let free = stat.f_bavail.saturating_mul(stat.f_frsize);
     if free >= needed.saturating_mul(2) {

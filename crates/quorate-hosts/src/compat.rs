@@ -1,5 +1,6 @@
 //! Released methods that only the library still needs.
 
+mod renamed;
 mod restore;
 
 use std::time::Duration;

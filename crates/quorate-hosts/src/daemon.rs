@@ -68,7 +68,7 @@ pub async fn run(
     show: &mut dyn FnMut(Update<'_>),
 ) -> Result<(), DaemonError> {
     let (folder, recording, check) =
-        (platform.folder().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
+        (platform.dir().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
     let published = files::read_yaml(&folder.status()).ok().flatten();
     let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
     let backups = Backups::new(&folder, &folder, &recording, &check);
@@ -98,7 +98,7 @@ pub async fn run(
 }
 
 async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
-    files::remove(&engine.platform().folder().down_request())?;
+    files::remove(&engine.platform().dir().down_request())?;
     let (world, generation) = engine.observe().await?;
     let stopped =
         Decision::Wait { operation: None, reason: "`quorate up` was stopped".into(), again: RETRY_INTERVAL };
@@ -121,7 +121,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
     type Guard = PassGuard;
 
     async fn begin(&mut self, engine: &Engine<ProcessPlatform>) -> Turn<PassGuard> {
-        match self.lock.keep(engine.platform().folder()) {
+        match self.lock.keep(engine.platform().dir()) {
             Ok(()) => Turn::Run(self.health.pass("the cluster")),
             Err(LockError::Held { .. }) => Turn::Stop,
             // Keep the members running: their open files are the only remaining copy of the data.
@@ -140,7 +140,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 
     /// Deletes the outdated status, which frees space if the disk is full.
     fn unpublished(&mut self, platform: &ProcessPlatform, _: ProcessError) -> bool {
-        let _ = files::remove(&platform.folder().status());
+        let _ = files::remove(&platform.dir().status());
         true
     }
 
@@ -149,7 +149,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
             self.health.stage(Stage::Synced);
             let available = status.holds(ConditionType::Available);
             if available && !self.available {
-                info!("the cluster is ready: {}", etcdctl(status, platform.folder()));
+                info!("the cluster is ready: {}", etcdctl(status, platform.dir()));
             }
             self.available = available;
             policy::notify(&self.serves, status);
@@ -159,7 +159,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
             self.serves.send_if_modified(|generation| has_changed && generation.is_some());
         }
         (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status)));
-        if platform.folder().down_request().exists() {
+        if platform.dir().down_request().exists() {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())

@@ -41,7 +41,7 @@ impl Access {
     ///
     /// # Errors
     /// Returns an error if a directory does not exist, a file cannot be read, or the spec names a Secret.
-    pub fn from_folders(spec: &JoinSpec) -> Result<Self, JoinError> {
+    pub fn from_dirs(spec: &JoinSpec) -> Result<Self, JoinError> {
         Self::read(spec, "spec.bootstrap.join")
     }
 

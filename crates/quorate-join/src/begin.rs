@@ -13,7 +13,7 @@ use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     EtcdVersion, Side, Sides,
     auth::{ADMIN, AuthChange, ROOT},
-    join::{CLAIM, Join, JoinPhase},
+    join::{CLAIM_KEY, Join, JoinPhase},
     maintenance::quota,
     status::amount,
 };
@@ -95,8 +95,9 @@ impl Joiner<'_> {
         let size = old.reports().map(|report| report.db_size).max().unwrap_or_default();
         let quota = quota(&self.spec.etcd.clone().unwrap_or_default().0);
         let count = i64::try_from(old.members.len()).unwrap_or(i64::MAX);
-        let given =
-            Sides::each(|side| *old.tls.get(side) && Tls::given(self.spec.tls.as_ref(), side).is_some());
+        let given = Sides::each(|side| {
+            *old.tls.get(side) && Tls::external_source(self.spec.tls.as_ref(), side).is_some()
+        });
         let checks = [
             (
                 self.spec.size < count - 1,
@@ -236,6 +237,6 @@ impl Joiner<'_> {
 fn already_claimed(claim: &str) -> String {
     format!(
         "another Quorate cluster is migrating the source cluster ({claim:?}); if that Quorate cluster no \
-         longer exists, run `etcdctl del {CLAIM}`"
+         longer exists, run `etcdctl del {CLAIM_KEY}`"
     )
 }

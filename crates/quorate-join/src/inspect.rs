@@ -7,7 +7,7 @@ use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http};
 use quorate_plan::{
     ClusterId, EtcdVersion, Listed, MemberId, Report, Scheme, Side, Sides,
     auth::AuthStore,
-    join::{CLAIM, LEADER},
+    join::{CLAIM_KEY, LEADER},
 };
 
 use super::{Access, JoinError};
@@ -111,8 +111,10 @@ impl Inspection {
         let anonymous = Http::with(Credentials { client: access.anonymous(), ..Credentials::default() });
         let takes_strangers =
             MemberClient::new(Endpoint::at(url), anonymous, None).cluster_version().await.is_ok();
-        let claim =
-            client.key(cluster_id, CLAIM).await?.map(|key| String::from_utf8_lossy(&key.value).into_owned());
+        let claim = client
+            .key(cluster_id, CLAIM_KEY)
+            .await?
+            .map(|key| String::from_utf8_lossy(&key.value).into_owned());
         Ok(Self { cluster_id, client, members, tls, takes_strangers, auth, claim, obstacles })
     }
 
@@ -206,7 +208,7 @@ async fn check_connectivity(Inspected { listed, answer }: &Inspected, signed: &H
     // A missing CA is reported once for the cluster, not again for each member.
     let peers = Scheme::of(&endpoint.peer_url) == Scheme::Http || signed.credentials().peer.is_some();
     let client = MemberClient::new(endpoint, signed.clone(), None);
-    let (as_peer, as_client) = tokio::join!(client.hearsay(), client.cluster_version());
+    let (as_peer, as_client) = tokio::join!(client.unconfirmed_members(), client.cluster_version());
     let failure = as_peer
         .err()
         .filter(|_| peers)

@@ -13,6 +13,7 @@
 
 mod access;
 mod begin;
+mod compat;
 mod inspect;
 
 pub use access::{Access, authority_files};

@@ -67,7 +67,7 @@ pub async fn sample_writes(
                 Ok(Ok(WatchEvent::UpToDate)) => {}
                 Ok(Err(HistoryError::Etcd(failure))) => return Err(failure),
                 Ok(Err(HistoryError::Compacted(revision))) => return Ok(Err(KeysError::Compacted(revision))),
-                Err(_) => history.ask().await?,
+                Err(_) => history.request_progress().await?,
             }
         }
         Ok(Ok(tally))

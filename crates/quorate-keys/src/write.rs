@@ -58,7 +58,7 @@ async fn apply_batch(members: &Members, batch: &[GuardedChange]) -> Result<Vec<W
         match (outcome, part) {
             (Written::Done, _) => outcomes.extend(part.iter().map(|_| Written::Done)),
             // The other writer may have been an earlier attempt whose response was lost.
-            (Written::Changed, [write]) if holds(members, &write.change).await? => {
+            (Written::Changed, [write]) if is_applied(members, &write.change).await? => {
                 outcomes.push(Written::Done)
             }
             (_, [_]) => outcomes.push(outcome),
@@ -72,7 +72,7 @@ async fn apply_batch(members: &Members, batch: &[GuardedChange]) -> Result<Vec<W
 }
 
 /// Returns whether a key is as a change would leave it.
-async fn holds(members: &Members, Change { key, value, lease }: &Change) -> Result<bool, KeysError> {
+async fn is_applied(members: &Members, Change { key, value, lease }: &Change) -> Result<bool, KeysError> {
     let (_, page) = members.page(&KeyRange::of_key(key), 0, 1).await?;
     let found = page.entries.first().map(|entry| (&entry.value, entry.lease));
     Ok(found == value.as_ref().map(|value| (value, *lease)))

@@ -1,5 +1,7 @@
 //! Released methods that only the library still needs.
 
+mod renamed;
+
 use std::{sync::Arc, time::Duration};
 
 use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdMember, EtcdUserStatus, Tls};

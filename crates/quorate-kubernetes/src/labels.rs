@@ -90,7 +90,7 @@ pub const APP_INSTANCE: &str = "app.kubernetes.io/instance";
 /// The recommended Kubernetes label for the managing tool.
 pub const APP_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// The labels that are reserved for the operator and cannot be overridden.
-pub const OWN: [&str; 6] = [CLUSTER, CLUSTER_UID, MEMBER, APP_NAME, APP_INSTANCE, APP_MANAGED_BY];
+pub const RESERVED: [&str; 6] = [CLUSTER, CLUSTER_UID, MEMBER, APP_NAME, APP_INSTANCE, APP_MANAGED_BY];
 /// The etcd container in a member's Pod.
 pub const CONTAINER: &str = "etcd";
 /// The main container of a backup or recorder Pod.
@@ -141,7 +141,7 @@ pub fn issued_client_secret(cluster: &str) -> String {
 
 /// Annotation on an EtcdMember: its volume is the only one left of its cluster, so the member drops the other
 /// members from the membership when it starts.
-pub const ALONE: &str = "quorate.dev/alone";
+pub const SOLE_VOLUME: &str = "quorate.dev/alone";
 
 /// The labels that Velero sets on every object that it restores.
 pub(crate) const VELERO: [&str; 2] = ["velero.io/backup-name", "velero.io/restore-name"];

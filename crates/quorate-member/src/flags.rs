@@ -89,7 +89,7 @@ const LOG_ROTATION: &str = r#"{"maxsize":16,"maxage":0,"maxbackups":2,"localtime
 pub fn render(launch: &Launch<'_>) -> Vec<String> {
     let check = launch.initial_check && launch.options.initial_corruption_check != Some(false);
     let options = EtcdOptions { initial_corruption_check: check.then_some(true), ..launch.options.clone() };
-    let mut flags = own(launch);
+    let mut flags = managed_flags(launch);
     for option in OPTIONS {
         if let (Some(name), Some(value)) = (option.flag_of(launch.version.minor()), (option.value)(&options))
         {
@@ -118,7 +118,7 @@ fn flag(name: &str, value: impl std::fmt::Display) -> String {
 }
 
 /// Returns the flags that Quorate manages: identity, addresses, TLS, bootstrap settings and logging.
-fn own(launch: &Launch<'_>) -> Vec<String> {
+fn managed_flags(launch: &Launch<'_>) -> Vec<String> {
     let Launch { name, admission, addresses, data_dir, log_file, first_start, .. } = launch;
     // `new` on an emptied data directory can silently split the cluster, so only the first start uses it.
     let state = match admission.state {

@@ -17,7 +17,11 @@ const CLIENT_PORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns whether a joining member needs a restart, because it has caught up but does not respond at
 /// `client_url`. Returns `None` while that is not known yet.
-pub async fn is_unheard(word: EtcdReadiness, http: impl FnOnce() -> Http, client_url: &str) -> Option<bool> {
+pub async fn is_unresponsive(
+    word: EtcdReadiness,
+    http: impl FnOnce() -> Http,
+    client_url: &str,
+) -> Option<bool> {
     if matches!(word, EtcdReadiness::No | EtcdReadiness::Silent) {
         return None;
     }
@@ -39,8 +43,8 @@ mod tests {
     async fn a_silent_client_port_is_checked_again_until_the_member_reports_as_a_learner() {
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", port.local_addr().unwrap());
-        assert_eq!(is_unheard(EtcdReadiness::No, Http::new, &url).await, None);
-        assert_eq!(is_unheard(EtcdReadiness::Serves, Http::new, &url).await, None);
-        assert_eq!(is_unheard(EtcdReadiness::Learns, Http::new, &url).await, Some(true));
+        assert_eq!(is_unresponsive(EtcdReadiness::No, Http::new, &url).await, None);
+        assert_eq!(is_unresponsive(EtcdReadiness::Serves, Http::new, &url).await, None);
+        assert_eq!(is_unresponsive(EtcdReadiness::Learns, Http::new, &url).await, Some(true));
     }
 }

@@ -12,6 +12,7 @@
 //! ```
 
 pub mod binary;
+mod compat;
 mod data;
 mod flags;
 pub mod guard;
@@ -23,7 +24,7 @@ mod versioned_flags;
 
 pub use data::{Closing, data_minor, data_present, has_log};
 pub use flags::{Addresses, CertificateFiles, Launch, render};
-pub use joining::is_unheard;
+pub use joining::is_unresponsive;
 pub use readyz::EtcdReadiness;
 pub use snapshots::Snapshots;
-pub use versioned_flags::{judged_flags, unfit, unknown_flag};
+pub use versioned_flags::{checked_flags, incompatibilities, unknown_flag};

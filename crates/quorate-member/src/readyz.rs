@@ -19,7 +19,7 @@ pub enum EtcdReadiness {
 
 impl EtcdReadiness {
     /// Queries the URL `readyz` once, with the timeout `within`.
-    pub async fn asked(http: &Http, readyz: &str, within: Duration) -> Self {
+    pub async fn probe(http: &Http, readyz: &str, within: Duration) -> Self {
         match http.get(readyz, within).await {
             Ok(reply) => Self::of(reply.status, &String::from_utf8_lossy(&reply.body)),
             Err(_) => Self::Silent,

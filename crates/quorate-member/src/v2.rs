@@ -9,7 +9,7 @@ use std::{
 
 use quorate_plan::{
     EtcdOptions, EtcdVersion,
-    evidence::{V2_DATA, shorten, telling_line},
+    evidence::{V2_DATA, exit_cause, shorten},
     version::Minor,
 };
 use quorate_util::{
@@ -76,7 +76,7 @@ impl Precheck {
 /// Fails if `etcdutl` is not that of etcd 3.5, or if the data is unreadable.
 pub async fn check(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Data, V2Error> {
     let found = check_copy(etcdutl, data, scratch).await;
-    files::remove_folder(scratch)?;
+    files::remove_dir(scratch)?;
     found
 }
 
@@ -84,7 +84,7 @@ pub async fn check(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Data
 /// running defragmentation. It therefore gets a copy of the raft snapshots, which do not include the database.
 async fn check_copy(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Data, V2Error> {
     let (snapshots, copies) = (data.join("member/snap"), scratch.join("member/snap"));
-    files::make_empty(&copies)?;
+    files::create_empty_dir(&copies)?;
     for name in files::names(&snapshots)? {
         let path = snapshots.join(&name);
         if path.extension().is_some_and(|extension| extension == "snap") {
@@ -105,6 +105,6 @@ async fn check_copy(etcdutl: &Path, data: &Path, scratch: &Path) -> Result<V2Dat
     match verdict {
         Some(line) => Ok(V2Data { keys: line.contains("v2store"), requests: line.contains("WAL") }),
         None if output.status.success() => Ok(V2Data { keys: false, requests: false }),
-        None => Err(V2Error::Failed(shorten(telling_line(&errors).unwrap_or("etcdutl printed nothing")))),
+        None => Err(V2Error::Failed(shorten(exit_cause(&errors).unwrap_or("etcdutl printed nothing")))),
     }
 }

@@ -12,7 +12,7 @@ struct VersionedFlag {
     /// The newest version that supports the flag.
     to: Minor,
     /// The replacement in other versions, or an empty string if there is none.
-    instead: &'static str,
+    replacement: &'static str,
 }
 
 use Minor::{V3_5, V3_6, V3_7};
@@ -24,17 +24,17 @@ const fn renamed(old_name: &'static str, new_name: &'static str) -> [VersionedFl
 
 /// A flag of 3.5 and 3.6 that 3.7 removed.
 const fn old(flag: &'static str, instead: &'static str) -> VersionedFlag {
-    VersionedFlag { flag, from: V3_5, to: V3_6, instead }
+    VersionedFlag { flag, from: V3_5, to: V3_6, replacement: instead }
 }
 
 /// A flag that 3.6 introduced.
 const fn new(flag: &'static str, instead: &'static str) -> VersionedFlag {
-    VersionedFlag { flag, from: V3_6, to: V3_7, instead }
+    VersionedFlag { flag, from: V3_6, to: V3_7, replacement: instead }
 }
 
 /// A flag that only one version supports.
 const fn only(flag: &'static str, minor: Minor, instead: &'static str) -> VersionedFlag {
-    VersionedFlag { flag, from: minor, to: minor, instead }
+    VersionedFlag { flag, from: minor, to: minor, replacement: instead }
 }
 
 const TABLE: &[&[VersionedFlag]] = &[
@@ -87,10 +87,10 @@ const TABLE: &[&[VersionedFlag]] = &[
 /// Only flags that changed between 3.5 and 3.7 are checked, so a typo is not detected.
 pub fn unknown_flag(flag: &str, version: EtcdVersion) -> Option<String> {
     let minor = version.minor();
-    let spelling = find(flag).filter(|spelling| !spelling.known_to(minor))?;
+    let spelling = find(flag).filter(|spelling| !spelling.is_supported_by(minor))?;
     // This version may not support the replacement either.
-    let other = find(spelling.instead).is_none_or(|spelling| spelling.known_to(minor));
-    Some(match spelling.instead {
+    let other = find(spelling.replacement).is_none_or(|spelling| spelling.is_supported_by(minor));
+    Some(match spelling.replacement {
         instead if other && !instead.is_empty() => {
             format!("etcd {minor} does not support --{flag}: use {instead}")
         }
@@ -100,7 +100,7 @@ pub fn unknown_flag(flag: &str, version: EtcdVersion) -> Option<String> {
 
 /// Returns the known problems with a spec's version and extra flags that would keep members from serving.
 /// Each message starts with the name of the field.
-pub fn unfit(options: &EtcdOptions, version: EtcdVersion) -> Vec<String> {
+pub fn incompatibilities(options: &EtcdOptions, version: EtcdVersion) -> Vec<String> {
     let flags = options.extra_args.keys().filter_map(|flag| unknown_flag(flag, version));
     let flags = flags.map(|why| format!("spec.etcd.extraArgs: {why}; etcd cannot start with this flag"));
     let version = version.never_ready().map(|why| format!("spec.version: {why}"));
@@ -108,7 +108,7 @@ pub fn unfit(options: &EtcdOptions, version: EtcdVersion) -> Vec<String> {
 }
 
 /// Returns every flag that [`unknown_flag`] checks, without the leading dashes.
-pub fn judged_flags() -> impl Iterator<Item = &'static str> {
+pub fn checked_flags() -> impl Iterator<Item = &'static str> {
     TABLE.iter().copied().flatten().map(|spelling| spelling.flag)
 }
 
@@ -117,7 +117,7 @@ fn find(flag: &str) -> Option<&'static VersionedFlag> {
 }
 
 impl VersionedFlag {
-    fn known_to(&self, minor: Minor) -> bool {
+    fn is_supported_by(&self, minor: Minor) -> bool {
         (self.from..=self.to).contains(&minor)
     }
 }
@@ -154,7 +154,8 @@ mod tests {
     #[test]
     fn each_problem_names_its_field() {
         let mut options = EtcdOptions::default();
-        let message = |options: &EtcdOptions, version: &str| unfit(options, version.parse().unwrap());
+        let message =
+            |options: &EtcdOptions, version: &str| incompatibilities(options, version.parse().unwrap());
         assert!(message(&options, "3.5.11").is_empty());
         options.extra_args.insert("max-learners".into(), "2".into());
         let both = message(&options, "3.5.10");
@@ -169,7 +170,7 @@ mod tests {
 
     #[test]
     fn the_table_has_no_duplicate_or_reserved_flags() {
-        let mut flags: Vec<_> = judged_flags().collect();
+        let mut flags: Vec<_> = checked_flags().collect();
         flags.sort_unstable();
         assert!(flags.windows(2).all(|pair| pair[0] != pair[1]));
         assert!(flags.iter().all(|flag| quorate_plan::options::refused_flag(flag).is_none()));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use quorate_plan::certificates::{LeafFacts, StoredCertificate};
 
-use super::{Authorities, Authority, Certificate, Issued, PkiError, SecretKey, kept, read};
+use super::{Authorities, Authority, Certificate, Issued, PkiError, SecretKey, read, stored_certificate};
 
 /// The parsed content of an externally managed TLS Secret.
 #[derive(Debug, Default)]
@@ -124,7 +124,7 @@ fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), Strin
 }
 
 fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
-    let facts = match kept(Some((&pair.certificate, &pair.key)), trusted) {
+    let facts = match stored_certificate(Some((&pair.certificate, &pair.key)), trusted) {
         StoredCertificate::Leaf(facts) => facts,
         StoredCertificate::Unreadable { why } => return Err(format!("tls.crt is unusable: {why}")),
         StoredCertificate::Missing => return Err("tls.crt is missing".into()),

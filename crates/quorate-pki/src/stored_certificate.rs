@@ -10,7 +10,10 @@ use super::{Authority, Certificate, Request, SecretKey, bundle};
 
 /// Classifies a stored certificate and key as missing, unreadable or usable. The issuer is looked up in
 /// `authorities`.
-pub fn kept(pair: Option<(&str, &SecretKey)>, authorities: &[Certificate]) -> StoredCertificate {
+pub fn stored_certificate(
+    pair: Option<(&str, &SecretKey)>,
+    authorities: &[Certificate],
+) -> StoredCertificate {
     let Some((certificate, key)) = pair else { return StoredCertificate::Missing };
     let facts = match Certificate::read(certificate) {
         Ok(facts) => facts,
@@ -62,7 +65,11 @@ fn issuer<'a>(pem: &str, leaf: &Certificate, authorities: &'a [Certificate]) -> 
 
 impl From<&Certificate> for certificates::Authority {
     fn from(authority: &Certificate) -> Self {
-        Self { id: authority.id.clone(), since: certificates::made(authority.since), until: authority.until }
+        Self {
+            id: authority.id.clone(),
+            since: certificates::issued_at(authority.since),
+            until: authority.until,
+        }
     }
 }
 
@@ -80,7 +87,7 @@ mod tests {
         let request = Request { common_name: "demo-a".into(), names: names.to_vec() };
         let leaf = new.issue(&request, now, YEAR).unwrap();
         let stale = old.issue(&request, now, YEAR).unwrap();
-        let message = |pair, known| new.renews(&kept(pair, known), &request, now);
+        let message = |pair, known| new.renews(&stored_certificate(pair, known), &request, now);
         assert_eq!(message(Some((leaf.certificate.as_str(), &leaf.key)), &known), None);
         let due = |pair, known, expected: &str| {
             let reason = message(pair, known).unwrap();

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{Authorities, Certificate, Password, PkiError, Request, SecretKey, kept};
+use super::{Authorities, Certificate, Password, PkiError, Request, SecretKey, stored_certificate};
 
 /// The names of a user's connection files.
 pub const USER_FILES: [&str; 6] = ["ca.crt", "tls.crt", "tls.key", "endpoints", "username", "password"];
@@ -86,7 +86,7 @@ impl Authorities {
         files
             .extend(Some(self.bundle()).filter(|bundle| !bundle.is_empty()).map(|bundle| ("ca.crt", bundle)));
         if let Some(issuer) = self.issuer() {
-            let kept = kept(Some((certificate, &SecretKey::new(key))), &self.certificates());
+            let kept = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.certificates());
             let request =
                 Request { common_name: if user.logs_in { "" } else { user.name }.into(), names: Vec::new() };
             if issuer.renews(&kept, &request, now).is_some()

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// How long a member may take to start before replacing it is suggested.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// What an administrator can do about a wait.
 enum Remedy<'a> {
@@ -81,10 +81,10 @@ fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
     // Outside Kubernetes, a failed start is retried and gets a new time at each attempt.
     let retried = view.world.platform != PlatformKind::Kubernetes && member.admission.is_some();
     match member.process {
-        Process::Running { since: at } => elapsed(at, view.now) >= PATIENCE,
+        Process::Running { since: at } => elapsed(at, view.now) >= START_GRACE_PERIOD,
         Process::Blocked { .. } if member.blocker == Some(Blocker::Manual) => false,
-        Process::Blocked { at, .. } => retried || elapsed(at, view.now) >= PATIENCE,
-        Process::Exited { .. } => member.keeps_ending().is_some(),
+        Process::Blocked { at, .. } => retried || elapsed(at, view.now) >= START_GRACE_PERIOD,
+        Process::Exited { .. } => member.crash_loop_log().is_some(),
         Process::NotStarted => false,
     }
 }

@@ -23,7 +23,7 @@ pub const ADMIN: &str = "quorate-admin";
 /// The length of the longest password that etcd accepts, in bytes. The limit is that of bcrypt.
 pub const MAX_PASSWORD_BYTES: usize = 72;
 /// The name prefix of all roles that Quorate creates.
-pub const OWN: &str = "quorate:";
+pub const ROLE_PREFIX: &str = "quorate:";
 /// The name prefix of the empty role that records when access was revoked.
 pub(super) const REVOKED: &str = "quorate::revoked:";
 /// The prefix of the key in a password mark.
@@ -164,7 +164,7 @@ pub enum UserState {
 
 /// Returns the name of the role that Quorate creates for a user.
 pub(super) fn role_of(user: &str) -> String {
-    format!("{OWN}{user}")
+    format!("{ROLE_PREFIX}{user}")
 }
 
 /// Returns the password marks among a user's permissions.

@@ -160,7 +160,7 @@ pub struct LeafFacts {
 impl LeafFacts {
     /// Returns when the certificate is due for renewal.
     pub fn renewal(&self) -> Timestamp {
-        renewal(made(self.not_before), self.not_after)
+        renewal(issued_at(self.not_before), self.not_after)
     }
 
     /// Returns the summary of this certificate that the planner uses.
@@ -168,7 +168,7 @@ impl LeafFacts {
         Leaf {
             holder: holder.to_owned(),
             issuer: self.issuer.clone(),
-            since: made(self.not_before),
+            since: issued_at(self.not_before),
             until: self.not_after,
         }
     }
@@ -222,7 +222,7 @@ pub fn renewal(since: Timestamp, until: Timestamp) -> Timestamp {
 }
 
 /// Returns when Quorate issued a certificate, given the backdated start of its validity.
-pub fn made(not_before: Timestamp) -> Timestamp {
+pub fn issued_at(not_before: Timestamp) -> Timestamp {
     not_before.checked_add(BACKDATED).unwrap_or(not_before)
 }
 

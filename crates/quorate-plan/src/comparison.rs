@@ -20,7 +20,7 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let Membership::Known(list) = &world.membership else { return None };
     let view = View::new(world, list, now);
     let voters: BTreeSet<_> =
-        view.own_voters().filter(|seat| !seat.awaits_verdict(world)).map(|seat| seat.listed.id).collect();
+        view.managed_voters().filter(|seat| !seat.awaits_verdict(world)).map(|seat| seat.listed.id).collect();
     let last = world.divergence.as_ref();
     // A migration changes the voters several times in a row, and hashing a large database would delay each
     // change by seconds.
@@ -45,10 +45,11 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
 }
 
 /// Returns the time of the last comparison, if all current voters took part in it and their hashes matched.
-pub fn agreed(world: &World) -> Option<Timestamp> {
+pub fn last_match(world: &World) -> Option<Timestamp> {
     let Membership::Known(list) = &world.membership else { return None };
     let last = world.divergence.as_ref().filter(|last| last.outcome == Outcome::Agree)?;
-    let all = View::new(world, list, last.at).own_voters().all(|seat| last.voters.contains(&seat.listed.id));
+    let all =
+        View::new(world, list, last.at).managed_voters().all(|seat| last.voters.contains(&seat.listed.id));
     all.then_some(last.at)
 }
 

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(600);
 /// Returns whether a member should be defragmented, either routinely or to clear the NOSPACE alarm.
 pub fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
     member.report.as_ref().is_some_and(|report| {
-        is_fragmented(world, member, report, now) || may_make_space(world, member, report, now)
+        is_fragmented(world, member, report, now) || may_reclaim_space(world, member, report, now)
     })
 }
 
@@ -34,7 +34,12 @@ pub(crate) fn is_fragmented(world: &World, member: &Incarnation, report: &Report
 }
 
 /// Returns whether defragmenting a member may help to clear the NOSPACE alarm.
-pub(crate) fn may_make_space(world: &World, member: &Incarnation, report: &Report, now: Timestamp) -> bool {
+pub(crate) fn may_reclaim_space(
+    world: &World,
+    member: &Incarnation,
+    report: &Report,
+    now: Timestamp,
+) -> bool {
     let may_help = match world.findings.defragmented.get(&member.name) {
         // etcd counts pages as free only after a later write, and writes are blocked, so defragment regardless.
         None => true,

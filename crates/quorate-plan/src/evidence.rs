@@ -31,18 +31,18 @@ pub fn of_corruption(log: &str) -> Option<String> {
 
 /// Returns whether etcd's initial corruption check found a peer with different data. The check cannot tell
 /// which member is correct.
-pub fn of_a_difference(log: &str) -> bool {
+pub fn reports_divergence(log: &str) -> bool {
     log.contains("found data inconsistency with peers")
 }
 
 /// Returns whether the log reports a full disk.
-pub fn of_a_full_disk(log: &str) -> bool {
+pub fn reports_full_disk(log: &str) -> bool {
     log.contains("no space left on device")
 }
 
 /// Returns whether etcd 3.6 exited because of v2 data.
 pub(crate) fn of_v2_data(log: &str) -> bool {
-    match alarming_line(log) {
+    match fatal_line(log) {
         Some(line) => {
             line.contains("disallowed v2 WAL") || line.contains("disallowed custom content in v2store")
         }
@@ -53,23 +53,23 @@ pub(crate) fn of_v2_data(log: &str) -> bool {
 
 /// Returns the log line that best explains an exit: the last panic, fatal error or usage error, or else the
 /// last line. If etcd 3.6 rejected v2 data, returns the cause and the remedy instead.
-pub fn telling_line(log: &str) -> Option<&str> {
+pub fn exit_cause(log: &str) -> Option<&str> {
     if of_v2_data(log) { Some(V2_DATA) } else { last_relevant_line(log) }
 }
 
-fn alarming_line(log: &str) -> Option<&str> {
-    const ALARMING: [&str; 4] =
+fn fatal_line(log: &str) -> Option<&str> {
+    const FATAL_MARKERS: [&str; 4] =
         ["panic: ", "\"level\":\"panic\"", "\"level\":\"fatal\"", "flag provided but not defined"];
     // Go prints the original panic first, and indents the panics that were raised while handling it.
     let mut lines = log.lines().rev().filter(|line| !line.starts_with("\tpanic: "));
-    lines.find(|line| ALARMING.iter().any(|text| line.contains(text)))
+    lines.find(|line| FATAL_MARKERS.iter().any(|text| line.contains(text)))
 }
 
 fn last_relevant_line(log: &str) -> Option<&str> {
-    alarming_line(log).or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
+    fatal_line(log).or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
 }
 
-/// Returns up to two log lines before the [`telling_line`], as context.
+/// Returns up to two log lines before the [`exit_cause`], as context.
 pub fn lines_before(log: &str) -> Vec<&str> {
     let Some(telling) = last_relevant_line(log) else { return Vec::new() };
     let lines: Vec<_> = log.lines().filter(|line| !line.trim().is_empty()).collect();
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn the_preceding_lines_are_returned_in_order() {
         let log = "first\nsecond\n\nthird\npanic: no\nafter\n";
-        assert_eq!(telling_line(log), Some("panic: no"));
+        assert_eq!(exit_cause(log), Some("panic: no"));
         assert_eq!(lines_before(log), ["second", "third"]);
         assert!(lines_before("panic: no").is_empty() && lines_before("").is_empty());
     }
@@ -130,15 +130,15 @@ mod tests {
     fn the_fatal_line_is_found_despite_later_output() {
         let log =
             "{\"level\":\"info\"}\n{\"level\":\"fatal\",\"msg\":\"discovery failed\"}\n\tmain.go:31\n\n";
-        assert_eq!(telling_line(log), Some("{\"level\":\"fatal\",\"msg\":\"discovery failed\"}"));
-        assert_eq!(telling_line("a\nb\n"), Some("b"));
-        assert_eq!(telling_line("\n"), None);
+        assert_eq!(exit_cause(log), Some("{\"level\":\"fatal\",\"msg\":\"discovery failed\"}"));
+        assert_eq!(exit_cause("a\nb\n"), Some("b"));
+        assert_eq!(exit_cause("\n"), None);
     }
 
     #[test]
     fn the_original_panic_is_preferred() {
         let log = "panic: cause [recovered]\n\tpanic: execute job failed\n";
-        assert_eq!(telling_line(log), Some("panic: cause [recovered]"));
+        assert_eq!(exit_cause(log), Some("panic: cause [recovered]"));
     }
 
     #[test]
@@ -148,9 +148,9 @@ mod tests {
             r#"{"level":"fatal","msg":"discovery failed","error":"detected disallowed custom content in v2store for stage"}"#,
             "go.etcd.io/etcd/server/v3/etcdserver.v2ToV3Request(_, _)\n\tschedule/schedule.go:101 +0x16f",
         ] {
-            assert_eq!(telling_line(log).map(shorten).as_deref(), Some(V2_DATA), "{log}");
+            assert_eq!(exit_cause(log).map(shorten).as_deref(), Some(V2_DATA), "{log}");
             assert_eq!(of_corruption(log), None);
-            assert_eq!(telling_line(&format!("{log}\npanic: a later run")), Some("panic: a later run"));
+            assert_eq!(exit_cause(&format!("{log}\npanic: a later run")), Some("panic: a later run"));
         }
     }
 

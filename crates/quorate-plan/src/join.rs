@@ -17,7 +17,7 @@ use super::{
 };
 
 /// The key that tells a second Quorate instance that this cluster is already being migrated.
-pub const CLAIM: &str = "/quorate/join";
+pub const CLAIM_KEY: &str = "/quorate/join";
 /// The key held by the leading agent of a cluster on hosts. Such a cluster cannot be the source of a
 /// migration.
 pub const LEADER: &str = "/quorate/leader";
@@ -80,7 +80,7 @@ impl Join {
     /// Returns how many of Quorate's members the cluster should have, given the spec's `size` and `old`
     /// source members. Fewer than three source members tolerate no failure anyway, so all new members are
     /// added then.
-    pub(super) fn wanted(&self, size: usize, old: usize, request: Option<JoinRequest>) -> usize {
+    pub(super) fn desired_size(&self, size: usize, old: usize, request: Option<JoinRequest>) -> usize {
         match (self.phase, request, old) {
             (JoinPhase::Joining, Some(JoinRequest::Abandon), 1..) | (JoinPhase::Abandoned, ..) => 0,
             (JoinPhase::Joining, None, 3..) => size.min(old - 1),

@@ -99,7 +99,12 @@ impl Findings {
 
     /// Returns the newest revision that the auto-compaction retention is known to allow compacting to.
     /// Returns `None` without a retention, because all history is kept then.
-    pub(super) fn expendable(&self, options: &EtcdOptions, revision: i64, now: Timestamp) -> Option<i64> {
+    pub(super) fn compactable_revision(
+        &self,
+        options: &EtcdOptions,
+        revision: i64,
+        now: Timestamp,
+    ) -> Option<i64> {
         let retention = options.auto_compaction_retention.as_deref()?;
         let number = retention.parse::<i64>().ok();
         if options.auto_compaction_mode.as_deref() == Some("revision") {

@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 
 use crate::{
-    auth::{ADMIN, AuthStore, OWN, Permission, ROOT, Users, password_marks, role_of},
+    auth::{ADMIN, AuthStore, Permission, ROLE_PREFIX, ROOT, Users, password_marks, role_of},
     name::MemberName,
     world::World,
 };
@@ -37,7 +37,7 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
         ));
     }
     // An earlier release created managed users for members, and those are deleted before any user is added.
-    let is_managed = |user: &str| store.roles.contains_key(&format!("{OWN}{user}"));
+    let is_managed = |user: &str| store.roles.contains_key(&format!("{ROLE_PREFIX}{user}"));
     let (user, _) =
         store.users.iter().find(|(user, roles)| is_member(user) && !roles.is_empty() && !is_managed(user))?;
     Some(format!(

@@ -133,7 +133,7 @@ fn unreachable_host(world: &World, member: &Incarnation) -> Option<String> {
 
 /// Returns a sentence that tells how to return to the data that a restore has moved aside. It is empty if there
 /// is no such data.
-pub(crate) fn way_back(world: &World) -> String {
+pub(crate) fn rollback_advice(world: &World) -> String {
     let names: Vec<_> = world.orphaned_volumes.iter().map(|name| name.0.as_str()).collect();
     match names.is_empty() {
         true => String::new(),

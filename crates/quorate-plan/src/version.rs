@@ -188,12 +188,12 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
 
 /// Returns whether to query a member's cluster version. To save requests, that happens only during a minor
 /// version change.
-pub fn asks_cluster_version(running: EtcdVersion, wanted: EtcdVersion) -> bool {
+pub fn should_query_cluster_version(running: EtcdVersion, wanted: EtcdVersion) -> bool {
     running.minor() != wanted.minor()
 }
 
 /// Returns whether to query how many raft snapshots a member has taken.
-pub fn asks_raft_snapshots(running: EtcdVersion, wanted: EtcdVersion) -> bool {
+pub fn should_query_raft_snapshots(running: EtcdVersion, wanted: EtcdVersion) -> bool {
     (running.minor(), wanted.minor()) == (Minor::V3_6, Minor::V3_7)
 }
 

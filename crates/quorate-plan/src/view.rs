@@ -47,21 +47,24 @@ impl<'a> View<'a> {
 
     /// Returns the members on the platform that are not in etcd's member list.
     pub(super) fn unlisted(&self) -> impl Iterator<Item = &'a Incarnation> {
-        self.world.incarnations.iter().filter(|member| !self.seats().any(|seat| seat.is(&member.name)))
+        self.world
+            .incarnations
+            .iter()
+            .filter(|member| !self.listed_members().any(|seat| seat.is(&member.name)))
     }
 
-    pub(super) fn seats(&self) -> impl Iterator<Item = &ListedMember<'a>> {
+    pub(super) fn listed_members(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.voters.iter().chain(&self.learners)
     }
 
     /// Returns the voters that Quorate manages. Unmanaged voters count toward the quorum too.
-    pub(super) fn own_voters(&self) -> impl Iterator<Item = &ListedMember<'a>> {
+    pub(super) fn managed_voters(&self) -> impl Iterator<Item = &ListedMember<'a>> {
         self.voters.iter().filter(|seat| !seat.unmanaged)
     }
 
     /// Returns the members that were added outside Quorate.
     pub(super) fn unmanaged(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.seats().filter(|seat| seat.unmanaged)
+        self.listed_members().filter(|seat| seat.unmanaged)
     }
 
     /// Returns the source members of a migration in progress.
@@ -84,7 +87,7 @@ impl<'a> View<'a> {
         let needed = quorum(self.voters.len());
         // Abandoning a migration can leave a single source member. Both voters then vote for the last
         // removal.
-        let last = self.voters.len() == 2 && self.healthy().count() == 2 && self.world.wanted() == 0;
+        let last = self.voters.len() == 2 && self.healthy().count() == 2 && self.world.desired_size() == 0;
         if left >= needed || last {
             return Ok(());
         }
@@ -97,7 +100,7 @@ impl<'a> View<'a> {
 
     /// Returns whether too few voters have their data to form a quorum.
     pub(super) fn majority_data_lost(&self) -> bool {
-        let intact = self.voters.iter().filter(|seat| seat.data_fault().is_none()).count();
+        let intact = self.voters.iter().filter(|seat| seat.data_loss_evidence().is_none()).count();
         intact < quorum(self.voters.len())
     }
 
@@ -168,7 +171,7 @@ impl<'a> ListedMember<'a> {
 
     /// Returns whether the member is serving and has its data.
     pub(super) fn healthy(&self, world: &World) -> bool {
-        self.serving(world) && self.data_fault().is_none()
+        self.serving(world) && self.data_loss_evidence().is_none()
     }
 
     /// Returns whether the member is healthy and can be expected to stay so.
@@ -180,7 +183,10 @@ impl<'a> ListedMember<'a> {
     /// other voters agree on their data.
     pub(super) fn awaits_verdict(&self, world: &World) -> bool {
         world.may_outvote()
-            && self.incarnation.and_then(Incarnation::keeps_ending).is_some_and(evidence::of_a_difference)
+            && self
+                .incarnation
+                .and_then(Incarnation::crash_loop_log)
+                .is_some_and(evidence::reports_divergence)
     }
 
     /// Describes a member that was added outside Quorate, and what to do about it.
@@ -195,9 +201,9 @@ impl<'a> ListedMember<'a> {
     }
 
     /// Returns the evidence that the member's data is lost, if there is any.
-    pub(super) fn data_fault(&self) -> Option<String> {
+    pub(super) fn data_loss_evidence(&self) -> Option<String> {
         match self.incarnation {
-            Some(member) => member.data_fault(),
+            Some(member) => member.data_loss_evidence(),
             None if self.unmanaged => None,
             None => Some("the member no longer exists".into()),
         }
@@ -205,7 +211,7 @@ impl<'a> ListedMember<'a> {
 }
 
 /// Returns whether Quorate created an entry, judging by its name or, if it never started, by its peer URL.
-fn is_own(world: &World, listed: &Listed) -> bool {
+fn is_managed(world: &World, listed: &Listed) -> bool {
     listed.is_named_for(&world.cluster)
         || (listed.name.is_empty() && listed.peer_urls.iter().any(|url| world.record.newest.contains(url)))
 }
@@ -225,7 +231,7 @@ pub(super) fn member_for<'a>(world: &'a World, listed: &Listed) -> Option<&'a In
 impl World {
     /// Returns the desired number of members that Quorate manages. It differs from `spec.size` only because
     /// of a migration.
-    pub(super) fn wanted(&self) -> usize {
+    pub(super) fn desired_size(&self) -> usize {
         let size = self.desired.size.get();
         let Some(join) = self.record.join() else { return size };
         let old = match &self.membership {
@@ -234,10 +240,10 @@ impl World {
             }
             Membership::Unknown { .. } => join.endpoints.len(),
         };
-        join.wanted(size, old, self.desired.join_request)
+        join.desired_size(size, old, self.desired.join_request)
     }
 }
 
 fn is_unmanaged(world: &World, listed: &Listed) -> bool {
-    member_for(world, listed).is_none() && !is_own(world, listed)
+    member_for(world, listed).is_none() && !is_managed(world, listed)
 }

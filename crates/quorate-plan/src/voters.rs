@@ -35,8 +35,9 @@ pub fn voters<'a>(world: &'a World, hearsay: &[Listed]) -> Voters<'a> {
     let here: Vec<_> = world.incarnations.iter().filter(voting).collect();
     let heard = hearsay.iter().filter(|listed| !listed.learner).count();
     let lost: Vec<_> =
-        here.iter().filter_map(|member| member.data_fault().map(|fault| (*member, fault))).collect();
-    let intact: Vec<_> = here.iter().filter(|member| member.data_fault().is_none()).copied().collect();
+        here.iter().filter_map(|member| member.data_loss_evidence().map(|fault| (*member, fault))).collect();
+    let intact: Vec<_> =
+        here.iter().filter(|member| member.data_loss_evidence().is_none()).copied().collect();
     let those = |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
     Voters {
         count: if heard > 0 { heard } else { here.len() },

@@ -19,7 +19,7 @@ use super::{
 /// The location and port number at which clients reach a container port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ReachablePort {
-    pub place: Location,
+    pub location: Location,
     pub port: String,
     /// Whether the port is routed, and is not also mapped to a host port.
     pub is_only_routed: bool,
@@ -67,7 +67,7 @@ pub(super) fn reach(
             return Err(Ignored::warning(why));
         }
     };
-    let at = |place| Ok(ReachablePort { place, port: port.number.clone(), is_only_routed: false });
+    let at = |place| Ok(ReachablePort { location: place, port: port.number.clone(), is_only_routed: false });
     if container.has_isolated_host_network() {
         return at(Location::Rootless);
     }
@@ -87,11 +87,15 @@ pub(super) fn reach(
     };
     if let Some(binding) = mapped.filter(|binding| routed.is_none() || serves(binding)) {
         let place = Location::Host(binding.ip.clone());
-        return Ok(ReachablePort { place, port: binding.port.clone(), is_only_routed: false });
+        return Ok(ReachablePort { location: place, port: binding.port.clone(), is_only_routed: false });
     }
     if let Some(ip) = routed {
         let place = Location::Container(ip.to_owned());
-        return Ok(ReachablePort { place, port: port.number.clone(), is_only_routed: mapped.is_none() });
+        return Ok(ReachablePort {
+            location: place,
+            port: port.number.clone(),
+            is_only_routed: mapped.is_none(),
+        });
     }
     if bindings.iter().any(|binding| !binding.is_routed()) {
         let message = "is published only on a loopback address, so it is not reachable at the -ip address";
@@ -99,7 +103,7 @@ pub(super) fn reach(
     }
     if let Some(network) = lan_network(container, port) {
         return at(Location::Container(
-            own_address(network, Family::V4, rules).unwrap_or_default().to_owned(),
+            container_address(network, Family::V4, rules).unwrap_or_default().to_owned(),
         ));
     }
     if !bindings.is_empty() {
@@ -190,7 +194,7 @@ pub(super) fn at(
             false => Err(format!("the label {label} is not an IP address or host name: {}", quoted(value))),
         };
     }
-    match &reach.place {
+    match &reach.location {
         Location::Container(ip) if ip.is_empty() => Err(missing_address(rules)),
         Location::Container(ip) => Ok(ip.clone()),
         Location::Host(bound) => host_address(bound, rules, host).map(str::to_owned),
@@ -278,7 +282,7 @@ pub(super) fn is_ip_or_host_name(text: &str) -> bool {
 /// started in, then the highest gateway priority, then the first name in alphabetical order.
 fn internal_address(container: &Container, rules: &Rules) -> String {
     let preferred = rules.family().unwrap_or(Family::V4);
-    let address = |network| own_address(network, preferred, rules);
+    let address = |network| container_address(network, preferred, rules);
     let network = match &rules.network {
         Some(name) => container.networks.get(name),
         None => {
@@ -296,7 +300,7 @@ fn internal_address(container: &Container, rules: &Rules) -> String {
 
 /// Returns the container's address in a network: that of the preferred family, or else any that `-ip-family`
 /// allows.
-fn own_address<'a>(network: &'a Network, preferred: Family, rules: &Rules) -> Option<&'a str> {
+fn container_address<'a>(network: &'a Network, preferred: Family, rules: &Rules) -> Option<&'a str> {
     let mut allowed = [preferred, Family::V4, Family::V6].into_iter().filter(|family| rules.allows(*family));
     allowed.find_map(|family| network.address(family))
 }

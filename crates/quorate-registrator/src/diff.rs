@@ -77,7 +77,7 @@ pub struct Difference {
 }
 
 /// The maximum number of operations in a transaction: the default of etcd's `--max-txn-ops`.
-pub const MOST_OPERATIONS: usize = 128;
+pub const MAX_OPERATIONS: usize = 128;
 
 /// The size limit of a batch: a third of etcd's default request size limit.
 const MAX_BATCH_BYTES: usize = 512 * 1024;
@@ -115,7 +115,7 @@ fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {
     for operation in operations {
         // The key appears three times: in the guard, the operation, and the read that runs if a guard fails.
         let size = 3 * operation.key.len() + operation.value.as_ref().map_or(0, |value| value.len());
-        if batch.len() == MOST_OPERATIONS || (bytes + size > MAX_BATCH_BYTES && !batch.is_empty()) {
+        if batch.len() == MAX_OPERATIONS || (bytes + size > MAX_BATCH_BYTES && !batch.is_empty()) {
             all.push(std::mem::take(&mut batch));
             bytes = 0;
         }
@@ -144,6 +144,6 @@ pub fn applied(seen: &mut Mirror, batch: &[Operation], revision: i64) {
 }
 
 /// Returns whether `key` was last observed with `value` and belongs to this host.
-pub fn holds(seen: &Mirror, key: &str, value: &str) -> bool {
+pub fn has_value(seen: &Mirror, key: &str, value: &str) -> bool {
     seen.get(key).is_some_and(|current| current.owner == Owner::Mine && *current.value == *value)
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(super) struct FailedInspections {
     /// The last error message, by container ID.
-    why: BTreeMap<String, String>,
+    errors: BTreeMap<String, String>,
     /// The number of retries scheduled since the set was last empty.
     tries: u32,
     /// The time of the next retry, or `None` while a retry is in progress.
@@ -24,21 +24,21 @@ const INITIAL_ATTEMPTS: u32 = 3;
 impl FailedInspections {
     /// Records a failed inspection. Returns whether the error is new for this container.
     pub(super) fn insert(&mut self, id: String, why: String) -> bool {
-        let last = self.why.insert(id, why.clone());
+        let last = self.errors.insert(id, why.clone());
         last != Some(why)
     }
 
     /// Records a successful inspection.
     pub(super) fn remove(&mut self, id: &str) {
-        self.why.remove(id);
+        self.errors.remove(id);
     }
 
     pub(super) fn contains(&self, id: &str) -> bool {
-        self.why.contains_key(id)
+        self.errors.contains_key(id)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.why.len()
+        self.errors.len()
     }
 
     /// Returns the time of the next retry.
@@ -49,7 +49,7 @@ impl FailedInspections {
     /// Returns all containers in the set if their retry is due, and otherwise none.
     pub(super) fn take_due(&mut self, now: u64) -> Vec<String> {
         match self.due.take_if(|due| *due <= now) {
-            Some(_) => self.why.keys().cloned().collect(),
+            Some(_) => self.errors.keys().cloned().collect(),
             None => Vec::new(),
         }
     }
@@ -60,13 +60,13 @@ impl FailedInspections {
     /// The sync never completes while every inspection fails, because that would delete all keys. After the
     /// first success, the failing containers are retried once more.
     pub(super) fn is_enough(&self, known: usize) -> bool {
-        self.why.is_empty() || (self.due.is_none() && self.tries + 1 >= INITIAL_ATTEMPTS && known > 0)
+        self.errors.is_empty() || (self.due.is_none() && self.tries + 1 >= INITIAL_ATTEMPTS && known > 0)
     }
 
     /// Schedules the next retry after a sync. The delay doubles up to 32 s, because an inspection that hangs
     /// delays all other containers.
     pub(super) fn plan(&mut self, now: u64) {
-        if self.why.is_empty() {
+        if self.errors.is_empty() {
             *self = Self::default();
         } else if self.due.is_none() {
             self.due = Some(now.saturating_add(1000 << self.tries.min(5)));

@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Documentation addresses, to which normally only the default routes lead.
-const DISTANT: [IpAddr; 2] =
+const REMOTE_ADDRESSES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
 
 /// An error determining the host's address.
@@ -56,7 +56,7 @@ pub(super) async fn find(settings: &Settings, containers: &[Listed]) -> Result<H
         Err(_) => Vec::new(),
     };
     // Debian resolves the host's own name to 127.0.1.1. Fall back to the source address of the default route.
-    found.extend(DISTANT.into_iter().filter_map(source));
+    found.extend(REMOTE_ADDRESSES.into_iter().filter_map(source));
     found.retain(|ip| usable(ip) && rules.allows(if ip.is_ipv4() { Family::V4 } else { Family::V6 }));
     let mut taken = None;
     // The clients of -internal are containers, which can reach rootless Docker's namespace.
@@ -107,7 +107,7 @@ fn is_local_ip(ip: &str) -> bool {
 fn is_assigned(ip: &IpAddr) -> bool {
     let binds = |ip: &IpAddr| UdpSocket::bind((*ip, 0)).is_ok();
     // Hosts with floating addresses set `ip_nonlocal_bind`, and can then bind to any address.
-    match DISTANT.iter().any(binds) {
+    match REMOTE_ADDRESSES.iter().any(binds) {
         true => source(*ip) == Some(*ip),
         false => binds(ip),
     }

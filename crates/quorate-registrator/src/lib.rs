@@ -21,6 +21,7 @@
 mod address;
 mod certificates;
 pub mod cli;
+mod compat;
 pub mod container;
 pub mod diff;
 pub mod docker;

@@ -34,8 +34,8 @@ pub struct Metrics {
     lease: Gauge,
     lost_leases: Counter,
     full_pass: Gauge,
-    in_step: Gauge,
-    twins: Gauge,
+    in_sync: Gauge,
+    duplicates: Gauge,
     health: Arc<Mutex<Health>>,
 }
 
@@ -67,8 +67,8 @@ impl Default for Metrics {
             lease: all.add("lease_ttl_seconds", "Time until the lease expires unless it is renewed"),
             lost_leases: all.add("leases_lost", "Times that the lease expired or was revoked unexpectedly"),
             full_pass: all.add("last_full_pass_timestamp_seconds", "Unix time of the last full sync"),
-            in_step: all.add("in_step", "1 if this host's keys in etcd are in sync, otherwise 0"),
-            twins: all.add("twins", "1 if another registrator is running for this host, otherwise 0"),
+            in_sync: all.add("in_step", "1 if this host's keys in etcd are in sync, otherwise 0"),
+            duplicates: all.add("twins", "1 if another registrator is running for this host, otherwise 0"),
             health: Arc::default(),
             registry: Arc::new(all),
         }
@@ -134,7 +134,7 @@ impl Metrics {
 
     /// Records whether this host's keys in etcd are in sync.
     pub fn writing(&self, works: bool) {
-        self.in_step.set(i64::from(works));
+        self.in_sync.set(i64::from(works));
         self.health.lock().writing = works;
     }
 
@@ -162,7 +162,7 @@ impl Metrics {
 
     /// Records whether another registrator is running for this host.
     pub fn twin(&self, is_there: bool) {
-        self.twins.set(i64::from(is_there));
+        self.duplicates.set(i64::from(is_there));
     }
 
     /// Encodes all metrics in the Prometheus text format.

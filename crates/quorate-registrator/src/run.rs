@@ -160,7 +160,7 @@ async fn dry_run(engine: &Engine, frame: Frame) -> Result<(), RunError> {
             Err(error) => tracing::warn!("{error}"),
         }
     }
-    for (key, wanted) in known.wish().entries {
+    for (key, wanted) in known.desired_keys().entries {
         println!("{key} = {}", wanted.value);
     }
     Ok(())

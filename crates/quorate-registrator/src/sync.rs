@@ -38,14 +38,14 @@ const SECOND_LIST_DELAY: Duration = Duration::from_millis(500);
 
 /// The state of the sync loop.
 pub(super) struct SyncLoop {
-    known: TrackedContainers,
+    containers: TrackedContainers,
     engine: Engine,
     metrics: Metrics,
     desired: watch::Sender<Option<Arc<Entries>>>,
     started: Instant,
     /// The containers to inspect in the next sync.
     marked: BTreeSet<String>,
-    unread: FailedInspections,
+    failed_inspections: FailedInspections,
     /// Whether the initial sync is complete. No desired keys are sent before that, because the writer would
     /// delete the keys of containers that have not been inspected yet.
     complete: bool,
@@ -54,7 +54,7 @@ pub(super) struct SyncLoop {
     /// The duplicate keys that have already been logged.
     duplicates: Vec<String>,
     /// The error of the last list request, so that a repeated error is logged once.
-    trouble: LastError,
+    last_error: LastError,
     settings: Settings,
     /// Whether the registered address is assigned to this machine, which makes a change detectable. This is
     /// `false` behind NAT and with `-ip`.
@@ -71,17 +71,17 @@ impl SyncLoop {
     ) -> Self {
         Self {
             is_local: settings.rules.forced_ip().is_none() && host::is_local(&frame.host),
-            known: TrackedContainers::new(frame),
+            containers: TrackedContainers::new(frame),
             engine,
             metrics,
             desired,
             started: Instant::now(),
             marked: BTreeSet::new(),
-            unread: FailedInspections::default(),
+            failed_inspections: FailedInspections::default(),
             complete: false,
             fingerprints: BTreeMap::new(),
             duplicates: Vec::new(),
-            trouble: LastError::default(),
+            last_error: LastError::default(),
             settings,
         }
     }
@@ -93,7 +93,7 @@ impl SyncLoop {
         let mut first = true;
         loop {
             let at = |millis| self.started + Duration::from_millis(millis);
-            let planned = [self.known.next_expiry().map(at), self.unread.due().map(at)];
+            let planned = [self.containers.next_expiry().map(at), self.failed_inspections.due().map(at)];
             let next = planned.into_iter().flatten().fold(full, Instant::min);
             let mut subscribed = false;
             tokio::select! {
@@ -109,7 +109,7 @@ impl SyncLoop {
             if subscribed {
                 full = Instant::now();
             }
-            self.marked.extend(self.unread.take_due(self.now()));
+            self.marked.extend(self.failed_inspections.take_due(self.now()));
             self.metrics.pass_begins();
             let list = Instant::now() >= full;
             let mut list_ok = true;
@@ -118,11 +118,11 @@ impl SyncLoop {
                 list_ok = self.list(first).await;
                 first &= !list_ok;
             }
-            let mut changed = self.known.expire(self.now());
+            let mut changed = self.containers.expire(self.now());
             if list_ok {
                 changed |= self.inspect_marked().await;
                 changed |= !first && self.complete_initial_sync();
-                self.unread.plan(self.now());
+                self.failed_inspections.plan(self.now());
             } else {
                 // If listing fails, inspections would fail too, so skip them and list again soon.
                 full = Instant::now() + Duration::from_secs(1);
@@ -138,11 +138,11 @@ impl SyncLoop {
     /// Completes the initial sync once enough containers have been inspected. Returns whether this call
     /// completed it.
     fn complete_initial_sync(&mut self) -> bool {
-        if self.complete || !self.unread.is_enough(self.known.counts().0) {
+        if self.complete || !self.failed_inspections.is_enough(self.containers.counts().0) {
             return false;
         }
         self.complete = true;
-        let count = self.unread.len();
+        let count = self.failed_inspections.len();
         if count > 0 {
             tracing::warn!(
                 containers = count,
@@ -164,11 +164,11 @@ impl SyncLoop {
                 self.marked.insert(id);
             }
             Event::Container(ContainerEvent::Began(id)) => {
-                self.known.began(&id);
+                self.containers.began(&id);
                 self.marked.insert(id);
             }
             Event::Container(ContainerEvent::Signal(id, signal)) => {
-                if self.settings.on_stop && self.known.asked_to_stop(&id, signal, self.now()) {
+                if self.settings.on_stop && self.containers.asked_to_stop(&id, signal, self.now()) {
                     self.marked.insert(id);
                 }
             }
@@ -184,13 +184,13 @@ impl SyncLoop {
             Err(error) => {
                 self.metrics.docker_error();
                 let message = error.to_string();
-                if self.trouble.is_new(&message) {
+                if self.last_error.is_new(&message) {
                     tracing::warn!("{message}");
                 }
                 return false;
             }
         };
-        if self.trouble.settle().is_some() {
+        if self.last_error.settle().is_some() {
             tracing::info!("Docker is responding again");
         }
         if first {
@@ -201,17 +201,20 @@ impl SyncLoop {
             all.into_iter().map(|container| (container.id, container.fingerprint)).collect();
         if self.settings.on_success {
             // The list may be ahead of a `die` event, and only an inspection reveals the exit code.
-            let exited =
-                self.known.running().filter(|id| !listed.contains_key(*id) && !self.unread.contains(id));
+            let exited = self
+                .containers
+                .running()
+                .filter(|id| !listed.contains_key(*id) && !self.failed_inspections.contains(id));
             self.marked.extend(exited.map(str::to_owned));
         }
-        let is_pending =
-            |id: &str| self.settings.on_success && self.marked.contains(id) && !self.unread.contains(id);
-        if self.known.keep_only(|id| listed.contains_key(id) || is_pending(id)) {
+        let is_pending = |id: &str| {
+            self.settings.on_success && self.marked.contains(id) && !self.failed_inspections.contains(id)
+        };
+        if self.containers.keep_only(|id| listed.contains_key(id) || is_pending(id)) {
             self.publish();
         }
         for (id, fingerprint) in &listed {
-            let seen = self.known.container(id).is_some() || self.unread.contains(id);
+            let seen = self.containers.container(id).is_some() || self.failed_inspections.contains(id);
             if !seen || self.fingerprints.get(id) != Some(fingerprint) {
                 self.marked.insert(id.clone());
             }
@@ -222,15 +225,15 @@ impl SyncLoop {
 
     /// Determines the host's address again if the registered address is no longer assigned to this machine.
     async fn find_host(&mut self, containers: &[Listed]) {
-        if !self.is_local || host::is_local(self.known.host()) {
+        if !self.is_local || host::is_local(self.containers.host()) {
             return;
         }
         // If no address is found, the link may be down temporarily, so keep the keys unchanged.
         if let Ok(host) = host::find(&self.settings, containers).await
-            && host != *self.known.host()
+            && host != *self.containers.host()
         {
             tracing::info!(address = host.address(), "the host's address changed");
-            self.known.move_to(host);
+            self.containers.move_to(host);
         }
     }
 
@@ -246,8 +249,8 @@ impl SyncLoop {
             for (id, found) in inspect(&self.engine, ids).await {
                 changed |= self.record_inspection(id, found);
             }
-            ids = self.known.missing_owners();
-            ids.retain(|id| !self.unread.contains(id));
+            ids = self.containers.missing_owners();
+            ids.retain(|id| !self.failed_inspections.contains(id));
         }
         // A stop signal changes the desired keys without changing the container.
         changed || self.settings.on_stop
@@ -259,21 +262,21 @@ impl SyncLoop {
             Ok(found) => found,
             Err(error) => {
                 self.metrics.docker_error();
-                if self.unread.insert(id, error.to_string()) {
+                if self.failed_inspections.insert(id, error.to_string()) {
                     tracing::warn!("{error}");
                 }
                 return false;
             }
         };
-        self.unread.remove(&id);
-        let Some(container) = found else { return self.known.remove(&id) };
-        let before = self.known.container(&container.id).map(|container| &container.state.started_at);
+        self.failed_inspections.remove(&id);
+        let Some(container) = found else { return self.containers.remove(&id) };
+        let before = self.containers.container(&container.id).map(|container| &container.state.started_at);
         let again = before == Some(&container.state.started_at);
         let running = container.state.running;
         let id = container.id.clone();
-        let news = self.known.put(container, self.now());
+        let news = self.containers.put(container, self.now());
         if running && (news.changed || !again) {
-            log_problems(&self.known, &id, &news);
+            log_problems(&self.containers, &id, &news);
         }
         news.changed
     }
@@ -283,13 +286,13 @@ impl SyncLoop {
         if !self.complete {
             return;
         }
-        let wish = self.known.wish();
+        let wish = self.containers.desired_keys();
         for duplicate in wish.duplicates.iter().filter(|duplicate| !self.duplicates.contains(duplicate)) {
             tracing::warn!(
                 "two services on this host have the same key, and only the first is registered: {duplicate}"
             );
         }
-        let (containers, refused) = self.known.counts();
+        let (containers, refused) = self.containers.counts();
         self.metrics.decided(containers, wish.duplicates.len(), refused);
         self.duplicates = wish.duplicates;
         let entries = Arc::new(wish.entries);

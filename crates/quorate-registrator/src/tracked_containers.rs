@@ -230,7 +230,7 @@ impl TrackedContainers {
 
     /// Returns the desired keys. If two containers map to the same key, the container that started first
     /// wins.
-    pub fn wish(&self) -> DesiredKeys {
+    pub fn desired_keys(&self) -> DesiredKeys {
         let mut wish = DesiredKeys::default();
         let serves = |tracked: &&Tracked| !self.stopping.contains_key(&tracked.container.id);
         let mut order: Vec<&Tracked> = self.tracked.values().filter(serves).collect();

@@ -45,7 +45,7 @@ pub(super) struct Cluster {
 #[derive(Debug, Default)]
 struct Facts {
     at: Option<i64>,
-    wanted: Option<i64>,
+    desired: Option<i64>,
     quota: Option<i64>,
     leader_changes: u64,
     status: ClusterStatus,
@@ -89,7 +89,7 @@ impl Cluster {
         let before = facts.as_ref().map_or(0, |facts| facts.leader_changes);
         *facts = Some(Facts {
             at: Some(Timestamp::now().as_second()),
-            wanted: i64::try_from(desired.size.get()).ok(),
+            desired: i64::try_from(desired.size.get()).ok(),
             quota: quota(&desired.options),
             leader_changes: before + u64::from(leader_changed),
             status: status.clone(),
@@ -109,7 +109,7 @@ impl Collector for Clusters {
         let known = facts.iter().filter_map(|(name, facts)| Some((*name, facts.as_ref()?))).collect();
         let mut page = Page { encoder: &mut encoder, known };
         page.cluster("cluster_size_wanted", "Desired number of members", |facts| {
-            facts.observed().and(facts.wanted)
+            facts.observed().and(facts.desired)
         })?;
         let quota = "Database size at which etcd rejects writes";
         page.cluster("cluster_quota_bytes", quota, |facts| facts.quota)?;

@@ -17,9 +17,9 @@ pub struct Health {
 #[derive(Debug, Default)]
 struct State {
     stage: Stage,
-    ended: Vec<&'static str>,
+    stopped_tasks: Vec<&'static str>,
     passes: BTreeMap<u64, (String, Instant)>,
-    begun: u64,
+    started: u64,
 }
 
 /// The startup stage of a process.
@@ -45,7 +45,7 @@ pub struct TaskGuard {
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {
-        self.health.state.lock().ended.push(self.name);
+        self.health.state.lock().stopped_tasks.push(self.name);
     }
 }
 
@@ -76,8 +76,8 @@ impl Health {
     /// Starts monitoring a reconcile pass for `object`. The pass holds the guard until it finishes.
     pub fn pass(self: &Arc<Self>, object: impl Into<String>) -> PassGuard {
         let mut state = self.state.lock();
-        state.begun += 1;
-        let number = state.begun;
+        state.started += 1;
+        let number = state.started;
         state.passes.insert(number, (object.into(), Instant::now()));
         PassGuard { health: Arc::clone(self), number }
     }
@@ -88,7 +88,7 @@ impl Health {
     /// Returns a message that names the stopped task or the stuck pass.
     pub fn healthy(&self) -> Result<(), String> {
         let state = self.state.lock();
-        if let Some(name) = state.ended.first() {
+        if let Some(name) = state.stopped_tasks.first() {
             return Err(format!("task {name} has stopped"));
         }
         // Pass numbers increase over time, so the first entry is the oldest.

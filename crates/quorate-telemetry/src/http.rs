@@ -55,7 +55,7 @@ impl Monitored for (Arc<Metrics>, Arc<Health>) {
 
 /// Returns the wildcard addresses for a port, to be tried in order. The IPv6 socket also accepts IPv4
 /// connections. The IPv4 address is the fallback for machines without IPv6.
-pub const fn everywhere(port: u16) -> [SocketAddr; 2] {
+pub const fn wildcard_addresses(port: u16) -> [SocketAddr; 2] {
     let [v6, v4] = [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
     [SocketAddr::new(v6, port), SocketAddr::new(v4, port)]
 }
@@ -100,7 +100,7 @@ mod tests {
 
     #[tokio::test]
     async fn everywhere_is_both_families() {
-        let listener = TcpListener::bind(&everywhere(0)[..]).await.unwrap();
+        let listener = TcpListener::bind(&wildcard_addresses(0)[..]).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         for address in [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)] {
             // Not every machine has both address families.

@@ -31,7 +31,7 @@ impl<'a> MakeWriter<'a> for LogWriter {
     type Writer = Line;
 
     fn make_writer(&'a self) -> Line {
-        Line { above: self.0.clone(), text: Vec::new(), priority: None }
+        Line { progress: self.0.clone(), text: Vec::new(), priority: None }
     }
 
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line {
@@ -62,7 +62,7 @@ fn priority(level: Level) -> &'static [u8] {
 /// Buffers one log line and writes it on drop.
 #[derive(Debug)]
 pub struct Line {
-    above: Option<indicatif::MultiProgress>,
+    progress: Option<indicatif::MultiProgress>,
     text: Vec<u8>,
     priority: Option<&'static [u8]>,
 }
@@ -86,7 +86,7 @@ impl Drop for Line {
         }
         let print = || io::stderr().write_all(&self.text);
         // A closed stderr must not stop the management of a cluster.
-        let _ = match &self.above {
+        let _ = match &self.progress {
             Some(view) => view.suspend(print),
             None => print(),
         };

@@ -183,7 +183,7 @@ pub fn remove(path: &Path) -> Result<(), FileError> {
 ///
 /// # Errors
 /// Returns an error if the directory cannot be deleted.
-pub fn remove_folder(dir: &Path) -> Result<(), FileError> {
+pub fn remove_dir(dir: &Path) -> Result<(), FileError> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(FileError::io("deleting", dir, error)),
         _ => Ok(()),
@@ -194,8 +194,8 @@ pub fn remove_folder(dir: &Path) -> Result<(), FileError> {
 ///
 /// # Errors
 /// Returns an error if the directory cannot be deleted or created.
-pub fn make_empty(dir: &Path) -> Result<(), FileError> {
-    remove_folder(dir)?;
+pub fn create_empty_dir(dir: &Path) -> Result<(), FileError> {
+    remove_dir(dir)?;
     fs::create_dir_all(dir).map_err(|error| FileError::io("creating", dir, error))
 }
 

@@ -37,11 +37,11 @@ const SWITCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The [`Restorer`] for a cluster directory.
 pub(in crate::commands) struct LocalRestorer<'a> {
-    folder: ClusterDir,
-    wanted: (String, Manifest),
+    dir: ClusterDir,
+    desired: (String, Manifest),
     /// The manifest's file, if `-f` names one.
     file: Option<&'a Path>,
-    place: &'a PlaceArgs,
+    args: &'a PlaceArgs,
     /// The lock, the cluster record and the survivors' snapshots, during a recovery.
     recovery: Option<(Lock, RecordFile, WorkDir)>,
 }
@@ -53,7 +53,7 @@ impl<'a> LocalRestorer<'a> {
         file: Option<&'a Path>,
         place: &'a PlaceArgs,
     ) -> Self {
-        Self { folder, wanted, file, place, recovery: None }
+        Self { dir: folder, desired: wanted, file, args: place, recovery: None }
     }
 }
 
@@ -63,35 +63,35 @@ impl Restorer for LocalRestorer<'_> {
     const KEEPS_SNAPSHOTS: bool = true;
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
-        let Manifest { name, spec, .. } = &self.wanted.1;
+        let Manifest { name, spec, .. } = &self.desired.1;
         // A damaged cluster record is reported later, when the directory is opened.
-        let record = files::read_yaml::<RecordFile>(&self.folder.record()).ok().flatten();
+        let record = files::read_yaml::<RecordFile>(&self.dir.record()).ok().flatten();
         Ok(Subject {
             owner: name.clone(),
-            label: format!("cluster {name} in {}", self.folder.root().display()),
+            label: format!("cluster {name} in {}", self.dir.root().display()),
             policy: spec.backup.clone(),
             migrating: record.is_some_and(|file| file.record.open_join().is_some()),
-            current_data: (!files::names(&self.folder.members())?.is_empty()).then_some(MOVED_ASIDE),
+            current_data: (!files::names(&self.dir.members())?.is_empty()).then_some(MOVED_ASIDE),
             warning: None,
         })
     }
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
-        let record = files::read_yaml::<RecordFile>(&self.folder.record()).ok().flatten();
-        let seen = last_revision(&self.folder);
+        let record = files::read_yaml::<RecordFile>(&self.dir.record()).ok().flatten();
+        let seen = last_revision(&self.dir);
         let current = (record.as_ref().and_then(|file| file.record.cluster_id), seen);
-        let Manifest { name, spec, .. } = &self.wanted.1;
+        let Manifest { name, spec, .. } = &self.desired.1;
         let spec =
-            &record.and_then(|record| follow(&record, &self.wanted.1).ok()).unwrap_or_else(|| spec.clone());
+            &record.and_then(|record| follow(&record, &self.desired.1).ok()).unwrap_or_else(|| spec.clone());
         let (origin, description) = command::find(&from, Receiver { name, spec, current }).await?;
         Ok((Data::Ready(origin), description))
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
-        let (lock, record) = cluster_dir::open(&self.folder, &self.wanted, None)?;
-        let (work, progress) = (WorkDir::begin(self.folder.verifying())?, Progress::new());
+        let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None)?;
+        let (work, progress) = (WorkDir::begin(self.dir.verifying())?, Progress::new());
         let on_progress = |what, done, total| progress.show(what, done, total);
-        let cluster = cluster(&self.folder, &record, self.place);
+        let cluster = cluster(&self.dir, &record, self.args);
         let survivors =
             stoppable(async { Ok(cluster.survivors(named, &work, &on_progress, &note_unusable).await?) })
                 .await?;
@@ -100,7 +100,7 @@ impl Restorer for LocalRestorer<'_> {
     }
 
     async fn replace(self, data: Data, deadline: Deadline) -> Result<(), CommandError> {
-        let Self { folder, wanted, file, place, recovery } = self;
+        let Self { dir: folder, desired: wanted, file, args: place, recovery } = self;
         // The snapshots of the survivors are kept until the data is replaced.
         let (_lock, record, mut work) = match (recovery, &data) {
             (Some((lock, record, work)), _) => (lock, record, Some(work)),
@@ -155,7 +155,7 @@ async fn replace_while_running(
     let missing = || ProcessError::RecordMissing(folder.record().display().to_string());
     let record = files::read_yaml(&folder.record())?.ok_or_else(missing)?;
     let (restored, handover) =
-        load(cluster(folder, &record, place), origin, deadline).await?.hand_over(folder)?;
+        load(cluster(folder, &record, place), origin, deadline).await?.transfer_lease(folder)?;
     let poll = async || match handover.is_complete() {
         true => Ok(ControlFlow::Break(())),
         false => check_running(folder).map(|()| ControlFlow::Continue(String::new())),

@@ -6,7 +6,7 @@ use clap::Args;
 use quorate_backup::survivors::{Candidate, Survivors, most_recent};
 use quorate_plan::backups::VerifiedBackup;
 
-use super::restore::{PlaceArgs, ask, confirm};
+use super::restore::{PlaceArgs, confirm, confirm_async};
 use crate::commands::{
     ClusterArgs,
     client::restorer::Restorer,
@@ -66,7 +66,7 @@ pub(in crate::commands) async fn run<R: Restorer>(
         lines.iter().for_each(|line| exit::note(line));
     }
     match R::KEEPS_SNAPSHOTS {
-        true => stoppable(ask(lines.join("\n"), args.yes)).await?,
+        true => stoppable(confirm_async(lines.join("\n"), args.yes)).await?,
         false => confirm(&lines.join("\n"), args.yes)?,
     }
     cluster.replace(data, Deadline::after(args.timeout)).await

@@ -46,7 +46,7 @@ pub struct RestoreArgs {
     of: Option<String>,
     /// The point to restore to: a revision, a time with a time zone such as "2026-12-19 10:04:59 UTC", or a time
     /// before now such as -1h.
-    #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = moment, allow_hyphen_values = true)]
+    #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = parse_target, allow_hyphen_values = true)]
     at: RestoreTarget,
     /// Restore the nearest earlier point if the store cannot reach the requested one, for example a time between
     /// two backups without spec.backup.continuous.
@@ -122,7 +122,7 @@ pub struct PlaceArgs {
 #[derive(Debug, Clone, Copy)]
 struct RestoreTarget(Option<RecoveryTarget>);
 
-fn moment(text: &str) -> Result<RestoreTarget, String> {
+fn parse_target(text: &str) -> Result<RestoreTarget, String> {
     target::parse(text, Timestamp::now()).map(RestoreTarget)
 }
 
@@ -238,7 +238,7 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
 
 /// Like [`confirm`], but on another thread, so that this one still handles signals. A blocking task of the runtime
 /// would keep the process from exiting.
-pub async fn ask(what: String, yes: bool) -> Result<(), CommandError> {
+pub async fn confirm_async(what: String, yes: bool) -> Result<(), CommandError> {
     let (sender, answer) = tokio::sync::oneshot::channel();
     std::thread::Builder::new().spawn(move || sender.send(confirm(&what, yes)))?;
     answer.await?

@@ -38,7 +38,7 @@ impl StoreArgs {
         let mut claim = self.claim.iter().flat_map(|claim| claim.splitn(2, '/')).map(str::to_owned);
         let (url, secret_name) = (url.map(str::to_owned), self.secret.clone());
         let store = BackupStore { url, claim_name: claim.next(), path: claim.next(), secret_name };
-        let own = policy.map(|policy| &policy.store).filter(|own| same_place(own, &store));
+        let own = policy.map(|policy| &policy.store).filter(|own| same_location(own, &store));
         Ok(BackupStore { secret_name: self.secret.clone().or_else(|| own?.secret_name.clone()), ..store })
     }
 
@@ -48,7 +48,7 @@ impl StoreArgs {
 }
 
 /// Returns whether two stores are in the same bucket or on the same PVC, so that the same credentials apply.
-fn same_place(one: &BackupStore, other: &BackupStore) -> bool {
+fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
     let bucket =
         |store: &BackupStore| store.url.as_ref().map(|url| url.split('/').take(3).collect::<String>());
     (bucket(one), &one.claim_name) == (bucket(other), &other.claim_name)

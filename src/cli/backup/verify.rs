@@ -137,15 +137,16 @@ pub async fn of_store(
             format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
-    let programs = &programs(&args.etcd, etcd).await?;
+    let programs = &etcd_binaries(&args.etcd, etcd).await?;
     let (progress, current) = (Progress::new(), Mutex::new(String::new()));
     let on_backup =
         |place: &BackupLocation| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
-    let on_progress =
-        |what, done, total| progress.say(format!("{}: {}", current.lock(), progress_text(what, done, total)));
+    let on_progress = |what, done, total| {
+        progress.set_message(format!("{}: {}", current.lock(), progress_text(what, done, total)))
+    };
     let checked = stoppable_until(deadline, async {
         let work = scratch::temporary()?;
-        let audit = Audit { store, programs, scratch: &work.folder().join("backup"), latest: args.latest };
+        let audit = Audit { store, programs, scratch: &work.path().join("backup"), latest: args.latest };
         let mut all = Vec::new();
         for (owner, timeline) in &timelines {
             let findings = audit.timeline(timeline, &on_backup, &on_progress).await;
@@ -170,13 +171,13 @@ pub async fn of_store(
     Ok(())
 }
 
-async fn programs(named: &[PathBuf], own: Option<PathBuf>) -> Result<EtcdBinaries, CommandError> {
+async fn etcd_binaries(named: &[PathBuf], own: Option<PathBuf>) -> Result<EtcdBinaries, CommandError> {
     if let Some(etcd) = own.filter(|_| named.is_empty()) {
-        return Ok(EtcdBinaries::beside(&etcd)?);
+        return Ok(EtcdBinaries::locate(&etcd)?);
     }
     let binaries = Binaries::find(named).await?;
     let newest = binaries.versions().max().and_then(|version| binaries.get(version));
-    Ok(EtcdBinaries::beside(
+    Ok(EtcdBinaries::locate(
         newest.ok_or_else(|| CommandError::failed("no etcd binary found; specify one with --etcd"))?,
     )?)
 }

@@ -11,7 +11,7 @@ use quorate_hosts::hosts::{
 };
 use quorate_plan::{MemberName, Policy, Side, status::ClusterStatus};
 
-use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size, wait};
+use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_note, spec_size, wait};
 use crate::commands::{
     WaitArgs,
     exit::{self, CommandError},
@@ -40,7 +40,7 @@ impl Client for Admin {
         // During a CA rotation, `quorate up` would return only after the old CA is gone.
         if survey.engine.is_ok()
             && status.joining().is_none()
-            && let Err(error) = self.hand_out(&survey.replica, &status)
+            && let Err(error) = self.distribute_credentials(&survey.replica, &status)
         {
             exit::note(&format!("warning: cannot update the credentials of the users: {error}"));
         }
@@ -78,7 +78,7 @@ impl Client for Admin {
         let wish = match request {
             Request::Scale(size) => {
                 let size = spec_size(*size);
-                receipt.remark = (size != cluster.spec.size).then(|| {
+                receipt.note = (size != cluster.spec.size).then(|| {
                     format!(
                         "set spec.size to {size} in your manifest too, or the next `quorate up -f` reverts it"
                     )
@@ -94,12 +94,12 @@ impl Client for Admin {
                 ChangeRequest::Restart(receipt.members.clone())
             }
             Request::RotateCertificates => {
-                receipt.remark = describe_rotation(self, &survey.replica.register);
+                receipt.note = describe_rotation(self, &survey.replica.register);
                 ChangeRequest::Rotate
             }
             Request::Join(request) => ChangeRequest::Join(*request),
         };
-        self.wish(wish).await?;
+        self.request_change(wish).await?;
         Ok(receipt)
     }
 
@@ -107,7 +107,7 @@ impl Client for Admin {
         let (survey, poll) = read(self, Duration::ZERO).await?;
         // Clients must get the new CA before the rotation ends.
         if matches!(request, Request::RotateCertificates) && survey.engine.is_ok() {
-            self.hand_out(&survey.replica, &poll.status)?;
+            self.distribute_credentials(&survey.replica, &poll.status)?;
         }
         let members = &survey.replica.register.members;
         let pending = members.iter().any(|member| member.restart && receipt.members.contains(&member.name));
@@ -140,7 +140,7 @@ fn describe_rotation(admin: &Admin, register: &StoredState) -> Option<String> {
     let own_ca = Side::ALL.into_iter().any(|side| register.trusts_own_ca(side)).then(|| {
         "warning: CAs that Quorate manages replace your own CA, whose certificates stop working".to_owned()
     });
-    let lines = rotation_remark(&register.cluster.spec, Policy::hosts(), &files).into_iter().chain(own_ca);
+    let lines = rotation_note(&register.cluster.spec, Policy::hosts(), &files).into_iter().chain(own_ca);
     lines.reduce(|text, line| format!("{text}\n{line}"))
 }
 

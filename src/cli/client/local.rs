@@ -11,11 +11,11 @@ use quorate_hosts::process::{
 };
 use quorate_plan::{
     MemberName, Policy,
-    status::{ClusterStatus, ConditionType, blind},
+    status::{ClusterStatus, ConditionType, unobserved},
 };
 use quorate_util::files;
 
-use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_remark, spec_size};
+use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_note, spec_size};
 use crate::commands::{
     WaitArgs,
     exit::{self, CommandError, ExitCode},
@@ -46,7 +46,7 @@ impl Client for ClusterDir {
             ));
             // A process that was killed leaves a healthy status behind.
             if status.holds(ConditionType::Available) {
-                return Ok(blind(Some(&status), "`quorate up` is not running", Timestamp::now()));
+                return Ok(unobserved(Some(&status), "`quorate up` is not running", Timestamp::now()));
             }
         }
         Ok(status)
@@ -59,38 +59,38 @@ impl Client for ClusterDir {
     }
 
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
-        let mut receipt = Receipt { asked: Timestamp::now(), ..Receipt::default() };
+        let mut receipt = Receipt { requested_at: Timestamp::now(), ..Receipt::default() };
         match request {
             Request::Scale(size) => receipt.resized = resize(self, spec_size(*size))?,
             Request::Replace(name) => {
                 members(self, Some(name))?;
-                requests::ask(&self.member(name).replace_request(), receipt.asked)?;
+                requests::write_request(&self.member(name).replace_request(), receipt.requested_at)?;
             }
             Request::Restart(name) => {
                 receipt.members = members(self, name.as_ref())?;
                 for name in &receipt.members {
-                    requests::ask(&self.member(name).restart_request(), receipt.asked)?;
+                    requests::write_request(&self.member(name).restart_request(), receipt.requested_at)?;
                 }
             }
             Request::RotateCertificates => {
-                requests::ask(&self.rotation_request(), receipt.asked)?;
+                requests::write_request(&self.rotation_request(), receipt.requested_at)?;
                 let files = format!("{} and {}", self.tls().display(), self.users().display());
                 let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
-                receipt.remark =
-                    record.and_then(|record| rotation_remark(&record.spec, Policy::default(), &files));
+                receipt.note =
+                    record.and_then(|record| rotation_note(&record.spec, Policy::default(), &files));
             }
             Request::Join(request) => files::write_yaml(&self.join_request(), request)?,
         }
         if !Lock::is_held(self) {
             let what = if matches!(request, Request::Scale(_)) { "the new size" } else { "the request" };
-            receipt.remark = Some(format!("`quorate up` is not running; {what} takes effect when it starts"));
+            receipt.note = Some(format!("`quorate up` is not running; {what} takes effect when it starts"));
         }
         Ok(receipt)
     }
 
     async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
         let pending = receipt.members.iter().any(|name| {
-            self.member(name).root().is_dir() && !requests::restarted_since(self, name, receipt.asked)
+            self.member(name).root().is_dir() && !requests::restarted_since(self, name, receipt.requested_at)
         });
         let status = status::read(self)?;
         // The status reports an unreadable cluster record.

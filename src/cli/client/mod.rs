@@ -79,11 +79,11 @@ pub(super) struct Receipt {
     /// The members to restart.
     pub members: Vec<MemberName>,
     /// The time in the request, if the platform compares it with later events.
-    pub asked: Timestamp,
+    pub requested_at: Timestamp,
     /// The sides whose CA is to be replaced, each with the fingerprint of its CA before the request.
     pub rotated: Vec<(Side, Option<String>)>,
     /// Text to print after the confirmation.
-    pub remark: Option<String>,
+    pub note: Option<String>,
 }
 
 /// The progress of a request.
@@ -127,7 +127,7 @@ impl Request {
                     && status.members_are_ready()
             }
             // The end of a migration is final, and an abandoned cluster may have no reconciler left.
-            Self::Join(request) => return has_ended(status, *request),
+            Self::Join(request) => return has_finished(status, *request),
         };
         Ok(shown && *current && !pending)
     }
@@ -143,9 +143,9 @@ fn certificates(status: &ClusterStatus, side: Side) -> Option<&SideStatus> {
 }
 
 /// Says how long clients have to load their new `files` during a CA rotation, unless they use no certificates.
-fn rotation_remark(spec: &EtcdClusterSpec, policy: Policy, files: &str) -> Option<String> {
+fn rotation_note(spec: &EtcdClusterSpec, policy: Policy, files: &str) -> Option<String> {
     let window = Tls::rotation_window(spec.tls.as_ref()).unwrap_or(policy.spread).as_secs();
-    (Tls::asked(spec.tls.as_ref(), Side::Client) != Some(Source::None)).then(|| {
+    (Tls::requested_source(spec.tls.as_ref(), Side::Client) != Some(Source::None)).then(|| {
         format!(
             "clients have {window} s (spec.tls.rotationWindow) to load the new CA, and then {window} s to load \
              their new certificates\nthe new files appear in {files}"
@@ -158,7 +158,7 @@ pub(super) fn spec_size(size: ClusterSize) -> i64 {
     i64::try_from(size.get()).unwrap_or_default()
 }
 
-fn has_ended(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
+fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
     let refused = |why: String| CommandError::new(ExitCode::Refused, why);
     let joined = status
         .get(ConditionType::Joined)

@@ -33,7 +33,7 @@ impl Situation {
                 Err("the migration was abandoned, so Quorate no longer manages this cluster".into())
             }
             Request::RotateCertificates => self.check_rotation(),
-            _ => Ok(Vec::from_iter(self.hold().map(|(state, field)| {
+            _ => Ok(Vec::from_iter(self.pause_reason().map(|(state, field)| {
                 format!("the cluster is {state}, so the request waits until you remove {field}")
             }))),
         }
@@ -50,7 +50,7 @@ impl Situation {
     }
 
     /// Returns the state in which the reconciler changes nothing, and the field that causes it.
-    fn hold(&self) -> Option<(&'static str, &'static str)> {
+    fn pause_reason(&self) -> Option<(&'static str, &'static str)> {
         let asleep = self.status.holds(ConditionType::Asleep).then_some(("asleep", "spec.asleep"));
         self.spec.paused.then_some(("paused", "spec.paused")).or(asleep)
     }
@@ -66,7 +66,7 @@ impl Situation {
                 warnings.join("\n")
             ));
         }
-        let obstacle = match self.hold() {
+        let obstacle = match self.pause_reason() {
             Some((state, field)) => Some(format!("the cluster is {state}: remove {field}")),
             None if self.status.joining().is_some() => {
                 Some("a migration is in progress: complete it with `quorate join finish --wait`".into())
@@ -98,13 +98,13 @@ impl Situation {
     fn unrotated(&self, side: Side) -> Option<String> {
         let tls = self.spec.tls.as_ref();
         let is_in_use = certificates(&self.status, side).is_some();
-        let is_disabled = match Tls::asked(tls, side) {
+        let is_disabled = match Tls::requested_source(tls, side) {
             Some(Source::None) => true,
             Some(Source::Managed) => false,
             // An existing cluster keeps its mode.
             Some(Source::Given) | None => self.status.cluster_id.is_some() && !is_in_use,
         };
-        match Tls::given(tls, side).filter(|_| self.has_secrets) {
+        match Tls::external_source(tls, side).filter(|_| self.has_secrets) {
             Some(ExternalCertificates::Secrets { members, .. }) => Some(format!(
                 "they come from the Secret {members}; add a new CA to ca.crt, replace the certificates, and then \
                  remove the old CA (see docs/guides/tls.md)"

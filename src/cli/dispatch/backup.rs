@@ -18,9 +18,9 @@ use crate::commands::{
 };
 
 pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), CommandError> {
-    match (&args.command, args.which.target.place()) {
+    match (&args.command, args.which.target.location()) {
         (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
-        (Some(BackupCommand::Verify(check)), _) => match (check.direct(), check.which.target.place()) {
+        (Some(BackupCommand::Verify(check)), _) => match (check.direct(), check.which.target.location()) {
             (Some(url), _) => Box::pin(verify::of_store(url, check.of.as_deref(), None, check)).await,
             (None, Local(folder)) => Box::pin(verify::of_cluster(existing(&folder)?, check)).await,
             (None, Hosts(folder)) => Box::pin(verify::of_cluster(&Admin::open(folder)?, check)).await,
@@ -38,7 +38,7 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
 
 /// Runs `quorate backup list`.
 async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
-    match (args.direct(), args.which.target.place()) {
+    match (args.direct(), args.which.target.location()) {
         (Some(url), _) => list::of_store(url, args.of.as_deref(), args.output).await,
         (None, Local(folder)) => list::of_cluster(existing(&folder)?, args).await,
         (None, Hosts(folder)) => list::of_cluster(&Admin::open(folder)?, args).await,

@@ -73,7 +73,7 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
     let host = args.host(&register).map_err(refused)?;
     let enter = async |entries: Vec<HostEntry>| {
         admin.check_ports(&register, &entries).await?;
-        admin.wish(ChangeRequest::Apply(None, entries)).await.map(drop)
+        admin.request_change(ChangeRequest::Apply(None, entries)).await.map(drop)
     };
     let known = register.host(&host.name).ok();
     let listens_alike = |known: &&HostEntry| {
@@ -85,7 +85,7 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
         ..known.clone()
     }) {
         // The agent is reachable at the new address, so SSH is not needed.
-        Some(known) if admin.answers(&known).await => enter(vec![known]).await?,
+        Some(known) if admin.responds(&known).await => enter(vec![known]).await?,
         _ => {
             let hosts = std::slice::from_ref(&host);
             let installation = Installation::inspect(admin.folder.clone(), hosts).await?;
@@ -96,7 +96,7 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
             let install = Install {
                 hosts,
                 cluster,
-                register: Some(&register),
+                state: Some(&register),
                 credential_groups: None,
                 from_manifest: false,
                 etcd,

@@ -18,7 +18,7 @@ use quorate_hosts::{
         ChangeRequest, HostsError,
         admin::Admin,
         agent::Agent,
-        host_dir::{AGENT, HostDir, PROGRAMS},
+        host_dir::{AGENT, ETCD_BINARY_DIR, HostDir},
     },
     process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
@@ -65,7 +65,7 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
         return Ok(());
     }
     let mut signals = StopSignals::listen()?;
-    let agent = Agent::open(folder.clone(), PROGRAMS.into())?;
+    let agent = Agent::open(folder.clone(), ETCD_BINARY_DIR.into())?;
     let ended = async {
         signals.received().await;
         if args.stop_member
@@ -111,8 +111,8 @@ async fn stop_safely(agent: &Agent, folder: &HostDir) -> Result<(), HostsError> 
     let admin = Admin::open(folder.clone())?;
     tokio::select! {
         biased;
-        () = agent.member_ended() => Ok(()),
-        Err(error) = admin.wish(ChangeRequest::Restart(vec![member])) => Err(error),
+        () = agent.wait_for_member_exit() => Ok(()),
+        Err(error) = admin.request_change(ChangeRequest::Restart(vec![member])) => Err(error),
     }
 }
 

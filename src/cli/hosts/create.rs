@@ -12,7 +12,7 @@ use quorate_api::{
 };
 use quorate_hosts::{
     hosts::{
-        admin::{Admin, take_in_with},
+        admin::{Admin, adopt_with},
         changes,
         stored_state::{Replica, StoredState},
     },
@@ -95,7 +95,7 @@ impl Creation<'_> {
     /// Takes over the members on the hosts. Nothing is written to their cluster until the hosts are ready.
     async fn adopt(&self, access: &Access) -> Result<(), CommandError> {
         let Inspected { installation, hosts, .. } = self.inspected;
-        let running = take_in_with(self.manifest, hosts, access).await?;
+        let running = adopt_with(self.manifest, hosts, access).await?;
         let (given, hosts) = (hosts, running.keep_listen_addresses(hosts).await?);
         hosts::check(&hosts).map_err(refused)?;
         for warning in running.compare_urls(given, &hosts).await? {
@@ -148,7 +148,7 @@ impl Creation<'_> {
 
     fn install<'i>(&'i self, hosts: &'i [HostSpec], cluster: &'i RecordFile) -> Install<'i> {
         let credential_groups = self.inspected.settings.as_ref().map(|settings| &settings.credential_groups);
-        Install { hosts, cluster, register: None, credential_groups, from_manifest: true, etcd: self.etcd }
+        Install { hosts, cluster, state: None, credential_groups, from_manifest: true, etcd: self.etcd }
     }
 
     /// Completes the initial cluster state, and tests the ports between its hosts.

@@ -39,7 +39,7 @@ pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandErr
 /// be forgotten, so it is skipped.
 async fn skip_unreachable_hosts(admin: &Admin, register: &mut StoredState) -> Result<(), CommandError> {
     let silent = join_all(
-        register.hosts.iter().map(async |host| (!admin.answers(host).await).then(|| host.spec.name.clone())),
+        register.hosts.iter().map(async |host| (!admin.responds(host).await).then(|| host.spec.name.clone())),
     );
     let silent: Vec<_> = silent.await.into_iter().flatten().collect();
     for name in &silent {

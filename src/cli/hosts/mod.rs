@@ -129,7 +129,7 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
 }
 
 fn open(dir: &Dir) -> Result<Admin, CommandError> {
-    let Location::Hosts(folder) = dir.place() else {
+    let Location::Hosts(folder) = dir.location() else {
         let message = format!(
             "{} is not the directory of a cluster on hosts; specify the directory with --dir, run this command as \
              root on a host, or create the directory with `quorate up -f FILE`",
@@ -159,7 +159,7 @@ async fn remove_host(
     let replica = admin.survey().await?.replica;
     let host = replica.register.host(name)?;
     let refused = |why: String| Err(refused(why));
-    let request = match (dead, admin.answers(host).await) {
+    let request = match (dead, admin.responds(host).await) {
         (true, false) => ChangeRequest::ForgetHost(name.clone()),
         (false, true) => ChangeRequest::RemoveHost(name.clone()),
         (true, true) => {
@@ -174,7 +174,7 @@ async fn remove_host(
             ));
         }
     };
-    admin.wish(request).await?;
+    admin.request_change(request).await?;
     let hosts = admin.probe(&replica).await?.hosts;
     let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
         Ok(_) => format!("; member {} will be replaced on a spare host", member.name),

@@ -44,8 +44,8 @@ pub(super) async fn run(admin: &Admin, args: &RotatePasswordArgs) -> Result<(), 
         })
     };
     until_observed(admin, args.timeout, is_done).await?;
-    let survey = admin.survey_patiently().await?;
-    admin.hand_out(&survey.replica, &admin.status(&survey).await?)?;
+    let survey = admin.survey_with_retries().await?;
+    admin.distribute_credentials(&survey.replica, &admin.status(&survey).await?)?;
     exit::print(&format!(
         "the new password of {ADMIN} is in {}; keep a copy with your backups\n\
          generated user passwords have changed too; passwords from password.file have not\n",

@@ -38,8 +38,8 @@ pub(super) struct Inspected {
 }
 
 /// Returns the directory of a cluster on hosts, which may not exist yet.
-pub(super) fn host_folder(dir: &Dir) -> Result<HostDir, CommandError> {
-    let folder = match dir.place() {
+pub(super) fn host_dir(dir: &Dir) -> Result<HostDir, CommandError> {
+    let folder = match dir.location() {
         Location::Hosts(folder) => folder,
         _ => HostDir(ClusterDir::new(&dir.dir)),
     };
@@ -54,7 +54,7 @@ pub(super) fn host_folder(dir: &Dir) -> Result<HostDir, CommandError> {
 
 /// Inspects the hosts in the manifest, or else the hosts of the existing cluster.
 pub(super) async fn inspect(dir: &Dir, wanted: Option<(&str, &Path)>) -> Result<Inspected, CommandError> {
-    let folder = host_folder(dir)?;
+    let folder = host_dir(dir)?;
     let (hosts, settings) =
         match wanted.map(|(text, file)| manifest::hosts(text, file)).transpose()?.flatten() {
             Some((hosts, settings)) => (hosts, Some(settings)),
@@ -75,7 +75,7 @@ pub(super) struct Install<'a> {
     pub hosts: &'a [HostSpec],
     pub cluster: &'a RecordFile,
     /// The state of the cluster, unless it is new.
-    pub register: Option<&'a StoredState>,
+    pub state: Option<&'a StoredState>,
     /// The groups in the manifest, if it has an EtcdHosts document. Otherwise the cluster keeps its groups.
     pub credential_groups: Option<&'a BTreeMap<String, String>>,
     /// Whether the spec comes from a manifest, and not from the cluster state that agents can change.
@@ -88,7 +88,7 @@ impl Install<'_> {
     /// Installs and starts the agents, with the desired etcd version and every version that a member still runs.
     pub async fn run(self, installation: &Installation) -> Result<Vec<HostEntry>, CommandError> {
         let (binaries, versions) = self.binaries(installation).await?;
-        let Self { hosts, cluster, register, credential_groups, from_manifest, .. } = self;
+        let Self { hosts, cluster, state: register, credential_groups, from_manifest, .. } = self;
         installation.install(&binaries, &versions, &exit::note).await?;
         let groups =
             credential_groups.or(register.map(StoredState::credential_groups)).cloned().unwrap_or_default();
@@ -108,8 +108,7 @@ impl Install<'_> {
         &self,
         installation: &Installation,
     ) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
-        let running =
-            self.register.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
+        let running = self.state.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
         let versions = running.chain([restorer::desired_version(self.cluster)?]).collect();
         Ok((restorer::on_hosts::binaries(&installation.admin, self.etcd).await?, versions))
     }

@@ -59,7 +59,7 @@ impl UninstallArgs {
 
 pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
     let hosts = args.hosts().await?;
-    let installation = Installation::inspect(setup::host_folder(&args.dir)?, &hosts).await?;
+    let installation = Installation::inspect(setup::host_dir(&args.dir)?, &hosts).await?;
     installation.check(None)?;
     let register = match installation.has_cluster() {
         true => Some(installation.cluster_state().await?.0),
@@ -96,7 +96,7 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
         return Ok(installation.admin.forget_cluster()?);
     }
     for name in leaving {
-        installation.admin.wish(ChangeRequest::ForgetHost(name.clone())).await?;
+        installation.admin.request_change(ChangeRequest::ForgetHost(name.clone())).await?;
         exit::print(&format!("removed host {name} from the cluster; delete it from your manifest too\n"))?;
     }
     Ok(())

@@ -87,7 +87,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);
     } else {
-        admin.hand_out(&survey.replica, &status)?;
+        admin.distribute_credentials(&survey.replica, &status)?;
         if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
             admin.down(register, true).await?;
             return exit::print(
@@ -111,7 +111,7 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
 async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), CommandError> {
     let deadline = Instant::now() + USERS_TIMEOUT;
     loop {
-        let survey = admin.survey_patiently().await?;
+        let survey = admin.survey_with_retries().await?;
         let status = admin.status(&survey).await?;
         let unready = status.get(ConditionType::AuthReady).is_some_and(|one| !one.is_true());
         if !unready || !survey.replica.has_pending_users() || Instant::now() >= deadline {

@@ -76,7 +76,7 @@ pub(super) async fn update(
     let install = Install {
         hosts: &hosts,
         cluster: &cluster,
-        register: Some(&register),
+        state: Some(&register),
         credential_groups,
         from_manifest: wanted.is_some(),
         etcd: &args.etcd,
@@ -108,11 +108,11 @@ pub(super) async fn update(
     // authentication.
     admin.apply_logins(&register, logins).await?;
     if cluster.users != register.cluster.users && wanted.is_some() {
-        admin.wish(ChangeRequest::Users(cluster.users)).await?;
+        admin.request_change(ChangeRequest::Users(cluster.users)).await?;
     }
     match wanted {
         Some(_) => admin.apply_spec(&register, cluster.spec, added, entries).await?,
-        None => admin.wish(ChangeRequest::Apply(None, entries)).await?,
+        None => admin.request_change(ChangeRequest::Apply(None, entries)).await?,
     };
     Ok(())
 }

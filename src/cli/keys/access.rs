@@ -10,7 +10,7 @@ use std::{
 
 use quorate_api::BackupPolicy;
 use quorate_backup::EtcdBinaries;
-use quorate_engine::{Clients, look};
+use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_hosts::{
     hosts::access::ClusterAccess,
@@ -61,25 +61,27 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
         Self { cluster, dir, work: RefCell::default(), opened: Cell::default() }
     }
 
-    async fn workplace(&self, etcd: &[PathBuf]) -> Result<ScratchEtcd<Rc<WorkDir>>, CommandError> {
-        let programs = self.programs(etcd).await?;
+    async fn scratch_etcd(&self, etcd: &[PathBuf]) -> Result<ScratchEtcd<Rc<WorkDir>>, CommandError> {
+        let programs = self.etcd_binaries(etcd).await?;
         let held = self.work.borrow().upgrade();
         let work = match held {
             Some(work) => work,
-            None => Rc::new(WorkDir::begin_in_turn(self.cluster.scratch()).await?),
+            None => Rc::new(WorkDir::begin_when_unlocked(self.cluster.scratch()).await?),
         };
         self.work.replace(Rc::downgrade(&work));
         let number = self.opened.replace(self.opened.get() + 1);
-        Ok(ScratchEtcd { programs, scratch: work.folder().join(number.to_string()), guard: work })
+        Ok(ScratchEtcd { binaries: programs, scratch: work.path().join(number.to_string()), guard: work })
     }
 
     /// Returns the named binaries, or else those of the newest member, which can open the data of all others.
-    async fn programs(&self, etcd: &[PathBuf]) -> Result<EtcdBinaries, CommandError> {
+    async fn etcd_binaries(&self, etcd: &[PathBuf]) -> Result<EtcdBinaries, CommandError> {
         let members = self.cluster.observed().await?.incarnations;
         let newest = members.iter().filter(|member| member.running()).max_by_key(|member| member.version);
         match newest.filter(|_| etcd.is_empty()) {
-            Some(member) => Ok(EtcdBinaries::beside(&self.cluster.etcd(member)?)?),
-            None => Ok(restorer::programs(&self.cluster.read_record().await?, &Binaries::find(etcd).await?)?),
+            Some(member) => Ok(EtcdBinaries::locate(&self.cluster.etcd(member)?)?),
+            None => {
+                Ok(restorer::etcd_binaries(&self.cluster.read_record().await?, &Binaries::find(etcd).await?)?)
+            }
         }
     }
 }
@@ -88,7 +90,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
     async fn describe(&self) -> Result<Cluster, CommandError> {
         let (record, observed) = (self.cluster.read_record().await?, self.cluster.observed().await?);
         let (endpoints, http) = (observed.endpoints.clone(), Http::with(observed.credentials.clone()));
-        let world = look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
+        let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
         // A member that was too slow to report may still serve, so it is only tried last.
         let mut voters: Vec<_> = world
             .incarnations
@@ -112,6 +114,6 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
     }
 
     async fn stored<'a>(&'a self, query: Query, etcd: &'a [PathBuf]) -> Result<Messages<'a>, CommandError> {
-        Ok(messages(query, self.workplace(etcd)))
+        Ok(messages(query, self.scratch_etcd(etcd)))
     }
 }

@@ -29,7 +29,7 @@ pub(super) enum KeyCommand<'a> {
 }
 
 impl<'a> KeyCommand<'a> {
-    pub(super) fn which(self) -> &'a ClusterArgs {
+    pub(super) fn cluster_args(self) -> &'a ClusterArgs {
         match self {
             Self::Usage(args) => &args.which,
             Self::Diff(args) => &args.which,

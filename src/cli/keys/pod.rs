@@ -51,7 +51,7 @@ pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), Comman
         let (mut reader, mut writer) = connection.split();
         let workplace = async {
             Ok(ScratchEtcd {
-                programs: EtcdBinaries::beside(&args.etcd)?,
+                binaries: EtcdBinaries::locate(&args.etcd)?,
                 scratch: std::env::temp_dir(),
                 guard: (),
             })

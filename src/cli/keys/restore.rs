@@ -18,7 +18,7 @@ use super::{
     states::{Comparison, PastStateRequest, Reader},
 };
 use crate::commands::{
-    backup::restore::{RestoreArgs, ask},
+    backup::restore::{RestoreArgs, confirm_async},
     exit::{self, CommandError, ExitCode},
     progress::Progress,
 };
@@ -78,11 +78,12 @@ pub(super) async fn run(
              afterwards; these writes bypass its validation, and its controllers act on a half-restored state",
         );
     }
-    summary.check_room(&members.report().await?, cluster.quota).map_err(no_room)?;
+    summary.check_room(&members.report().await?, cluster.quota).map_err(no_space)?;
     if flags.dry_run {
         return exit::print("restored  nothing, because of --dry-run\n");
     }
-    ask(format!("{} will be changed, in steps that clients can see", keys(total)), args.yes).await?;
+    confirm_async(format!("{} will be changed, in steps that clients can see", keys(total)), args.yes)
+        .await?;
 
     // A key is written only if it is still as in the preview, so this later revision has the same state of it. With
     // the preview's revision, the undo would also revert what clients wrote during the prompt.
@@ -139,7 +140,7 @@ fn keys(count: u64) -> String {
     format!("{count} {}", if count == 1 { "key" } else { "keys" })
 }
 
-fn no_room(reason: NoSpace) -> CommandError {
+fn no_space(reason: NoSpace) -> CommandError {
     let why = match reason {
         NoSpace::Alarm => "the NOSPACE alarm is active".to_owned(),
         NoSpace::Quota { needed, free } => {

@@ -183,7 +183,7 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         let state = loop {
             match messages.try_next().await?.ok_or_else(incomplete)? {
                 Message::Own(revision) if retains(revision).await? => return Ok(self.live(revision, HISTORY)),
-                Message::Progress(text) if !text.is_empty() => progress.say(text),
+                Message::Progress(text) if !text.is_empty() => progress.set_message(text),
                 Message::Loaded(Loaded { revision, source }) => break State { revision, source },
                 _ => {}
             }

@@ -39,7 +39,7 @@ pub(in crate::commands) type Messages<'a> = LocalBoxStream<'a, Result<Message, C
 
 /// What a private etcd needs.
 pub(super) struct ScratchEtcd<Guard> {
-    pub programs: EtcdBinaries,
+    pub binaries: EtcdBinaries,
     pub scratch: PathBuf,
     /// Kept until the etcd has been stopped.
     pub guard: Guard,
@@ -74,7 +74,7 @@ async fn produce<Guard>(
     {
         send(Message::Own(revision)).await;
     }
-    let ScratchEtcd { programs, scratch, guard: _guard } = workplace.await?;
+    let ScratchEtcd { binaries: programs, scratch, guard: _guard } = workplace.await?;
     let on_progress =
         |what, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(what, done, total))));
     let state = PastState::open(&origin, &programs, &scratch, &on_progress).await?;
@@ -91,7 +91,7 @@ async fn produce<Guard>(
 /// timeline with the same cluster ID has other contents under the same revision numbers.
 async fn own_revision(origin: &Origin, cluster_id: ClusterId) -> Result<Option<i64>, CommandError> {
     let Origin::Backup(store, found, _) = origin else { return Ok(None) };
-    let all = inventory(store, Some(&found.place.owner)).await?;
+    let all = inventory(store, Some(&found.location.owner)).await?;
     let own = all.values().flatten().map(|timeline| timeline.id).filter(|id| id.cluster_id == cluster_id);
     Ok((own.max() == Some(found.branch.timeline)).then_some(found.branch.revision))
 }

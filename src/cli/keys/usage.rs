@@ -118,7 +118,7 @@ async fn measure(members: &Members, args: &UsageArgs) -> Result<Ranking, Command
     };
     let (mut tally, progress) = (Tally::new(prefix, args.depth, args.limit, rank), Progress::new());
     if args.sample > 0 {
-        let on_start = || progress.say(format!("measuring the write rate for {} s", args.sample));
+        let on_start = || progress.set_message(format!("measuring the write rate for {} s", args.sample));
         tally = sample_writes(members, &tally, Duration::from_secs(args.sample.into()), on_start).await?;
     }
     let (mut pages, mut done) = (pin!(pages(members, prefix, 0)), 0);

@@ -47,7 +47,7 @@ pub(in crate::commands) async fn backup(args: &BackupArgs) -> Result<(), Command
         };
         let logged = server.last_line(&name, labels::BACKUP_CONTAINER).await;
         let activity = logged.map_or(message, |line| line.trim_start_matches(NOTE).to_owned());
-        progress.say(activity.clone());
+        progress.set_message(activity.clone());
         Ok(ControlFlow::Continue(activity))
     };
     let status = poll_until(deadline, POLL_INTERVAL, poll).await?;

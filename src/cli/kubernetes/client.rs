@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::{
     POLL_INTERVAL,
     operator::OperatorWatch,
-    status::{shown, with_operator},
+    status::{current_status, with_operator},
 };
 use crate::commands::{
     Target, WaitArgs,
@@ -52,7 +52,7 @@ impl Client for KubernetesClient {
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        let mut status = shown(&self.cluster().await?)?.clone();
+        let mut status = current_status(&self.cluster().await?)?.clone();
         with_operator(&self.server, [&mut status]).await;
         Ok(status)
     }

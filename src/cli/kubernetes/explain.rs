@@ -8,7 +8,7 @@ use quorate_api::EtcdMember;
 use quorate_kubernetes::admin::{self, Cluster, Server, flags};
 use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
-use super::status::shown;
+use super::status::current_status;
 use crate::commands::{
     ExplainOutput, Target,
     exit::{self, CommandError},
@@ -32,7 +32,7 @@ pub(in crate::commands) async fn explained(
     server: &Server,
     cluster: &Cluster,
 ) -> Result<Explanation, CommandError> {
-    let status = shown(cluster)?;
+    let status = current_status(cluster)?;
     let members = server.members(cluster).await?;
     let mut pods = BTreeMap::new();
     for one in &members {

@@ -9,7 +9,7 @@ use quorate_pki::{Authorities, Password};
 use quorate_plan::{Side, Sides};
 use quorate_util::{subprocess::quoted, yaml};
 
-use super::status::shown;
+use super::status::current_status;
 use crate::commands::{
     Target,
     exit::{CommandError, ExitCode},
@@ -20,7 +20,8 @@ use crate::commands::{
 pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> Result<Export, CommandError> {
     let server = target.server().await?;
     let cluster = server.cluster(name).await?;
-    let (name, status, members) = (cluster.name_any(), shown(&cluster)?, server.members(&cluster).await?);
+    let (name, status, members) =
+        (cluster.name_any(), current_status(&cluster)?, server.members(&cluster).await?);
     if has_empty_dirs(&cluster) {
         return Err(CommandError::new(
             ExitCode::Refused,

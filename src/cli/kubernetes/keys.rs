@@ -142,8 +142,9 @@ impl KeyAccess for KubernetesKeys<'_> {
         let mut pods = self.pods.lock().await;
         let pod = pods.push_mut(StorePod::new(self.server));
         let progress = Progress::new();
-        let name =
-            pod.start(&self.cluster, task, &store, template.as_ref(), &|text| progress.say(text)).await?;
+        let name = pod
+            .start(&self.cluster, task, &store, template.as_ref(), &|text| progress.set_message(text))
+            .await?;
         drop(progress);
         let connection = self.connect(pod, &name, &token).await?;
         let messages = stream::try_unfold((connection, name), async |(mut connection, name)| match receive(

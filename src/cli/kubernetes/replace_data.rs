@@ -150,7 +150,7 @@ impl Restorer for KubernetesRestorer {
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<BackupSource>, CommandError> {
         let (survivors, progress) = (replace_data::survivors(&self.cluster, named)?, Progress::new());
         let backup =
-            newest_backup(&self.server, &self.cluster, &|text| progress.say(text), &exit::warn).await;
+            newest_backup(&self.server, &self.cluster, &|text| progress.set_message(text), &exit::warn).await;
         Ok(Survivors { backup, ..survivors })
     }
 

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_kubernetes::admin::{Cluster, Server};
-use quorate_plan::status::{ClusterStatus, ConditionType, blind};
+use quorate_plan::status::{ClusterStatus, ConditionType, unobserved};
 use quorate_util::yaml;
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) 
 }
 
 /// Returns the cluster's status, and warns on standard error if it does not reflect the latest spec.
-pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
+pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     // The CRD gives a new cluster a status with the generation -1.
     let status = cluster.status.as_ref().filter(|status| status.observed_generation != Some(-1)).ok_or_else(|| {
@@ -42,7 +42,7 @@ pub(super) fn shown(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
              `kubectl -n quorate-system get pods`"
         ))
     })?;
-    if let Some(said) = behind(cluster, status) {
+    if let Some(said) = stale_status_warning(cluster, status) {
         exit::note(&said);
     }
     Ok(status)
@@ -53,14 +53,14 @@ pub(super) async fn with_operator(server: &Server, statuses: impl IntoIterator<I
     let operator = server.operator().await;
     match operator.outage() {
         Some(why) => {
-            statuses.into_iter().for_each(|status| *status = blind(Some(status), &why, Timestamp::now()))
+            statuses.into_iter().for_each(|status| *status = unobserved(Some(status), &why, Timestamp::now()))
         }
         None => operator.warning().iter().for_each(|warning| exit::warn(warning)),
     }
 }
 
 /// Returns a warning if the operator has not observed the latest spec.
-fn behind(cluster: &Cluster, status: &ClusterStatus) -> Option<String> {
+fn stale_status_warning(cluster: &Cluster, status: &ClusterStatus) -> Option<String> {
     let newest = cluster.metadata.generation?;
     let seen = status.observed_generation.unwrap_or_default();
     (seen < newest).then(|| {
@@ -155,11 +155,11 @@ mod tests {
     #[test]
     fn a_status_of_an_older_spec_causes_a_warning() {
         let old = cluster("a", "demo", json!({ "observedGeneration": 3 }));
-        let said = behind(&old, old.status.as_ref().unwrap()).unwrap();
+        let said = stale_status_warning(&old, old.status.as_ref().unwrap()).unwrap();
         assert!(said.contains("generation 4, observed 3"), "{said}");
         let new = cluster("a", "demo", json!({ "observedGeneration": 4 }));
-        assert_eq!(behind(&new, new.status.as_ref().unwrap()), None);
-        let none = shown(&cluster("a", "demo", Value::Null)).map(drop).unwrap_err();
+        assert_eq!(stale_status_warning(&new, new.status.as_ref().unwrap()), None);
+        let none = current_status(&cluster("a", "demo", Value::Null)).map(drop).unwrap_err();
         assert!(none.to_string().contains("EtcdCluster demo in namespace a has no status yet"), "{none}");
     }
 

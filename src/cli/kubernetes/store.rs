@@ -61,9 +61,9 @@ async fn relay(
     }
     let ended = stoppable_until(deadline, async {
         let progress = Progress::new();
-        let on_progress = |text| progress.say(text);
+        let on_progress = |text| progress.set_message(text);
         let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
-        let ended = pod.ended(&on_progress).await?;
+        let ended = pod.wait_for_exit(&on_progress).await?;
         Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, ended))
     });
     let ended = ended.await;

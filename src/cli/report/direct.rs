@@ -17,7 +17,7 @@ use quorate_hosts::{
 use quorate_plan::MemberName;
 use quorate_util::files;
 
-use super::part::{Content, DEADLINE, Part, in_time};
+use super::part::{Content, DEADLINE, Part, with_deadline};
 use crate::commands::{
     client::{Client, direct::Direct},
     exit::CommandError,
@@ -50,7 +50,7 @@ pub(super) async fn of_hosts(folder: HostDir) -> Vec<Part> {
         Err(error) => return vec![Part::new("hosts", Err(error.into()))],
     };
     let mut parts = state(&mut admin).await;
-    let (name, register, current) = match in_time(admin.survey()).await {
+    let (name, register, current) = match with_deadline(admin.survey()).await {
         Ok(survey) => ("cluster-state.yaml", Some(survey.replica.register), true),
         // The hosts can still be reached over SSH.
         Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),

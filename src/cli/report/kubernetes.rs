@@ -13,7 +13,7 @@ use quorate_member::guard::protocol::METRICS_PORT;
 use quorate_plan::MemberName;
 use serde_json::{Value, json};
 
-use super::part::{Content, Part, in_time};
+use super::part::{Content, Part, with_deadline};
 use crate::commands::{
     ClusterArgs,
     exit::{CommandError, ExitCode},
@@ -29,11 +29,12 @@ type Listed = Result<Vec<Value>, CommandError>;
 pub(super) async fn collect(which: &ClusterArgs) -> Result<Vec<Part>, CommandError> {
     let server = &which.target.server().await?;
     let given = which.cluster.as_deref();
-    let (name, cluster) = match (in_time(server.cluster(given)).await, given.filter(|name| is_name(name))) {
-        (Ok(cluster), _) => (cluster.name_any(), Ok(cluster)),
-        (Err(error), Some(name)) if error.code != ExitCode::NotFound => (name.to_owned(), Err(error)),
-        (Err(error), _) => return Err(error),
-    };
+    let (name, cluster) =
+        match (with_deadline(server.cluster(given)).await, given.filter(|name| is_name(name))) {
+            (Ok(cluster), _) => (cluster.name_any(), Ok(cluster)),
+            (Err(error), Some(name)) if error.code != ExitCode::NotFound => (name.to_owned(), Err(error)),
+            (Err(error), _) => return Err(error),
+        };
     let (name, here) = (name.as_str(), Some(server.namespace.as_str()));
     let own = format!("{}={name}", labels::CLUSTER);
     let found = || cluster.as_ref().map_err(CommandError::failed);
@@ -57,7 +58,7 @@ pub(super) async fn collect(which: &ClusterArgs) -> Result<Vec<Part>, CommandErr
             Ok(with_spec(server.list::<EtcdBackup>(here, "").await?))
         }),
         Part::collect("events.yaml", async { Ok(events(server.list::<Event>(here, "").await?, name)) }),
-        async { of_members(server, in_time(server.list::<Pod>(here, &own)).await).await },
+        async { of_members(server, with_deadline(server.list::<Pod>(here, &own)).await).await },
         Box::pin(of_operator(server)),
     );
     let spec = Part::new("spec.yaml", found().and_then(Content::object));
@@ -84,7 +85,7 @@ async fn of_members(server: &Server, pods: Listed) -> Vec<Part> {
 
 async fn of_operator(server: &Server) -> Vec<Part> {
     let missing = |error| vec![Part::new("operator", Err(error))];
-    let pods = match in_time(server.list::<Pod>(None, &format!("{}=quorate", labels::APP_NAME))).await {
+    let pods = match with_deadline(server.list::<Pod>(None, &format!("{}=quorate", labels::APP_NAME))).await {
         Ok(pods) if pods.is_empty() => return missing(CommandError::failed("no operator is running")),
         Ok(pods) => pods,
         Err(error) => return missing(error),

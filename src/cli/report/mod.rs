@@ -39,7 +39,7 @@ pub(super) async fn run(ReportArgs { which, to }: &ReportArgs, build: Build) -> 
     let name = || format!("quorate-report-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
     let path = to.clone().unwrap_or_else(name);
     archive::check_unused(&path)?;
-    let (platform, parts) = match which.target.place() {
+    let (platform, parts) = match which.target.location() {
         Location::Local(folder) => ("local mode", Box::pin(direct::of_local(folder)).await?),
         Location::Hosts(folder) => ("hosts", Box::pin(direct::of_hosts(folder)).await),
         Location::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(which)).await?),

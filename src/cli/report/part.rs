@@ -45,7 +45,7 @@ impl Part {
         name: impl Into<String>,
         content: impl Future<Output = Result<Content, CommandError>>,
     ) -> Self {
-        Self::new(name, in_time(content).await)
+        Self::new(name, with_deadline(content).await)
     }
 
     /// Returns the name of the file, and its redacted text or the redacted reason why it is missing.
@@ -65,7 +65,7 @@ impl Part {
 }
 
 /// Fails if `work` takes longer than [`DEADLINE`].
-pub(super) async fn in_time<T>(
+pub(super) async fn with_deadline<T>(
     work: impl Future<Output = Result<T, impl Into<CommandError>>>,
 ) -> Result<T, CommandError> {
     let late = |_| Err(CommandError::failed(format!("no response within {} s", DEADLINE.as_secs())));

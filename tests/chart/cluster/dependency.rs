@@ -3,14 +3,15 @@
 use serde_json::{Value, json};
 
 use super::{CHART, helm, names, objects::assert_valid};
-use crate::common::tree::{Objects, objects, only, run, said, tool};
+use crate::common::tree::{Objects, objects, only, output_text, run, tool};
 
 /// Renders the parent's release `shop`. The dependency is packaged, as it is after `helm dependency update`.
 fn render(values: &Value) -> Result<Objects, String> {
     let directory = tempfile::tempdir().unwrap();
     let parent = directory.path().to_str().unwrap();
-    said(&run("cp".as_ref(), &["-R", "tests/chart/cluster/parent/.", parent])).unwrap();
-    said(&run(&tool("helm"), &["package", CHART, "--destination", &format!("{parent}/charts")])).unwrap();
+    output_text(&run("cp".as_ref(), &["-R", "tests/chart/cluster/parent/.", parent])).unwrap();
+    output_text(&run(&tool("helm"), &["package", CHART, "--destination", &format!("{parent}/charts")]))
+        .unwrap();
     helm(&["template", "shop", parent, "--skip-tests"], values).map(|text| objects(&text))
 }
 

@@ -8,7 +8,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::common::tree::{Objects, objects, run, said, tool};
+use crate::common::tree::{Objects, objects, output_text, run, tool};
 
 const CHART: &str = "charts/etcd-cluster";
 
@@ -17,7 +17,7 @@ fn helm(arguments: &[&str], values: &Value) -> Result<String, String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, values.to_string()).unwrap();
     let rest = ["--namespace", "prod", "--values", file.path().to_str().unwrap()];
-    said(&run(&tool("helm"), &[arguments, &rest].concat()))
+    output_text(&run(&tool("helm"), &[arguments, &rest].concat()))
 }
 
 /// Renders the release `demo`.

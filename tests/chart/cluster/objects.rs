@@ -15,7 +15,7 @@ use crate::common::{
 /// Asserts that an API server would accept the custom resources, and returns how many there are.
 pub(super) fn assert_valid(objects: &Objects) -> usize {
     let mut count = 0;
-    for definition in crds::definitions().unwrap() {
+    for definition in crds::all_crds().unwrap() {
         let mut known = json!(definition.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema);
         let rules = compile_schema(&known);
         for (name, kind) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {

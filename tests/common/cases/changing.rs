@@ -3,7 +3,7 @@
 use super::{
     Case, TOO_OLD,
     Verdict::{Accepted, Refused},
-    case, claim,
+    case, pvc,
 };
 
 pub fn changing(cases: &mut Vec<Case>) {
@@ -53,25 +53,25 @@ pub fn changing(cases: &mut Vec<Case>) {
 
     let storage = |storage: &str| format!("storage: {storage}");
     for (from, to) in [("1Gi", "1Gi"), ("1Gi", "2Gi"), ("1Gi", "1073741824"), ("1G", "1Gi"), ("1", "2")] {
-        change(&storage(&claim(from)), &storage(&claim(to)), Accepted);
+        change(&storage(&pvc(from)), &storage(&pvc(to)), Accepted);
     }
     for (from, to) in [("1Gi", "1G"), ("10Gi", "9.9Gi"), ("1073741825", "1Gi"), ("2", "1")] {
-        change(&storage(&claim(from)), &storage(&claim(to)), Refused("a volume cannot shrink"));
+        change(&storage(&pvc(from)), &storage(&pvc(to)), Refused("a volume cannot shrink"));
     }
     change(&storage("{emptyDir: {sizeLimit: 2Gi}}"), &storage("{emptyDir: {sizeLimit: 1Gi}}"), Accepted);
     change(
         &storage("{emptyDir: {}}"),
-        &storage(&claim("1Gi")),
+        &storage(&pvc("1Gi")),
         Refused("cannot switch between volumeClaimTemplate and emptyDir after creation"),
     );
     change(
-        &storage(&claim("1Gi")),
+        &storage(&pvc("1Gi")),
         &storage("{emptyDir: {}}"),
         Refused("cannot switch between volumeClaimTemplate and emptyDir after creation"),
     );
     change("", &storage("{emptyDir: {}}"), Refused("cannot be "));
-    change(&storage(&claim("1Gi")), "", Refused("after creation, because it holds the members' data"));
-    change(&storage(&claim("1Gi")), "paused: true, storage: null", Refused("after creation"));
+    change(&storage(&pvc("1Gi")), "", Refused("after creation, because it holds the members' data"));
+    change(&storage(&pvc("1Gi")), "paused: true, storage: null", Refused("after creation"));
     change("paused: true", "etcd: {snapshotCount: 5}", Accepted);
 
     let secret = "mode: Secret, secretName: mine";

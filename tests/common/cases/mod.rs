@@ -41,11 +41,11 @@ impl Case {
 }
 
 /// Returns a `spec.storage` value with a PVC template of the given size.
-pub fn claim(size: &str) -> String {
-    claim_with("", size)
+pub fn pvc(size: &str) -> String {
+    pvc_with("", size)
 }
 
-fn claim_with(fields: &str, size: &str) -> String {
+fn pvc_with(fields: &str, size: &str) -> String {
     format!("{{volumeClaimTemplate: {{spec: {{{fields}resources: {{requests: {{storage: {size}}}}}}}}}}}")
 }
 

@@ -3,7 +3,7 @@
 use super::{
     Case,
     Verdict::{Accepted, Malformed, Refused},
-    case, claim, claim_with,
+    case, pvc, pvc_with,
 };
 
 pub fn storage(cases: &mut Vec<Case>) {
@@ -11,13 +11,13 @@ pub fn storage(cases: &mut Vec<Case>) {
         cases.push(case("demo", None, &format!("{{size: 3, storage: {storage}}}"), verdict));
     };
     for size in ["10Gi", "1.5G", "\"1e9\"", "1073741824", "500M"] {
-        storage(&claim(size), Accepted);
+        storage(&pvc(size), Accepted);
     }
     for size in ["\"0\"", "0", "-1Gi", "ten", "10gi", "\"\"", "10GiB", "1.2.3"] {
-        storage(&claim(size), Refused("not a valid size: use a positive quantity such as 10Gi"));
+        storage(&pvc(size), Refused("not a valid size: use a positive quantity such as 10Gi"));
     }
-    storage(&claim("[1]"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
-    storage(&claim("1.5"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
+    storage(&pvc("[1]"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
+    storage(&pvc("1.5"), Malformed("spec.storage.volumeClaimTemplate.spec.resources.requests.storage"));
     storage(
         "{volumeClaimTemplate: {spec: {resources: {requests: {}}}}}",
         Malformed("requests.storage: required field is missing"),
@@ -42,15 +42,15 @@ pub fn storage(cases: &mut Vec<Case>) {
         "accessModes: [], ",
         "accessModes: null, ",
     ] {
-        storage(&claim_with(fields, "1Gi"), Accepted);
+        storage(&pvc_with(fields, "1Gi"), Accepted);
     }
     for class in ["Fast", "-a", "a-", "a..b", "a b", "."] {
         let fields = format!("storageClassName: {class:?}, ");
-        storage(&claim_with(&fields, "1Gi"), Refused("not a valid StorageClass name"));
+        storage(&pvc_with(&fields, "1Gi"), Refused("not a valid StorageClass name"));
     }
-    storage(&claim_with("accessModes: [ReadOnlyMany], ", "1Gi"), Refused("the volume must be writable: use"));
+    storage(&pvc_with("accessModes: [ReadOnlyMany], ", "1Gi"), Refused("the volume must be writable: use"));
     storage(
-        &claim_with("accessModes: [ReadWriteOnce, ReadWriteOnce, ReadWriteOnce, ReadWriteOnce], ", "1Gi"),
+        &pvc_with("accessModes: [ReadWriteOnce, ReadWriteOnce, ReadWriteOnce, ReadWriteOnce], ", "1Gi"),
         Malformed("at most 3 access modes"),
     );
     for dir in
@@ -65,7 +65,7 @@ pub fn storage(cases: &mut Vec<Case>) {
         storage(neither, Refused("exactly one of volumeClaimTemplate and emptyDir"));
     }
     for policy in ["Expand", "Replace", "null"] {
-        storage(&claim("1Gi").replacen('{', &format!("{{resizePolicy: {policy}, "), 1), Accepted);
+        storage(&pvc("1Gi").replacen('{', &format!("{{resizePolicy: {policy}, "), 1), Accepted);
         storage(&format!("{{emptyDir: {{}}, resizePolicy: {policy}}}"), Accepted);
     }
     for policy in ["replace", "\"\"", "Recreate"] {
@@ -73,7 +73,7 @@ pub fn storage(cases: &mut Vec<Case>) {
     }
     storage("{emptyDir: {}, resizePolicy: WhicheverIsFaster}", Malformed("use Expand or Replace"));
     storage("{resizePolicy: Replace}", Refused("exactly one of volumeClaimTemplate and emptyDir"));
-    let both = claim("1Gi").replacen('{', "{emptyDir: {}, ", 1);
+    let both = pvc("1Gi").replacen('{', "{emptyDir: {}, ", 1);
     storage(&both, Refused("exactly one of volumeClaimTemplate and emptyDir"));
 }
 

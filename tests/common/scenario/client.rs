@@ -13,7 +13,7 @@ use quorate_pki::SecretKey;
 use crate::common::{SECONDS, in_process::runtime, load::channel_to};
 
 /// The error of a request that timed out.
-pub const NO_ANSWER: &str = "no answer";
+pub const NO_RESPONSE: &str = "no answer";
 
 /// The contents of credential files or of a Secret, by name.
 pub type Files = BTreeMap<String, String>;
@@ -77,15 +77,15 @@ impl Login {
     }
 
     pub fn put(&self, endpoint: &Endpoint, key: &str, value: &str) -> Result<(), String> {
-        self.ask(endpoint, async |client| client.put(key, value, None).await.map(drop))
+        self.call(endpoint, async |client| client.put(key, value, None).await.map(drop))
     }
 
     pub fn get(&self, endpoint: &Endpoint, prefix: &str) -> Result<Keys, String> {
-        self.ask(endpoint, async |client| Ok(keys(&range(client, prefix).await?)))
+        self.call(endpoint, async |client| Ok(keys(&range(client, prefix).await?)))
     }
 
     pub fn contents(&self, endpoint: &Endpoint, prefix: &str) -> Result<Contents, String> {
-        self.ask(endpoint, async |client| {
+        self.call(endpoint, async |client| {
             // The read is linearizable, so the member list that follows it is up to date too.
             let found = range(client, prefix).await?;
             let list = client.member_list().await?;
@@ -97,14 +97,14 @@ impl Login {
         })
     }
 
-    fn ask<T>(
+    fn call<T>(
         &self,
         endpoint: &Endpoint,
         request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
     ) -> Result<T, String> {
         runtime().block_on(async {
             let answer = async { request(&mut self.connect(endpoint).await?).await };
-            let answer = tokio::time::timeout(SECONDS(10), answer).await.map_err(|_| NO_ANSWER)?;
+            let answer = tokio::time::timeout(SECONDS(10), answer).await.map_err(|_| NO_RESPONSE)?;
             answer.map_err(|error| error.to_string())
         })
     }

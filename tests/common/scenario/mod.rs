@@ -16,7 +16,7 @@ use std::{
 use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use self::client::{Contents, Endpoint, Files, Keys, Login};
-use super::{MILLIS, SECONDS, up::program, users::user};
+use super::{MILLIS, SECONDS, up::quorate_path, users::user};
 
 /// The user that the scenario adds, and the only prefix that it may access.
 pub const USER: &str = "app";
@@ -327,7 +327,7 @@ impl Scenario<'_> {
 /// Runs `quorate` on the cluster.
 fn command(platform: &dyn Platform, arguments: &[&str]) -> Output {
     let mut command = Command::new("timeout");
-    command.arg(TIMEOUT.to_string()).arg(program()).args(arguments).args(platform.flags(arguments[0]));
+    command.arg(TIMEOUT.to_string()).arg(quorate_path()).args(arguments).args(platform.flags(arguments[0]));
     command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()
 }
 
@@ -344,7 +344,7 @@ fn printed(output: &Output) -> String {
 fn expect_read(who: &str, refusal: Option<&str>, read: impl Fn() -> Result<Keys, String>) {
     eventually(who, || match (read(), refusal) {
         (Ok(keys), Some(_)) => panic!("{who} was not refused, and read {keys:?}"),
-        (Err(error), Some(words)) if error.contains(words) && error != client::NO_ANSWER => Ok(()),
+        (Err(error), Some(words)) if error.contains(words) && error != client::NO_RESPONSE => Ok(()),
         (result, _) => result.map(drop),
     });
 }

@@ -275,7 +275,7 @@ impl Engine {
         inner.broken.extend(broken.map(|broken| (id.to_owned(), broken)));
     }
 
-    fn end(&self, id: &str, code: i64) {
+    fn exit(&self, id: &str, code: i64) {
         self.change(id, |container| {
             container["State"]["Running"] = json!(false);
             container["State"]["Status"] = json!("exited");
@@ -286,7 +286,7 @@ impl Engine {
 
     /// Marks a container as exited, then sends its `die` event.
     pub fn die(&self, id: &str, code: i64) {
-        self.end(id, code);
+        self.exit(id, code);
         self.container_event("die", id, &[("exitCode", &code.to_string())]);
     }
 

@@ -17,7 +17,7 @@ use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::extended::Extended;
-pub(crate) use self::{extended::merge, schema::extend_definition};
+pub(crate) use self::{extended::merge, schema::extend_crd};
 use crate::scalars::null_is_default;
 
 /// Defines structs of added fields. Each also gets the field `testOnly`, which the tests send through every path

@@ -65,7 +65,7 @@ fn the_crds_have_the_added_fields_beside_the_released_ones() {
         let path: String = path.split('.').map(|name| format!("/properties/{name}")).collect();
         definition.pointer(&format!("/spec/versions/0/schema/openAPIV3Schema{path}")).cloned()
     };
-    let all = crds::definitions().unwrap().map(|definition| json!(definition));
+    let all = crds::all_crds().unwrap().map(|definition| json!(definition));
     let string = Some(json!({ "type": "string", "nullable": true }));
     for (definition, path) in all.iter().flat_map(|one| [(one, "spec.testOnly"), (one, "status.testOnly")]) {
         assert_eq!(property(definition, path), string, "{path}");

@@ -98,7 +98,9 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             size,
             version,
             options,
-            tls: Sides::each(|side| Source::of(Tls::asked(spec.tls.as_ref(), side), false, &[], &[])),
+            tls: Sides::each(|side| {
+                Source::of(Tls::requested_source(spec.tls.as_ref(), side), false, &[], &[])
+            }),
             client_plaintext: Tls::client_plaintext(spec.tls.as_ref()),
             server_only,
             rotation_window: Tls::rotation_window(spec.tls.as_ref()),
@@ -182,7 +184,7 @@ fn check_join(spec: &EtcdClusterSpec, problems: &mut Problems) {
             .as_ref()
             .is_some_and(|location| location.secret_name.is_some() == location.folder.is_some())
         {
-            problems.add(format!("spec.bootstrap.join.{field}"), join::SECRET_OR_FOLDER);
+            problems.add(format!("spec.bootstrap.join.{field}"), join::SECRET_OR_DIR);
         }
     }
 }
@@ -213,7 +215,7 @@ fn check_auth(spec: &EtcdClusterSpec, problems: &mut Problems) -> Option<bool> {
 
 fn check_server_only(spec: &EtcdClusterSpec, auth: Option<bool>, problems: &mut Problems) -> bool {
     let server_only = Tls::server_only(spec.tls.as_ref());
-    let is_disabled = Tls::asked(spec.tls.as_ref(), Side::Client) == Some(Source::None);
+    let is_disabled = Tls::requested_source(spec.tls.as_ref(), Side::Client) == Some(Source::None);
     if server_only && (auth != Some(true) || is_disabled) {
         problems.add("spec.tls.client.serverOnly", user_rules::SERVER_ONLY);
     }

@@ -6,7 +6,7 @@ use super::{Problems, rules};
 use crate::{Quantity, storage::Storage};
 
 const FIELD: &str = "spec.storage";
-const CLAIM: &str = "spec.storage.volumeClaimTemplate.spec";
+const PVC: &str = "spec.storage.volumeClaimTemplate.spec";
 
 pub(super) fn check(storage: &Storage, problems: &mut Problems) {
     if storage.volume_claim_template.is_some() == storage.empty_dir.is_some() {
@@ -24,7 +24,7 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
             && !is_class(class)
         {
             problems.add(
-                format!("{CLAIM}.storageClassName"),
+                format!("{PVC}.storageClassName"),
                 format!(
                     "{class:?} is not a valid StorageClass name: use lowercase letters, digits, dashes and \
                      dots"
@@ -33,24 +33,20 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
         }
         if claim.access_modes.len() > rules::ACCESS_MODES.len() {
             problems.add(
-                format!("{CLAIM}.accessModes"),
+                format!("{PVC}.accessModes"),
                 format!("at most {} access modes are allowed", rules::ACCESS_MODES.len()),
             );
         }
         for mode in claim.access_modes.iter().filter(|mode| !rules::ACCESS_MODES.contains(&mode.as_str())) {
             problems.add(
-                format!("{CLAIM}.accessModes"),
+                format!("{PVC}.accessModes"),
                 format!(
                     "{mode:?} is not allowed because the volume must be writable: use {}",
                     rules::or(&rules::ACCESS_MODES)
                 ),
             );
         }
-        check_size(
-            &format!("{CLAIM}.resources.requests.storage"),
-            &claim.resources.requests.storage,
-            problems,
-        );
+        check_size(&format!("{PVC}.resources.requests.storage"), &claim.resources.requests.storage, problems);
     }
     if let Some(dir) = &storage.empty_dir {
         if let Some(medium) = &dir.medium
@@ -100,7 +96,7 @@ pub(super) fn check_update(old: Option<&Storage>, new: Option<&Storage>, problem
         let (old, new) = (&old.spec.resources.requests.storage, &new.spec.resources.requests.storage);
         if new.compare(old) == Some(Ordering::Less) {
             problems.add(
-                format!("{CLAIM}.resources.requests.storage"),
+                format!("{PVC}.resources.requests.storage"),
                 format!("a volume cannot shrink from {old} to {new}; keep {old} or use a larger size"),
             );
         }

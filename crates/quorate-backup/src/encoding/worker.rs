@@ -6,9 +6,9 @@ use ring::digest::{Context, SHA256};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The size of the pieces in which data is passed on.
-pub const PIECE: usize = 64 * 1024;
+pub const CHUNK_SIZE: usize = 64 * 1024;
 /// The number of pieces that a channel holds.
-const PIECES: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 
 /// Runs `work` on another thread.
 pub async fn run<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
@@ -23,7 +23,7 @@ where
 pub struct Input(Receiver<Vec<u8>>, Cursor<Vec<u8>>);
 
 pub fn input() -> (Sender<Vec<u8>>, Input) {
-    let (sender, receiver) = channel(PIECES);
+    let (sender, receiver) = channel(CHANNEL_CAPACITY);
     (sender, Input(receiver, Cursor::default()))
 }
 
@@ -53,7 +53,7 @@ impl Read for Input {
 pub struct Output(Sender<Vec<u8>>);
 
 pub fn output() -> (Output, Receiver<Vec<u8>>) {
-    let (sender, receiver) = channel(PIECES);
+    let (sender, receiver) = channel(CHANNEL_CAPACITY);
     (Output(sender), receiver)
 }
 

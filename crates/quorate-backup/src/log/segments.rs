@@ -47,7 +47,7 @@ impl SegmentName {
     }
 
     /// Returns the change log directory inside the timeline directory `life`.
-    pub fn folder(life: &str) -> String {
+    pub fn dir(life: &str) -> String {
         format!("{life}{}", LOG_DIR.trim_end_matches('/'))
     }
 

@@ -29,7 +29,7 @@ impl Store {
     /// Returns the backup directories at any depth under the store's URL, including those of unfinished uploads,
     /// sorted by cluster and then oldest first.
     pub(crate) async fn discover(&self) -> Result<Vec<BackupLocation>, StoreError> {
-        if let Some(place) = BackupLocation::of_folder(self.prefix()) {
+        if let Some(place) = BackupLocation::of_dir(self.prefix()) {
             return Ok(vec![place]);
         }
         let (mut places, mut pending) = (Vec::new(), vec![(self.prefix().to_owned(), 0)]);
@@ -41,7 +41,7 @@ impl Store {
                 Err(error) => return Err(error),
             };
             let found = places.len();
-            places.extend(children.iter().filter_map(|child| BackupLocation::of_folder(child)));
+            places.extend(children.iter().filter_map(|child| BackupLocation::of_dir(child)));
             if places.len() == found && depth < MAX_DEPTH {
                 pending.extend(children.into_iter().map(|child| (child, depth + 1)));
             }
@@ -64,7 +64,7 @@ impl Store {
     pub(crate) fn timelines_around<'p>(
         places: impl Iterator<Item = &'p BackupLocation>,
     ) -> Vec<(TimelineId, String)> {
-        with_ids(places.map(|place| place.life().to_owned()).collect::<BTreeSet<_>>())
+        with_ids(places.map(|place| place.timeline_dir().to_owned()).collect::<BTreeSet<_>>())
     }
 
     /// Loads a timeline's header and its newest backups, until `usable` of them can be restored.
@@ -79,8 +79,7 @@ impl Store {
             return Ok(timeline);
         }
         let children = self.directories(&timeline.directory).await?;
-        let mut places: Vec<_> =
-            children.iter().filter_map(|child| BackupLocation::of_folder(child)).collect();
+        let mut places: Vec<_> = children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
         places.sort_by_key(|place| std::cmp::Reverse(place.time));
         let mut backups = stream::iter(places).map(|place| self.backup(place)).buffered(READS.min(usable));
         let mut wanted = usable;
@@ -115,7 +114,7 @@ impl Store {
         after: Option<Point>,
         until: Option<RecoveryTarget>,
     ) -> Result<(), StoreError> {
-        let dir = SegmentName::folder(&timeline.directory);
+        let dir = SegmentName::dir(&timeline.directory);
         let start = after.map_or(Mark::FIRST, |Point { revision, time }| Mark { revision, time });
         let (below, offset) = (path(&dir), path(&start.key(&timeline.directory)));
         let Timeline { log, .. } = timeline;

@@ -40,7 +40,7 @@ impl Store {
 
     fn remove_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
         let names = files::names(self.named(life).as_ref())?;
-        let places = names.iter().filter_map(|name| BackupLocation::of_folder(&format!("{life}/{name}")));
+        let places = names.iter().filter_map(|name| BackupLocation::of_dir(&format!("{life}/{name}")));
         for place in places.filter(|place| place.time < before) {
             for key in place.contents().chain([place.manifest()]) {
                 files::remove(self.staged(&key).as_ref())?;

@@ -24,12 +24,12 @@ impl Store {
             bytes =
                 wrapped.await.map_err(|error: io::Error| self.failed("writing", &key, error.to_string()))?;
         }
-        self.create_dir(&SegmentName::folder(&name.life)).await?;
+        self.create_dir(&SegmentName::dir(&name.life)).await?;
         self.put(&key, bytes).await
     }
 
     pub(crate) async fn put_mark(&self, life: &str, mark: Mark) -> Result<(), StoreError> {
-        self.create_dir(&SegmentName::folder(life)).await?;
+        self.create_dir(&SegmentName::dir(life)).await?;
         self.put(&mark.key(life), Vec::new()).await
     }
 

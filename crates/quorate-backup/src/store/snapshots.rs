@@ -16,7 +16,7 @@ use crate::{
     OnProgress,
     encoding::{
         DecodeError, decode, is_encoded,
-        worker::{self, Hashed, PIECE},
+        worker::{self, CHUNK_SIZE, Hashed},
     },
     flush::{STEP, flush},
     layout::{BackupLocation, Manifest},
@@ -147,7 +147,7 @@ impl Store {
                 let range = done..size.min(done + length);
                 done = range.end;
                 for piece in
-                    self.bounded("reading", key, self.inner.get_range(&path, range)).await?.chunks(PIECE)
+                    self.bounded("reading", key, self.inner.get_range(&path, range)).await?.chunks(CHUNK_SIZE)
                 {
                     // A send fails only if the worker has failed, which reports the cause.
                     let _ = sender.send(piece.to_vec()).await;

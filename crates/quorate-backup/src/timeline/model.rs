@@ -118,7 +118,7 @@ impl Model {
         let place = BackupLocation::on_timeline("", Owner::named("demo"), id, started);
         self.timelines.extend(lineage.map(|lineage| Timeline {
             id,
-            directory: place.life().to_owned(),
+            directory: place.timeline_dir().to_owned(),
             header: Some(Header { started, lineage }),
             backups: Vec::new(),
             log: Log::default(),

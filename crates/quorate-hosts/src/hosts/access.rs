@@ -110,6 +110,6 @@ impl ClusterAccess for Admin {
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {
         let mut backups = self.survey().await?.replica.register.backups;
         edit(&mut backups);
-        self.wish(ChangeRequest::Backups(backups)).await.map(drop)
+        self.request_change(ChangeRequest::Backups(backups)).await.map(drop)
     }
 }

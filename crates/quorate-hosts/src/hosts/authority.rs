@@ -10,7 +10,7 @@ use std::{error::Error, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use quorate_etcd::tls_config;
 use quorate_pki::{Authority, Issued, Request, SecretKey};
-use quorate_plan::{certificates::made, transport::AuthorityId};
+use quorate_plan::{certificates::issued_at, transport::AuthorityId};
 use ring::hmac;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -26,32 +26,32 @@ use super::{
 /// The name in every certificate.
 pub(super) const NAME: &str = "quorate-agent";
 /// The lifetime of the CA. It must not expire, because only `quorate host rekey` can replace it, over SSH.
-const LIFE: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
-const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY";
+const LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+const KEY_HEADER: &str = "-----BEGIN PRIVATE KEY";
 
 /// The agent CA and the certificate of this process.
 #[derive(Debug)]
 pub(super) struct AgentAuthority {
     authority: Authority,
-    own: Issued,
+    certificate: Issued,
 }
 
 impl AgentAuthority {
     /// Generates a CA and returns its certificate and key as one PEM document.
     pub fn generate() -> Result<SecretKey> {
-        let made = Authority::generate("quorate agents", Timestamp::now(), LIFE)?;
+        let made = Authority::generate("quorate agents", Timestamp::now(), LIFETIME)?;
         Ok(SecretKey::new([made.certificate(), made.key().reveal()].concat()))
     }
 
     pub fn load(pem: &SecretKey) -> Result<Self> {
-        let (certificate, key) = pem.reveal().split_at(pem.reveal().find(KEY_BEGINS).unwrap_or_default());
+        let (certificate, key) = pem.reveal().split_at(pem.reveal().find(KEY_HEADER).unwrap_or_default());
         let authority = Authority::load(certificate, SecretKey::new(key.trim())).map_err(|error| {
             HostsError::Failed(format!("cannot load agents.pem: {error}; copy it from another host"))
         })?;
         let request = Request { common_name: NAME.into(), names: vec![NAME.into()] };
         // Dated like the CA, because the clock of a host that has just booted may be wrong.
-        let own = authority.issue(&request, made(authority.facts().since), LIFE)?;
-        Ok(Self { authority, own })
+        let own = authority.issue(&request, issued_at(authority.facts().since), LIFETIME)?;
+        Ok(Self { authority, certificate: own })
     }
 
     pub fn id(&self) -> AuthorityId {
@@ -59,7 +59,10 @@ impl AgentAuthority {
     }
 
     pub fn client(&self) -> Result<ClientConfig> {
-        Ok(tls_config(self.authority.certificate(), Some((&self.own.certificate, &self.own.key)))?)
+        Ok(tls_config(
+            self.authority.certificate(),
+            Some((&self.certificate.certificate, &self.certificate.key)),
+        )?)
     }
 
     /// Returns a server configuration that requires a client certificate issued by this CA.
@@ -70,8 +73,8 @@ impl AgentAuthority {
             roots.add(CertificateDer::from_pem_slice(self.authority.certificate().as_bytes())?)?;
             let clients =
                 WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider)).build()?;
-            let certificate = CertificateDer::from_pem_slice(self.own.certificate.as_bytes())?;
-            let key = PrivateKeyDer::from_pem_slice(self.own.key.reveal().as_bytes())?;
+            let certificate = CertificateDer::from_pem_slice(self.certificate.certificate.as_bytes())?;
+            let key = PrivateKeyDer::from_pem_slice(self.certificate.key.reveal().as_bytes())?;
             let builder = ServerConfig::builder_with_provider(provider)
                 .with_protocol_versions(&[&rustls::version::TLS13])?;
             Ok(builder.with_client_cert_verifier(clients).with_single_cert(vec![certificate], key)?)

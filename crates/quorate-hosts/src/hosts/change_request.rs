@@ -78,7 +78,7 @@ impl ChangeRequest {
             Self::Join(request) => register.join_request = Some(request),
             Self::Backups(backups) => register.backups = backups,
         }
-        register.drop_left_hosts();
+        register.drop_removed_hosts();
         // Commands wait until the status reflects the latest generation.
         register.cluster.generation += i64::from(register.hosts != hosts_before);
         Ok(())
@@ -96,7 +96,7 @@ pub(super) fn apply_manifest(
     let all: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
     hosts::check(&all).map_err(HostsError::Refused)?;
     spec.map_or(Ok(()), |(spec, added)| accept(register, spec, added))?;
-    register.drop_left_hosts();
+    register.drop_removed_hosts();
     register.cluster.generation += i64::from(register.hosts != hosts_before);
     Ok(())
 }

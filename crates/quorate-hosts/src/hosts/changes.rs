@@ -173,7 +173,7 @@ pub fn check_manifest(
     settings: &HostSettings,
     before: Option<&EtcdClusterSpec>,
 ) -> Result<(), String> {
-    let is_given = |spec: &EtcdClusterSpec, side| Tls::given(spec.tls.as_ref(), side).is_some();
+    let is_given = |spec: &EtcdClusterSpec, side| Tls::external_source(spec.tls.as_ref(), side).is_some();
     // The first release accepted these modes with a warning, and such a cluster must still accept its manifest.
     let is_new =
         |side: &Side| is_given(&manifest.spec, *side) && !before.is_some_and(|old| is_given(old, *side));

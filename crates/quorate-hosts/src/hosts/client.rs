@@ -66,7 +66,7 @@ impl Agents {
         Ok(Self { authority, http: http.build(connector) })
     }
 
-    pub async fn ask<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
+    pub async fn request<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
         Ok(self.call(host, request).await?)
     }
 
@@ -86,7 +86,7 @@ impl Agents {
     }
 
     pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
-        self.hear(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order)).await
+        self.request_report(host, &Request::Order(host.agent.clone(), Box::new(replica.clone()), order)).await
     }
 
     /// Sends the same order to all hosts concurrently.
@@ -96,19 +96,19 @@ impl Agents {
 
     /// Requests a report from all hosts without sending them the cluster state.
     pub async fn reports(&self, register: &StoredState) -> Vec<ReportResult> {
-        join_all(register.hosts.iter().map(|host| self.hear(host, &Request::Report))).await
+        join_all(register.hosts.iter().map(|host| self.request_report(host, &Request::Report))).await
     }
 
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
     pub async fn newest(&self, replica: Replica) -> Replica {
         let asked =
-            replica.register.hosts.iter().map(|host| self.ask::<AgentView>(&host.spec, &Request::Known));
+            replica.register.hosts.iter().map(|host| self.request::<AgentView>(&host.spec, &Request::Known));
         let answers = join_all(asked).await;
         answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
     }
 
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
-    pub async fn hear(&self, host: &HostEntry, request: &Request) -> ReportResult {
+    pub async fn request_report(&self, host: &HostEntry, request: &Request) -> ReportResult {
         let report: Report = self.call(&host.spec, request).await?;
         if report.agent != host.agent {
             let (name, address) = (&host.spec.name, host.spec.host());

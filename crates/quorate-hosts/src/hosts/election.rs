@@ -23,7 +23,7 @@ use super::{
     stored_state::{AgentId, StoredState},
 };
 
-const REGISTER: &str = "/quorate/register";
+const STATE_KEY: &str = "/quorate/register";
 /// The TTL of the lease, in seconds.
 const TTL: i64 = 6;
 /// How long the lease holder may act after sending a successful renewal.
@@ -55,7 +55,7 @@ impl Lease {
     }
 
     /// Returns whether the holder may still act.
-    pub fn holds(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         boot_time().saturating_sub(self.renewed.get()) < ACT_TIMEOUT
     }
 }
@@ -118,7 +118,7 @@ impl Election {
     /// Acquires the leader key unless it has a lease. A key without a lease, such as one copied from another cluster,
     /// counts as free.
     pub async fn campaign(&self, host: &str) -> Result<Campaign> {
-        self.ask(async |member| {
+        self.call_any(async |member| {
             if let Some(Key { lease, .. }) =
                 member.key(self.cluster, LEADER).await?.filter(|key| key.lease != 0)
             {
@@ -136,7 +136,7 @@ impl Election {
     /// Deletes the leader key if it still has this lease. The lease and its other keys stay. Should an agent hold the
     /// key after all, it can no longer write, and the next leader's term fences it.
     pub async fn evict(&self, lease: i64) -> Result<()> {
-        self.ask(async |member| member.delete_if(LEADER, lease).await).await
+        self.call_any(async |member| member.delete_if(LEADER, lease).await).await
     }
 
     /// Becomes a stand-in leader if etcd is out of space, no agent holds the leader key, and the member at
@@ -151,7 +151,7 @@ impl Election {
 
     async fn renew(&self, lease: &Lease) -> Result<()> {
         if !lease.stands_in() {
-            self.ask(async |member| member.keep_alive(lease.id).await).await?;
+            self.call_any(async |member| member.keep_alive(lease.id).await).await?;
         } else if !self.is_full().await? {
             return Err(HostsError::NotLeading);
         }
@@ -160,7 +160,7 @@ impl Election {
     }
 
     async fn is_full(&self) -> Result<bool> {
-        self.ask(async |member| match member.new_lease(TTL).await {
+        self.call_any(async |member| match member.new_lease(TTL).await {
             Err(Failure { code: Some(tonic::Code::ResourceExhausted), .. }) => Ok(true),
             answer => answer.map(|_| false),
         })
@@ -170,7 +170,7 @@ impl Election {
     /// Keeps renewing the lease. Returns when leadership is lost.
     pub async fn hold(&self, lease: &Lease) {
         let mut pause = RENEW_INTERVAL;
-        while lease.holds() {
+        while lease.is_valid() {
             tokio::time::sleep(pause).await;
             let sent = boot_time();
             pause = match self.renew(lease).await {
@@ -187,19 +187,22 @@ impl Election {
     /// Confirms with a linearizable read that `lease` holds the leader key or, for a stand-in, that no agent
     /// holds it.
     pub async fn confirm(&self, lease: &Lease) -> Result<()> {
-        let key = self.ask(async |member| member.key(self.cluster, LEADER).await).await?;
+        let key = self.call_any(async |member| member.key(self.cluster, LEADER).await).await?;
         (key.map_or(0, |key| key.lease) == lease.id).then_some(()).ok_or(HostsError::NotLeading)
     }
 
     /// Revokes the lease so that another agent can take over immediately. If the call fails, the lease
     /// expires instead.
     pub async fn resign(&self, lease: &Lease) {
-        let _ = self.ask(async |member| member.revoke(lease.id).await).await;
+        let _ = self.call_any(async |member| member.revoke(lease.id).await).await;
     }
 
     /// Reads the signed cluster state from etcd.
     pub async fn read(&self) -> Result<Option<Vec<u8>>> {
-        Ok(self.ask(async |member| member.key(self.cluster, REGISTER).await).await?.map(|key| key.value))
+        Ok(self
+            .call_any(async |member| member.key(self.cluster, STATE_KEY).await)
+            .await?
+            .map(|key| key.value))
     }
 
     /// Writes the signed cluster state and returns whether etcd stored it. etcd rejects writes while a
@@ -208,8 +211,8 @@ impl Election {
         if lease.stands_in() {
             return Ok(false);
         }
-        let written = self.ask(async |member| {
-            match member.put_if((LEADER, lease.id), REGISTER, Key { value: value.into(), lease: 0 }).await {
+        let written = self.call_any(async |member| {
+            match member.put_if((LEADER, lease.id), STATE_KEY, Key { value: value.into(), lease: 0 }).await {
                 Err(Failure {
                     code: Some(tonic::Code::ResourceExhausted | tonic::Code::DataLoss), ..
                 }) => Ok(Some(false)),
@@ -220,7 +223,7 @@ impl Election {
     }
 
     /// Tries `call` on each member in turn until it succeeds. Every call in this module is safe to repeat.
-    async fn ask<T>(
+    async fn call_any<T>(
         &self,
         call: impl AsyncFn(&MemberClient) -> std::result::Result<T, Failure>,
     ) -> Result<T> {

@@ -31,7 +31,7 @@ use crate::process::{binaries::Binaries, cluster_dir::ClusterDir};
 pub const AGENT: &str = "/var/lib/quorate";
 /// Where `up` installs `VERSION/etcd` and `VERSION/etcdutl`. Owned by root, because root runs these binaries
 /// too.
-pub const PROGRAMS: &str = "/usr/local/lib/quorate/etcd";
+pub const ETCD_BINARY_DIR: &str = "/usr/local/lib/quorate/etcd";
 /// Holds a directory for each etcd user whose credentials a Unix group can read.
 pub(super) const SHARED: &str = "/var/lib/quorate-users";
 /// Holds an executable for each etcd user whose service is notified of new credentials.
@@ -62,7 +62,7 @@ impl HostDir {
 
     /// Returns the etcd binaries that are installed for an agent or kept for an administrator.
     pub fn binaries(&self) -> Binaries {
-        Binaries::installed(&if self.is_of_agent() { PROGRAMS.into() } else { self.links() })
+        Binaries::installed(&if self.is_of_agent() { ETCD_BINARY_DIR.into() } else { self.links() })
     }
 
     /// Returns the directory for a command's large temporary files. Each user has a separate one, because the
@@ -75,7 +75,7 @@ impl HostDir {
         self.root().join("agents.pem")
     }
 
-    pub(super) fn register(&self) -> PathBuf {
+    pub(super) fn state_file(&self) -> PathBuf {
         self.root().join("register.json")
     }
 
@@ -104,8 +104,8 @@ impl HostDir {
     }
 
     pub(super) fn read_replica(&self) -> Result<Option<Replica>> {
-        let Some(text) = files::read(&self.register())? else { return Ok(None) };
-        let invalid = |why| FileError::Invalid(self.register(), why);
+        let Some(text) = files::read(&self.state_file())? else { return Ok(None) };
+        let invalid = |why| FileError::Invalid(self.state_file(), why);
         // The parser's message is omitted because it may quote a private key.
         let replica: Replica = serde_json::from_str(&text)
             .map_err(|error| invalid(format!("cannot parse line {}", error.line())))?;
@@ -116,6 +116,6 @@ impl HostDir {
     }
 
     pub(super) fn write_replica(&self, replica: &Replica) -> Result<()> {
-        Ok(files::write_private(&self.register(), &serde_json::to_string_pretty(replica)?)?)
+        Ok(files::write_private(&self.state_file(), &serde_json::to_string_pretty(replica)?)?)
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_telemetry::http::everywhere;
+use quorate_telemetry::http::wildcard_addresses;
 use quorate_util::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ impl ListenFile {
     /// Returns the sockets to bind for a port. Each entry lists alternatives, to be tried in order.
     pub fn sockets(&self, port: u16) -> Vec<Vec<SocketAddr>> {
         if self.addresses.is_empty() {
-            return vec![everywhere(port).to_vec()];
+            return vec![wildcard_addresses(port).to_vec()];
         }
         self.addresses.iter().map(|address| vec![SocketAddr::new(*address, port)]).collect()
     }

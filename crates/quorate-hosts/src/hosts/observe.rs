@@ -90,7 +90,7 @@ pub(super) fn observed(
             instance.peer_url.clone_from(peer_url);
             instance.misplaced = Some("it was started manually".into());
             endpoint.metrics_url = None;
-        } else if instance.data.started && (!member.started || instance.recipe() != member.recipe) {
+        } else if instance.data.started && (!member.started || instance.template() != member.recipe) {
             seen.first_starts.push(instance.name.clone());
         }
         seen.endpoints.insert(instance.name.clone(), endpoint);
@@ -184,12 +184,12 @@ fn host(register: &StoredState, entry: &HostEntry, heard: &ReportResult, desired
         zone: entry.spec.zone.clone().unwrap_or_default(),
         occupied: register.member_on(entry).is_some(),
         leaving: entry.leaving,
-        trouble: trouble(register, entry, heard, desired),
+        trouble: problem(register, entry, heard, desired),
     }
 }
 
 /// Returns why a host cannot manage its member or take a new one, and what to do about it.
-fn trouble(
+fn problem(
     register: &StoredState,
     entry: &HostEntry,
     heard: &ReportResult,

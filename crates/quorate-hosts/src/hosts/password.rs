@@ -20,7 +20,7 @@ use super::{
 };
 
 /// How many passwords are kept. A login that tries all of them costs etcd about 100 ms for each.
-const KEPT: usize = 5;
+const MAX_PASSWORDS: usize = 5;
 
 impl StoredState {
     /// Returns whether the admin password was rotated, but is not yet known to be set in etcd.
@@ -29,7 +29,7 @@ impl StoredState {
     }
 
     /// Records that `agent_ca` is known outside the cluster if a host leaves with the change from `before`.
-    pub(super) fn note_removed_hosts(&mut self, before: &Self, agent_ca: AuthorityId) {
+    pub(super) fn record_removed_hosts(&mut self, before: &Self, agent_ca: AuthorityId) {
         let leaves = before.hosts.iter().any(|host| host.leaving || self.host_of(&host.agent).is_none());
         // An earlier release removed the host, and did not record the CA.
         let is_unknown = self.extras.passwords.leaked_agent_ca.is_none() && !self.extras.removed.is_empty();
@@ -83,8 +83,8 @@ impl Replica {
             fingerprints.push(old.fingerprint());
         }
         fingerprints.insert(0, new.fingerprint());
-        if fingerprints.len() > KEPT {
-            fingerprints.remove(KEPT - 1);
+        if fingerprints.len() > MAX_PASSWORDS {
+            fingerprints.remove(MAX_PASSWORDS - 1);
         }
         *is_pending = true;
         self.password = Some(new);

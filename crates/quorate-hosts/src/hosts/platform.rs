@@ -46,7 +46,7 @@ const MAX_UNREACHABLE_OBSERVATIONS: u32 = 3;
 /// The platform of a multi-host cluster. It lives as long as this agent leads.
 #[derive(Debug)]
 pub(super) struct HostsPlatform {
-    own: AgentId,
+    own_id: AgentId,
     agents: Rc<Agents>,
     /// `None` until the cluster has formed.
     pub elected: Option<(Election, Lease)>,
@@ -65,7 +65,7 @@ pub(super) struct HostsPlatform {
     /// Whether this leader has made sure that etcd has the current admin password.
     checked_password: Cell<bool>,
     /// The number of consecutive observations in which this agent was unreachable at its host's address.
-    unreached: Cell<u32>,
+    unreachable_count: Cell<u32>,
     requested: Notify,
     pub status: RefCell<Option<ClusterStatus>>,
     pub recording: Mutex<Option<Recording>>,
@@ -80,7 +80,7 @@ impl HostsPlatform {
         elected: Option<(Election, Lease)>,
     ) -> Self {
         Self {
-            own,
+            own_id: own,
             agents,
             elected,
             replica: RefCell::new(Rc::new(replica)),
@@ -91,7 +91,7 @@ impl HostsPlatform {
             user_files: RefCell::default(),
             fenced: Cell::default(),
             checked_password: Cell::default(),
-            unreached: Cell::default(),
+            unreachable_count: Cell::default(),
             requested: Notify::new(),
             status: RefCell::default(),
             recording: Mutex::default(),
@@ -104,10 +104,10 @@ impl HostsPlatform {
     }
 
     /// Returns whether this agent may still act as the leader.
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         !self.fenced.get()
-            && self.unreached.get() < MAX_UNREACHABLE_OBSERVATIONS
-            && self.elected.as_ref().is_none_or(|(_, lease)| lease.holds())
+            && self.unreachable_count.get() < MAX_UNREACHABLE_OBSERVATIONS
+            && self.elected.as_ref().is_none_or(|(_, lease)| lease.is_valid())
     }
 
     /// Takes over with the newest cluster state found in etcd or on any host. etcd alone is not enough: a
@@ -146,7 +146,7 @@ impl HostsPlatform {
         self.change(|_| Ok(())).await
     }
 
-    pub async fn wish(&self, wish: ChangeRequest) -> Result<StoredState> {
+    pub async fn request_change(&self, wish: ChangeRequest) -> Result<StoredState> {
         self.request(|register| wish.apply(register, Timestamp::now())).await
     }
 
@@ -194,7 +194,7 @@ impl HostsPlatform {
 
     async fn commit(&self, mut next: Replica) -> Result<()> {
         let before = self.replica();
-        next.register.note_removed_hosts(&before.register, self.agents.authority.id());
+        next.register.record_removed_hosts(&before.register, self.agents.authority.id());
         next.register.extras.replaced_exposed_members &=
             Tls::server_only(next.register.cluster.spec.tls.as_ref());
         if next.keys != before.keys || next.password != before.password {
@@ -271,7 +271,7 @@ impl Platform for &HostsPlatform {
         }
         // The lease is renewed with these credentials, so they must have a new password before etcd does.
         let replica = self.replica();
-        election.follow(&replica.register, &self.own, observe::credentials(&replica, &self.credentials)?);
+        election.follow(&replica.register, &self.own_id, observe::credentials(&replica, &self.credentials)?);
         let unapplied = Box::pin(self.apply_password()).await.err();
         let _writing = self.writing.lock().await;
         let replica = self.replica();
@@ -297,8 +297,8 @@ impl Platform for &HostsPlatform {
             .hosts
             .iter()
             .zip(&heard)
-            .any(|(host, heard)| host.agent == self.own && heard.is_ok());
-        self.unreached.set(if reached { 0 } else { self.unreached.get() + 1 });
+            .any(|(host, heard)| host.agent == self.own_id && heard.is_ok());
+        self.unreachable_count.set(if reached { 0 } else { self.unreachable_count.get() + 1 });
         let credentials = observe::credentials(&replica, &self.credentials)?;
         let mut observed = observe::observed(&replica, &heard, credentials, Timestamp::now())?;
         let mut backups = observed.backups.take().unwrap_or_default();
@@ -323,7 +323,7 @@ impl Platform for &HostsPlatform {
         self.change(|replica| {
             for seen in self.seen.borrow().1.iter().filter(|seen| members.contains(&seen.name)) {
                 let member = replica.register.member_mut(&seen.name)?;
-                (member.started, member.recipe) = (true, seen.recipe());
+                (member.started, member.recipe) = (true, seen.template());
             }
             Ok(())
         })
@@ -412,7 +412,7 @@ impl Platform for &HostsPlatform {
     async fn discard(&self, name: &MemberName) -> Result<()> {
         self.change(|Replica { register, .. }| {
             register.members.retain(|member| member.name != *name);
-            register.drop_left_hosts();
+            register.drop_removed_hosts();
             Ok(())
         })
         .await
@@ -454,7 +454,7 @@ impl Platform for &HostsPlatform {
     }
 
     /// The next pass stores the users in the cluster state, and the agents then write the files.
-    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+    fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
         self.user_files.replace(Some(UserFiles::of(store, world, self.replica().register.logins().clone())));
     }
 

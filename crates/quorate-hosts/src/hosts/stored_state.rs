@@ -325,7 +325,7 @@ impl StoredState {
     }
 
     /// Drops the hosts that are being removed and no longer have a member.
-    pub(super) fn drop_left_hosts(&mut self) {
+    pub(super) fn drop_removed_hosts(&mut self) {
         let has_left = |host: &mut HostEntry| {
             host.leaving && self.members.iter().all(|member| member.agent != host.agent)
         };

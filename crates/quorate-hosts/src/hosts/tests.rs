@@ -27,7 +27,7 @@ fn host(spec: &str, agent: &str) -> HostEntry {
 }
 
 /// Returns a cluster state with three hosts. Each agent and member is named after its host.
-fn register() -> StoredState {
+fn stored_state() -> StoredState {
     let manifest =
         Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
     let hosts = vec![host("a=10.0.0.1", "a"), host("b=10.0.0.2", "b"), host("c=fd00::3", "c")];
@@ -52,7 +52,7 @@ fn register() -> StoredState {
 
 #[test]
 fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
-    let first = register();
+    let first = stored_state();
     let at = |life, term, number| {
         Replica::from(StoredState { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
     };
@@ -65,14 +65,14 @@ fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
         assert_eq!(old.clone().merged(new.clone()), new);
         assert_eq!(new.clone().merged(old), new);
     }
-    let stranger = Replica::from(register());
+    let stranger = Replica::from(stored_state());
     assert_eq!(stranger.clone().merged(at(9, 9, 9)), stranger);
 }
 
 #[test]
 fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
     let lineage = Lineage { parent: "ab-2@7".parse().ok(), replaces: "ab".parse().ok() };
-    let mut state = register();
+    let mut state = stored_state();
     let message = "restored: /b. parent: timeline ab-2 at revision 7. replaces: timeline ab".to_owned();
     (state.cluster.restored, state.extras.lineage) = (Some(Restore { revision: 9, message }), Some(lineage));
     for (field, value) in
@@ -90,7 +90,7 @@ fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
 
 #[test]
 fn a_stored_record_has_the_bytes_and_the_values_of_the_released_one() {
-    let mut file = register().cluster;
+    let mut file = stored_state().cluster;
     file.users = ["123", "y", "null", "1e3"].map(|name| (name.to_owned(), Vec::new())).into();
     file.spec.pod_template = Some(json!({ "on": "no", "1": 1.5 }));
     file.record.cluster_id = Some(ClusterId(0x1234_5678_9012_3456));
@@ -101,7 +101,7 @@ fn a_stored_record_has_the_bytes_and_the_values_of_the_released_one() {
 
 #[test]
 fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
-    let before = Replica::from(register());
+    let before = Replica::from(stored_state());
     let mut added = before.clone();
     added.add_authority(Side::Peer, Timestamp::now()).unwrap();
     added.register.stamp.number = 1;
@@ -122,7 +122,7 @@ fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
 #[test]
 fn only_a_state_signed_by_an_agent_is_accepted() {
     let [own, other] = [(); 2].map(|()| AgentAuthority::load(&AgentAuthority::generate().unwrap()).unwrap());
-    let register = register();
+    let register = stored_state();
     let signed = String::from_utf8(own.sign(&register).unwrap()).unwrap();
     assert_eq!(own.verify(signed.as_bytes()), Some(register));
     assert_eq!(other.verify(signed.as_bytes()), None);
@@ -134,7 +134,7 @@ fn only_a_state_signed_by_an_agent_is_accepted() {
 #[test]
 fn a_host_is_identified_by_its_agent_id() {
     let members = |spec, agent| {
-        let mut register = register();
+        let mut register = stored_state();
         let applied =
             ChangeRequest::Apply(None, vec![host(spec, agent)]).apply(&mut register, Timestamp::now());
         applied.map(|()| register.members.len()).map_err(|error| error.to_string())
@@ -176,7 +176,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         })
     };
     let seen = observed(
-        &register().into(),
+        &stored_state().into(),
         &[
             Ok((
                 Report { host: report, network: None, rotates_password: false, failures: Vec::new() },

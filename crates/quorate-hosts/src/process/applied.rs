@@ -27,7 +27,7 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         auth: _,
         maintenance: _,
     } = spec;
-    let given = |side| Tls::given(tls.as_ref(), side).is_some();
+    let given = |side| Tls::external_source(tls.as_ref(), side).is_some();
     let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
     let no_secrets = "Secrets exist only on Kubernetes; use Managed or Disabled";
     let storage_why = format!("the data is stored in {}", members.display());

@@ -85,7 +85,7 @@ impl Binaries {
     pub fn installed(dir: &Path) -> Self {
         let names = quorate_util::files::names(dir).unwrap_or_default();
         let found = names.iter().filter_map(|name| Some((name.parse().ok()?, dir.join(name).join("etcd"))));
-        Self { paths: found.filter(|(_, path)| is_program(path)).collect() }
+        Self { paths: found.filter(|(_, path)| is_executable(path)).collect() }
     }
 
     /// Returns a single binary, which is expected to have this version.
@@ -165,11 +165,11 @@ impl Binaries {
 
 fn in_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| is_program(file))
+    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| is_executable(file))
 }
 
 /// Returns whether the path is an executable file.
-fn is_program(file: &Path) -> bool {
+fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|meta| meta.is_file() && meta.mode() & 0o111 != 0)
 }
 

@@ -51,16 +51,16 @@ impl Members {
 
     /// Returns a task that updates the users' directories, or `None` if no update is due. The task takes
     /// seconds for a thousand new users.
-    pub(crate) fn hand_out(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
-        let known = tls::read_authorities(&self.folder, Side::Client).ok()?;
-        let mut last = self.handed_out.lock();
+    pub(crate) fn distribute_credentials(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
+        let known = tls::read_authorities(&self.dir, Side::Client).ok()?;
+        let mut last = self.last_distribution.lock();
         if last.as_ref().is_some_and(|(same, mark, at)| {
             same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
         }) {
             return None;
         }
         *last = Some((files.clone(), known.mark(), Instant::now()));
-        let (files, folder, life) = (files.clone(), self.folder.clone(), self.policy.leaf_life);
+        let (files, folder, life) = (files.clone(), self.dir.clone(), self.policy.leaf_life);
         Some(move || {
             if let Err(error) = files.keep(&folder, &known, life) {
                 tracing::warn!(%error, "failed to write user credentials");
@@ -69,21 +69,21 @@ impl Members {
     }
 
     fn authorities(&self) -> Result<Sides<Authorities>, FileError> {
-        let read = |side| tls::read_authorities(&self.folder, side);
+        let read = |side| tls::read_authorities(&self.dir, side);
         Ok(Sides { peer: read(Side::Peer)?, client: read(Side::Client)? })
     }
 
     /// Returns the credentials for connecting to the members.
     pub(super) fn credentials(&self) -> Result<Credentials, ProcessError> {
-        let own = tls::identities(&self.folder, self.authorities()?)?;
+        let own = tls::identities(&self.dir, self.authorities()?)?;
         let made = self.certificates.credentials(&own, &Sides::default(), self.policy.leaf_life);
-        Ok(made.map_err(TlsError::from)?.with_password(tls::read_password(&self.folder)?))
+        Ok(made.map_err(TlsError::from)?.with_password(tls::read_password(&self.dir)?))
     }
 
     /// Returns the state of the CAs and certificates for the planner.
     pub(crate) fn observe_certificates(&self) -> Result<Sides<Certificates>, ProcessError> {
         let known = self.authorities()?;
-        let members = readable_members(&self.folder)?;
+        let members = readable_members(&self.dir)?;
         let mut observed = Sides { peer: known.peer.observed(), client: known.client.observed() };
         for side in Side::ALL {
             let leaves = &mut observed.get_mut(side).leaves;
@@ -92,7 +92,7 @@ impl Members {
             }
         }
         if !known.client.certificates().is_empty() {
-            observed.client.leaves.extend(tls::client_leaf(&self.folder, &known.client)?);
+            observed.client.leaves.extend(tls::client_leaf(&self.dir, &known.client)?);
         }
         Ok(observed)
     }
@@ -107,16 +107,11 @@ impl Members {
 
     fn try_renew_certificates(&self) -> Result<(), TlsError> {
         let known = self.authorities()?;
-        for (folder, file) in readable_members(&self.folder)? {
+        for (folder, file) in readable_members(&self.dir)? {
             self.renew_leaves(&folder, &file, &known)?;
         }
         if known.client.issuer().is_some() {
-            tls::renew_client_leaf(
-                &self.folder,
-                &known.client,
-                self.names.lock().admin,
-                self.policy.leaf_life,
-            )?;
+            tls::renew_client_leaf(&self.dir, &known.client, self.names.lock().admin, self.policy.leaf_life)?;
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ impl ProcessId {
     }
 
     /// Returns a placeholder for a process that exited before it could be identified.
-    pub fn ended(pid: i32, since: Timestamp) -> Self {
+    pub fn exited(pid: i32, since: Timestamp) -> Self {
         Self { pid, start_ticks: 0, boot: String::new(), since }
     }
 
@@ -66,7 +66,7 @@ impl ProcessId {
     }
 
     /// Returns whether the process is still running. A zombie does not count as running.
-    pub fn alive(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         self.boot == boot_id() && start_ticks(self.pid) == Some(self.start_ticks)
     }
 
@@ -79,7 +79,7 @@ impl ProcessId {
         // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
         // signal.
         let process = pidfd_open(pid, PidfdFlags::empty());
-        if !self.alive() {
+        if !self.is_alive() {
             return Ok(());
         }
         let sent = match process.and_then(|process| pidfd_send_signal(process, signal)) {
@@ -98,19 +98,19 @@ impl ProcessId {
 /// Finds a member's process by its name and working directory, regardless of who started it. This recovers a
 /// process after a crash between starting it and recording its PID.
 pub fn find(name: &MemberName, dir: &Path) -> Option<i32> {
-    of_member(name).find(|pid| works_in(*pid, dir))
+    of_member(name).find(|pid| has_working_dir(*pid, dir))
 }
 
 /// Finds a process for the same member in another directory, which means that one directory is a copy of the
 /// other.
 pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Option<(i32, PathBuf)> {
-    let pid = of_member(name).find(|pid| !works_in(*pid, dir))?;
+    let pid = of_member(name).find(|pid| !has_working_dir(*pid, dir))?;
     let place = working_dir(pid);
     Some((pid, fs::read_link(&place).unwrap_or(place)))
 }
 
 /// Returns whether this directory is the working directory of the process, even under a different path.
-pub fn works_in(pid: i32, dir: &Path) -> bool {
+pub fn has_working_dir(pid: i32, dir: &Path) -> bool {
     let own = identity(fs::metadata(dir));
     own.is_some() && own == identity(fs::metadata(working_dir(pid)))
 }
@@ -194,11 +194,11 @@ pub(super) mod tests {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
         let process = ProcessId::of(pid, Timestamp::UNIX_EPOCH).unwrap();
-        assert!(process.alive());
+        assert!(process.is_alive());
         let reused = ProcessId { start_ticks: process.start_ticks + 1, ..process.clone() };
-        assert!(!reused.alive(), "another start time is another process");
+        assert!(!reused.is_alive(), "another start time is another process");
         reused.signal(Signal::KILL).unwrap();
-        assert!(process.alive(), "a signal for the previous owner of the PID is not delivered");
+        assert!(process.is_alive(), "a signal for the previous owner of the PID is not delivered");
         let now = Timestamp::now();
         assert_eq!(process.started(now), Timestamp::UNIX_EPOCH);
         let ahead = ProcessId { since: now + Duration::from_secs(3600), ..process.clone() };
@@ -210,10 +210,10 @@ pub(super) mod tests {
         let up = uptime().unwrap();
         assert!(up.abs_diff(age) < Duration::from_secs(60), "{age:?}, and the machine is up for {up:?}");
         let before_boot = ProcessId { boot: "another".into(), ..process.clone() };
-        assert!(!before_boot.alive());
+        assert!(!before_boot.is_alive());
         process.signal(Signal::KILL).unwrap();
         child.wait().unwrap();
-        assert!(!process.alive());
+        assert!(!process.is_alive());
         process.signal(Signal::KILL).unwrap();
     }
 

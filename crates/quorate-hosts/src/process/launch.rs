@@ -12,7 +12,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::http::Http;
-use quorate_member::{Addresses, Closing, EtcdReadiness, Launch, is_unheard, render};
+use quorate_member::{Addresses, Closing, EtcdReadiness, Launch, is_unresponsive, render};
 use quorate_plan::{Admission, ClusterState, MemberName, MemberTemplate, Side, Sides, transport::Listen};
 use quorate_util::{
     files::{self, FileError},
@@ -49,7 +49,7 @@ impl Members {
         serial: u64,
         recipe: &MemberTemplate,
     ) -> Result<Ports, ProcessError> {
-        let taken = self.taken_ports()?;
+        let taken = self.used_ports()?;
         let secured = Sides::each(|side| recipe.transport.get(side).listen == Listen::Tls);
         ports::choose(first, serial, secured, &taken).ok_or(ProcessError::NoPorts(first))
     }
@@ -61,8 +61,8 @@ impl Members {
         ports: Ports,
         recipe: &MemberTemplate,
     ) -> Result<(), ProcessError> {
-        let folder = self.folder.member(name);
-        let fresh = self.folder.members().join(format!(".{name}.new"));
+        let folder = self.dir.member(name);
+        let fresh = self.dir.members().join(format!(".{name}.new"));
         let file = MemberFile {
             name: name.clone(),
             version: recipe.version,
@@ -97,10 +97,10 @@ impl Members {
         Ok(file.admission.as_ref().map(flags))
     }
 
-    fn taken_ports(&self) -> Result<Vec<Ports>, ProcessError> {
+    fn used_ports(&self) -> Result<Vec<Ports>, ProcessError> {
         let mut taken = Vec::new();
-        for name in member_names(&self.folder)? {
-            if let Some(file) = files::read_yaml::<MemberFile>(&self.folder.member(&name).file())? {
+        for name in member_names(&self.dir)? {
+            if let Some(file) = files::read_yaml::<MemberFile>(&self.dir.member(&name).file())? {
                 taken.push(file.ports);
             }
         }
@@ -112,7 +112,7 @@ impl Members {
         let (folder, mut file) = self.member(name)?;
         if let Some(process) = running(name, &folder) {
             tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
-            self.lives.lock().insert(name.clone(), ProcessState::of(Some(process)));
+            self.process_states.lock().insert(name.clone(), ProcessState::of(Some(process)));
             return Ok(());
         }
         let refuse = |why: String| ProcessError::NotStarted { name: name.clone(), why };
@@ -144,7 +144,7 @@ impl Members {
             }
             return Err(refuse(format!("cannot run {}: {source}", binary.display())));
         }
-        if let Some(life) = self.lives.lock().get_mut(name) {
+        if let Some(life) = self.process_states.lock().get_mut(name) {
             life.unproven = first_start;
             life.joins = first_start && admission.state == ClusterState::Existing;
         }
@@ -174,9 +174,9 @@ impl Members {
                 tracing::warn!(member = %file.name, %error, "failed to write the PID file");
             }
         }
-        let mut lives = self.lives.lock();
+        let mut lives = self.process_states.lock();
         let life = lives.entry(file.name.clone()).or_default();
-        life.process = Some(process.unwrap_or_else(|| ProcessId::ended(pid, Timestamp::now())));
+        life.process = Some(process.unwrap_or_else(|| ProcessId::exited(pid, Timestamp::now())));
         life.blocked = None;
         life.stopping = false;
         let exit_requested = Arc::clone(life.exit_requested.insert(Arc::default()));
@@ -187,7 +187,7 @@ impl Members {
 
     /// Waits for a child in the background, so that it does not remain a zombie and its exit is noticed.
     fn reap(&self, mut started: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
-        let (ended, folder) = (Arc::clone(&self.ended), self.folder.member(&name));
+        let (ended, folder) = (Arc::clone(&self.exited), self.dir.member(&name));
         tokio::spawn(async move {
             // The status is only logged. It decides nothing, because a removed member exits with 0, 1 or 2.
             let status = started.wait().await.ok();
@@ -202,16 +202,16 @@ impl Members {
     /// current pass then starts it again.
     pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), ProcessError> {
         let joining = |(name, life): (&MemberName, &ProcessState)| life.joins.then(|| name.clone());
-        let names: Vec<_> = self.lives.lock().iter().filter_map(joining).collect();
+        let names: Vec<_> = self.process_states.lock().iter().filter_map(joining).collect();
         for name in names {
             let Ok((folder, file)) = self.member(&name) else { continue };
             let site = Site::of(&folder, &file)?;
             let readyz = format!("{}/readyz", site.metrics_url());
-            let word = EtcdReadiness::asked(&Http::new(), &readyz, READY_TIMEOUT).await;
+            let word = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
             let credentials = self.credentials()?;
             let client_url = site.endpoint(&file.transport).client_url;
-            let unheard = is_unheard(word, || Http::with(credentials), &client_url).await;
-            if let (Some(_), Some(life)) = (unheard, self.lives.lock().get_mut(&name)) {
+            let unheard = is_unresponsive(word, || Http::with(credentials), &client_url).await;
+            if let (Some(_), Some(life)) = (unheard, self.process_states.lock().get_mut(&name)) {
                 life.joins = false;
             }
             if unheard == Some(true) {
@@ -227,23 +227,23 @@ impl Members {
     /// spend another second waiting for its peers to disconnect.
     pub(crate) async fn stop_process(&self, name: &MemberName) -> Result<(), ProcessError> {
         let process = {
-            let mut lives = self.lives.lock();
+            let mut lives = self.process_states.lock();
             let life = lives.entry(name.clone()).or_default();
             life.request_exit();
             life.process.clone()
         };
-        let folder = self.folder.member(name);
+        let folder = self.dir.member(name);
         let found = || running(name, &folder);
-        let Some(process) = process.filter(ProcessId::alive).or_else(found) else { return Ok(()) };
+        let Some(process) = process.filter(ProcessId::is_alive).or_else(found) else { return Ok(()) };
         let failed = |source| ProcessError::NotStopped(name.clone(), source);
         let data = folder.data();
         let closing = Closing::of(&data);
         process.signal(Signal::TERM).map_err(failed)?;
-        if !within(STOP_TIMEOUT, || !process.alive() || closing.done()).await {
+        if !within(STOP_TIMEOUT, || !process.is_alive() || closing.done()).await {
             tracing::warn!(member = %name, "etcd did not exit after SIGTERM; sending SIGKILL");
         }
         process.signal(Signal::KILL).map_err(failed)?;
-        within(STOP_TIMEOUT, || !process.alive()).await;
+        within(STOP_TIMEOUT, || !process.is_alive()).await;
         Ok(())
     }
 }
@@ -337,10 +337,10 @@ mod tests {
         };
         members.create_member_dir(&name, members.choose_ports(2379, 1, &recipe).unwrap(), &recipe).unwrap();
         // The member was observed earlier, without a process.
-        members.lives.lock().entry(name.clone()).or_default();
-        let mut process = stand_in(&name, members.folder.member(&name).root());
+        members.process_states.lock().entry(name.clone()).or_default();
+        let mut process = stand_in(&name, members.dir.member(&name).root());
         members.launch(&name, false).unwrap();
-        let known = members.lives.lock().get(&name).and_then(|life| life.process.clone());
+        let known = members.process_states.lock().get(&name).and_then(|life| life.process.clone());
         assert_eq!(known.map(|process| process.pid.unsigned_abs()), Some(process.id()));
         members.stop_all().await.unwrap();
         assert!(process.try_wait().unwrap().is_some(), "it is stopped with the others");

@@ -16,7 +16,7 @@ use super::cluster_dir::ClusterDir;
 pub struct Lock {
     file: File,
     /// The locked directory, kept open so that its inode cannot be reused.
-    place: File,
+    locked_dir: File,
 }
 
 /// The reason why a directory cannot be locked.
@@ -77,7 +77,7 @@ impl Lock {
         // replaced.
         let root = folder.root();
         let place = File::open(root).map_err(|source| FileError::io("opening", root, source))?;
-        Ok(Self { file, place })
+        Ok(Self { file, locked_dir: place })
     }
 
     /// Checks that the directory is still the one that was locked, and locks it again if only the lock file
@@ -98,7 +98,7 @@ impl Lock {
             return Err(gone());
         }
         let relocked = Self::take(folder)?;
-        if identity(relocked.place.metadata()) != identity(self.place.metadata()) {
+        if identity(relocked.locked_dir.metadata()) != identity(self.locked_dir.metadata()) {
             return Err(gone());
         }
         *self = relocked;

@@ -84,7 +84,7 @@ pub(super) fn accept(folder: &ClusterDir, record: &StoredRecord, cache: &ParseCa
         }
         Err(error) => (String::new(), vec![error.to_string()]),
     };
-    let stops_backups = asks_for_other_encryption(&text, &record.spec, cache).then(|| {
+    let stops_backups = requests_other_encryption(&text, &record.spec, cache).then(|| {
         format!(
             "backups are stopped until the encryption in cluster.yaml can be applied: {}",
             problems.join("; ")
@@ -95,7 +95,7 @@ pub(super) fn accept(folder: &ClusterDir, record: &StoredRecord, cache: &ParseCa
 
 /// Returns whether a rejected manifest asks for encryption that `accepted` does not provide. If the text cannot be
 /// parsed, any mention of encryption counts, unless backups are encrypted already.
-fn asks_for_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &ParseCache) -> bool {
+fn requests_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &ParseCache) -> bool {
     let recipients = |spec: &EtcdClusterSpec| spec.backup.as_ref()?.recipients().map(<[String]>::to_vec);
     match cache.parse(text) {
         Ok(parsed) => {
@@ -160,7 +160,8 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     desired.tls = Sides::each(|side| {
         let listen: Vec<_> = members.iter().map(|transport| transport.get(side).listen).collect();
         // Only Kubernetes has Secrets to take certificates from.
-        let asked = Tls::asked(record.spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
+        let asked =
+            Tls::requested_source(record.spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
         Source::of(asked, record.record.cluster_id.is_some(), &listen, &[])
     });
     // A restore creates the seed member before the first reconcile pass.
@@ -170,7 +171,7 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     if let Some(join) = record.record.open_join() {
         desired.hold_for(join);
     }
-    desired.unfit = member::unfit(&desired.options, desired.version);
+    desired.unfit = member::incompatibilities(&desired.options, desired.version);
     Ok(desired)
 }
 
@@ -306,7 +307,7 @@ mod tests {
             (old, "encryption: {recipients: [", false),
         ] {
             let spec = manifest::read(&text(accepted)).unwrap().spec;
-            let found = asks_for_other_encryption(&text(rejected), &spec, &ParseCache::default());
+            let found = requests_other_encryption(&text(rejected), &spec, &ParseCache::default());
             assert_eq!(found, stops, "{accepted:?} → {rejected:?}");
         }
     }

@@ -26,17 +26,17 @@ use super::{
 /// The members in a cluster directory.
 #[derive(Debug)]
 pub struct Members {
-    pub(super) folder: ClusterDir,
+    pub(super) dir: ClusterDir,
     pub(crate) binaries: Mutex<Binaries>,
     /// The process state of each member. The mutex is synchronous and never held across an await.
-    pub(super) lives: Mutex<BTreeMap<MemberName, ProcessState>>,
+    pub(super) process_states: Mutex<BTreeMap<MemberName, ProcessState>>,
     /// Notified when a process exits.
-    pub(crate) ended: Arc<Notify>,
+    pub(crate) exited: Arc<Notify>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(super) certificates: OperatorCredentials,
     pub(super) names: Mutex<Names>,
     /// The input, the CAs and the time of the last update of the users' directories.
-    pub(super) handed_out: Mutex<Option<(UserFiles, String, Instant)>>,
+    pub(super) last_distribution: Mutex<Option<(UserFiles, String, Instant)>>,
     pub(super) policy: Policy,
 }
 
@@ -45,19 +45,19 @@ impl Members {
     pub fn new(folder: ClusterDir, binaries: Binaries) -> Self {
         Self {
             snapshots: Arc::new(Snapshots::new(folder.snapshots())),
-            folder,
+            dir: folder,
             binaries: Mutex::new(binaries),
-            lives: Mutex::default(),
-            ended: Arc::default(),
+            process_states: Mutex::default(),
+            exited: Arc::default(),
             certificates: OperatorCredentials::default(),
             names: Mutex::default(),
-            handed_out: Mutex::default(),
+            last_distribution: Mutex::default(),
             policy: Policy::default(),
         }
     }
 
     pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberDir, MemberFile), ProcessError> {
-        let folder = self.folder.member(name);
+        let folder = self.dir.member(name);
         let file =
             files::read_yaml(&folder.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
         Ok((folder, file))
@@ -82,7 +82,8 @@ impl Members {
                 ProcessError::NotStarted { why, .. } => why.clone(),
                 other => other.to_string(),
             };
-            self.lives.lock().entry(name.clone()).or_default().blocked = Some((why, Timestamp::now()));
+            self.process_states.lock().entry(name.clone()).or_default().blocked =
+                Some((why, Timestamp::now()));
         }
         result
     }
@@ -102,7 +103,7 @@ impl Members {
             // The member stays drained until it serves with the new template.
             file.draining = file.draining.or_else(|| Some(Timestamp::now()));
         })?;
-        self.lives.lock().entry(name.clone()).or_default().reset_failures();
+        self.process_states.lock().entry(name.clone()).or_default().reset_failures();
         Ok(())
     }
 
@@ -119,7 +120,7 @@ impl Members {
 
     /// Returns the path that a running member was started from. The file may have been replaced since.
     pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
-        let process = running(name, &self.folder.member(name))?;
+        let process = running(name, &self.dir.member(name))?;
         let path = fs::read_link(format!("/proc/{}/exe", process.pid)).ok()?;
         let replaced = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
         Some(replaced.unwrap_or(path))
@@ -130,8 +131,8 @@ impl Members {
     /// # Errors
     /// Returns an error if a process cannot be stopped.
     pub async fn stop_all(&self) -> Result<(), ProcessError> {
-        for name in observe::member_names(&self.folder)? {
-            self.lives.lock().entry(name).or_default();
+        for name in observe::member_names(&self.dir)? {
+            self.process_states.lock().entry(name).or_default();
         }
         self.stop_known().await
     }
@@ -143,8 +144,8 @@ impl Members {
     /// Returns an error if a process cannot be stopped.
     pub async fn stop_known(&self) -> Result<(), ProcessError> {
         let leader =
-            files::read_yaml::<ClusterStatus>(&self.folder.status()).ok().flatten().and_then(|s| s.leader);
-        let mut names: Vec<_> = self.lives.lock().keys().cloned().collect();
+            files::read_yaml::<ClusterStatus>(&self.dir.status()).ok().flatten().and_then(|s| s.leader);
+        let mut names: Vec<_> = self.process_states.lock().keys().cloned().collect();
         names.sort_by_key(|name| Some(&name.0) == leader.as_ref());
         for name in names {
             self.stop_process(&name).await?;

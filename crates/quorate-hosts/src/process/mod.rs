@@ -74,7 +74,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The [`Platform`] of a local cluster.
 #[derive(Debug)]
 pub struct ProcessPlatform {
-    folder: ClusterDir,
+    dir: ClusterDir,
     /// The members and their processes.
     pub members: Members,
     first_port: u16,
@@ -95,7 +95,7 @@ impl ProcessPlatform {
     pub fn new(folder: ClusterDir, binaries: Binaries, first_port: u16) -> Self {
         let members = Members::new(folder.clone(), binaries);
         Self {
-            folder,
+            dir: folder,
             members,
             first_port,
             seen: Mutex::default(),
@@ -118,12 +118,12 @@ impl ProcessPlatform {
     }
 
     /// Returns the cluster directory.
-    pub fn folder(&self) -> &ClusterDir {
-        &self.folder
+    pub fn dir(&self) -> &ClusterDir {
+        &self.dir
     }
 
     fn record_file(&self) -> Result<StoredRecord, ProcessError> {
-        let path = self.folder.record();
+        let path = self.dir.record();
         read_yaml(&path)?.ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))
     }
 
@@ -131,7 +131,7 @@ impl ProcessPlatform {
     fn edit_record(&self, edit: impl FnOnce(&mut Record)) -> Result<(), ProcessError> {
         let mut file = self.record_file()?;
         edit(&mut file.record);
-        Ok(write_yaml(&self.folder.record(), &file)?)
+        Ok(write_yaml(&self.dir.record(), &file)?)
     }
 
     /// Observes the cluster once, for commands that may run alongside `up`. Does not write anything.
@@ -140,17 +140,17 @@ impl ProcessPlatform {
     /// Returns an error if a file is unreadable or corrupt.
     pub fn probe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let mut accepted = manifest::accept(&self.folder, &record, &self.parsed);
+        let mut accepted = manifest::accept(&self.dir, &record, &self.parsed);
         self.observe_with(accepted.renewed.take().unwrap_or(record).file, accepted)
     }
 
     fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, ProcessError> {
         let Accepted { problems, stops_backups, .. } = accepted;
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
-        let desired = manifest::desired(&self.folder, &record, &self.members.binaries.lock(), problems)?;
+        let desired = manifest::desired(&self.dir, &record, &self.members.binaries.lock(), problems)?;
         let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
-        let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.folder);
+        let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.dir);
         let failure = stops_backups.or_else(|| applied::unusable_schedule(&record.spec)).or(failure);
         let backups = Backups { newest, failure, recording: self.recording.lock().clone() };
         let backups = backups.checked(record.record.cluster_id, self.check.lock().as_ref());
@@ -184,29 +184,29 @@ impl Platform for ProcessPlatform {
 
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
         // Complete a switch that failed after its commit.
-        restore::finish(&self.folder)?;
-        if self.folder.restore_request().exists() {
-            restore::switch(&self.members, &self.folder.restore_request()).await?;
+        restore::finish(&self.dir)?;
+        if self.dir.restore_request().exists() {
+            restore::switch(&self.members, &self.dir.restore_request()).await?;
         }
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
-        let Accepted { mut renewed, logins, .. } = manifest::accept(&self.folder, &record, &self.parsed);
-        let has_changed = logins.map(|logins| manifest::store_logins(&self.folder, &logins)).transpose()?;
+        let Accepted { mut renewed, logins, .. } = manifest::accept(&self.dir, &record, &self.parsed);
+        let has_changed = logins.map(|logins| manifest::store_logins(&self.dir, &logins)).transpose()?;
         if has_changed == Some(true) && record.record.cluster_id.is_some() {
             renewed.get_or_insert_with(|| record.clone()).generation = record.generation + 1;
         }
         let newest = renewed.as_ref().unwrap_or(&record);
         self.members.set_names(Names::of(&newest.spec));
         if (newest.spec.auth.is_some() || !newest.users.is_empty())
-            && manifest::desired(&self.folder, newest, &Binaries::default(), Vec::new())?.needs_password()
+            && manifest::desired(&self.dir, newest, &Binaries::default(), Vec::new())?.needs_password()
         {
-            tls::ensure_password(&self.folder)?;
+            tls::ensure_password(&self.dir)?;
         }
         self.members.renew_certificates();
         self.members.stop_stalled_joiners().await?;
         if let Some(renewed) = renewed {
-            write_yaml(&self.folder.record(), &renewed)?;
+            write_yaml(&self.dir.record(), &renewed)?;
         }
         Ok(Vec::new())
     }
@@ -215,7 +215,7 @@ impl Platform for ProcessPlatform {
     /// yet.
     async fn observe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
-        let accepted = manifest::accept(&self.folder, &record, &self.parsed);
+        let accepted = manifest::accept(&self.dir, &record, &self.parsed);
         self.observe_with(record.file, accepted)
     }
 
@@ -224,11 +224,11 @@ impl Platform for ProcessPlatform {
     }
 
     fn replaced_exposed_members(&self) -> bool {
-        restore::replaced_exposed_members(&self.folder).unwrap_or_default()
+        restore::replaced_exposed_members(&self.dir).unwrap_or_default()
     }
 
     fn user_password(&self, user: &str) -> Option<Password> {
-        Logins::read(&self.folder).ok()?.password(user, tls::read_password(&self.folder).ok()?.as_ref())
+        Logins::read(&self.dir).ok()?.password(user, tls::read_password(&self.dir).ok()?.as_ref())
     }
 
     /// Does nothing, because `member.yaml` is updated before the first start.
@@ -287,33 +287,33 @@ impl Platform for ProcessPlatform {
 
     async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
         self.members.stop_process(name).await?;
-        let folder = self.folder.member(name);
-        let trash = self.folder.members().join(format!(".{name}.gone"));
+        let folder = self.dir.member(name);
+        let trash = self.dir.members().join(format!(".{name}.gone"));
         match fs::rename(folder.root(), &trash) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(FileError::io("deleting", folder.root(), error).into());
             }
             _ => {}
         }
-        self.members.lives.lock().remove(name);
-        setup::clear_debris(&self.folder)?;
+        self.members.process_states.lock().remove(name);
+        setup::remove_partial_dirs(&self.dir)?;
         Ok(())
     }
 
     async fn add_authority(&self, side: Side) -> Result<(), ProcessError> {
         let record = self.record_file()?;
         let common_name = format!("{} {side} authority", record.name);
-        let known = tls::read_authorities(&self.folder, side)?;
+        let known = tls::read_authorities(&self.dir, side)?;
         let entries = known.with_another(&common_name, Timestamp::now(), self.members.policy.authority_life);
-        Ok(tls::change_authorities(&self.folder, side, &entries.map_err(TlsError::from)?)?)
+        Ok(tls::change_authorities(&self.dir, side, &entries.map_err(TlsError::from)?)?)
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
-        Ok(tls::change_authorities(&self.folder, side, &Authorities::appointing(id))?)
+        Ok(tls::change_authorities(&self.dir, side, &Authorities::appointing(id))?)
     }
 
     async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
-        Ok(tls::change_authorities(&self.folder, side, &Authorities::without(id))?)
+        Ok(tls::change_authorities(&self.dir, side, &Authorities::without(id))?)
     }
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), ProcessError> {
@@ -334,21 +334,21 @@ impl Platform for ProcessPlatform {
         Ok(())
     }
 
-    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
-        let files = Logins::read(&self.folder).ok().map(|logins| tls::UserFiles::of(store, world, logins));
-        if let Some(work) = files.and_then(|files| self.members.hand_out(&files)) {
+    fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
+        let files = Logins::read(&self.dir).ok().map(|logins| tls::UserFiles::of(store, world, logins));
+        if let Some(work) = files.and_then(|files| self.members.distribute_credentials(&files)) {
             work();
         }
     }
 
     async fn publish(&self, status: &ClusterStatus) -> Result<(), ProcessError> {
-        Ok(write_yaml(&self.folder.status(), status)?)
+        Ok(write_yaml(&self.dir.status(), status)?)
     }
 
     async fn changed(&self) {
         loop {
             tokio::select! {
-                () = self.members.ended.notified() => return,
+                () = self.members.exited.notified() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {
                     if *self.seen.lock() != self.members.fingerprint() {
                         return;

@@ -26,7 +26,7 @@ pub(super) struct Fingerprint {
 /// Returns the names of the existing members.
 pub(super) fn member_names(folder: &ClusterDir) -> Result<Vec<MemberName>, FileError> {
     let place = folder.members();
-    // A leading dot marks a directory that is being created or deleted. See `setup::clear_debris`.
+    // A leading dot marks a directory that is being created or deleted. See `setup::remove_partial_dirs`.
     let is_member = |name: &String| !name.starts_with('.') && place.join(name).is_dir();
     Ok(files::names(&place)?.into_iter().filter(is_member).map(MemberName).collect())
 }
@@ -49,8 +49,8 @@ impl Members {
     ) -> Result<(Vec<Incarnation>, BTreeMap<MemberName, Endpoint>), ProcessError> {
         let mut incarnations = Vec::new();
         let mut endpoints = BTreeMap::new();
-        for name in member_names(&self.folder)? {
-            let folder = self.folder.member(&name);
+        for name in member_names(&self.dir)? {
+            let folder = self.dir.member(&name);
             let present = folder.data_present();
             let mut file = match files::read_yaml::<MemberFile>(&folder.file()) {
                 Ok(Some(file)) => file,
@@ -74,9 +74,9 @@ impl Members {
         file: &mut MemberFile,
         now: Timestamp,
     ) -> Result<(Process, Data), ProcessError> {
-        let folder = self.folder.member(&file.name);
+        let folder = self.dir.member(&file.name);
         let present = folder.data_present();
-        let mut lives = self.lives.lock();
+        let mut lives = self.process_states.lock();
         let life =
             lives.entry(file.name.clone()).or_insert_with(|| ProcessState::of(running(&file.name, &folder)));
         if life.record_exit(&file.name, &folder, now, present) && file.started {
@@ -90,27 +90,27 @@ impl Members {
 
     /// Returns the start time of a member's running process, even if its directory is gone.
     pub(crate) fn running_since(&self, name: &MemberName, now: Timestamp) -> Option<Timestamp> {
-        let process = self.lives.lock().get(name)?.process.clone()?;
-        process.alive().then(|| process.started(now))
+        let process = self.process_states.lock().get(name)?.process.clone()?;
+        process.is_alive().then(|| process.started(now))
     }
 
     pub(super) fn fingerprint(&self) -> Fingerprint {
         let modified = |path: &std::path::Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();
         let mut files = vec![
-            modified(&self.folder.manifest()),
-            modified(&self.folder.down_request()),
-            modified(&self.folder.rotation_request()),
-            modified(&self.folder.join_request()),
-            modified(&self.folder.restore_request()),
+            modified(&self.dir.manifest()),
+            modified(&self.dir.down_request()),
+            modified(&self.dir.rotation_request()),
+            modified(&self.dir.join_request()),
+            modified(&self.dir.restore_request()),
         ];
-        let lives = self.lives.lock();
+        let lives = self.process_states.lock();
         let members = lives
             .iter()
             .map(|(name, life)| {
-                let folder = self.folder.member(name);
+                let folder = self.dir.member(name);
                 files.push(modified(&folder.restart_request()));
                 files.push(modified(&folder.replace_request()));
-                (name.clone(), life.process.as_ref().is_some_and(ProcessId::alive), folder.data_present())
+                (name.clone(), life.process.as_ref().is_some_and(ProcessId::is_alive), folder.data_present())
             })
             .collect();
         Fingerprint { files, members }
@@ -126,7 +126,8 @@ fn client_url(file: &MemberFile) -> String {
 pub(super) fn running(name: &MemberName, folder: &MemberDir) -> Option<ProcessId> {
     // A corrupt PID file is ignored, and the process is then found by its command line.
     let recorded = files::read_yaml::<ProcessId>(&folder.pid()).ok().flatten();
-    let own = recorded.filter(|process| process.alive() && child::works_in(process.pid, folder.root()));
+    let own =
+        recorded.filter(|process| process.is_alive() && child::has_working_dir(process.pid, folder.root()));
     own.or_else(|| ProcessId::of(child::find(name, folder.root())?, Timestamp::now()).ok())
 }
 
@@ -154,7 +155,7 @@ fn unknown(
     let process = Process::Blocked { why, at: now };
     let data = Data { started: false, present: folder.data_present() };
     // The template is unknown. Assume that it matches the spec, so that no difference is reported.
-    let recipe = desired.recipe(Transport::default());
+    let recipe = desired.template(Transport::default());
     Incarnation {
         blocker: Some(Blocker::Manual),
         replace_requested: folder.replace_request().exists(),
@@ -164,7 +165,7 @@ fn unknown(
 
 fn incarnation(folder: &MemberDir, file: MemberFile, process: Process, data: Data) -> Incarnation {
     let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
-    let (client_url, recipe) = (client_url(&file), file.recipe());
+    let (client_url, recipe) = (client_url(&file), file.template());
     Incarnation {
         restart_requested: requests::restart_requested(folder),
         replace_requested: folder.replace_request().exists(),

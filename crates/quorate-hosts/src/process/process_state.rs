@@ -30,7 +30,7 @@ pub(super) struct ProcessState {
     /// The number of consecutive unexpected exits.
     failures: u32,
     /// When the last exit was noticed.
-    ended: Option<Timestamp>,
+    exited_at: Option<Timestamp>,
     /// Whether the process was asked to stop.
     pub(super) stopping: bool,
     /// Tells the task that waits for the process that it was asked to stop. An adopted process has no such task.
@@ -67,7 +67,7 @@ impl ProcessState {
         now: Timestamp,
         data_present: bool,
     ) -> bool {
-        let Some(process) = self.process.as_ref().filter(|process| !process.alive()) else {
+        let Some(process) = self.process.as_ref().filter(|process| !process.is_alive()) else {
             self.unproven &= !data_present;
             return false;
         };
@@ -79,7 +79,7 @@ impl ProcessState {
             (_, true) => 1,
             _ => self.failures + 1,
         };
-        self.ended = Some(now);
+        self.exited_at = Some(now);
         self.process = None;
         self.stopping = false;
         std::mem::take(&mut self.unproven) && !data_present
@@ -99,11 +99,11 @@ impl ProcessState {
         if let Some((why, at)) = &self.blocked {
             return Process::Blocked { why: why.clone(), at: *at };
         }
-        if !file.started && self.ended.is_none() {
+        if !file.started && self.exited_at.is_none() {
             return Process::NotStarted;
         }
         Process::Exited {
-            at: self.ended.unwrap_or(Timestamp::UNIX_EPOCH),
+            at: self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH),
             failures: self.failures,
             last_words: if self.failures == 0 { String::new() } else { last_output(folder) },
         }

@@ -17,7 +17,7 @@ use super::cluster_dir::{ClusterDir, MemberDir};
 ///
 /// # Errors
 /// Returns an error if the directory is not writable.
-pub fn ask(request: &Path, now: Timestamp) -> Result<(), FileError> {
+pub fn write_request(request: &Path, now: Timestamp) -> Result<(), FileError> {
     files::write(request, &format!("{now}\n"))
 }
 
@@ -41,5 +41,5 @@ pub fn restarted_since(folder: &ClusterDir, name: &MemberName, asked: Timestamp)
     recorded
         .ok()
         .flatten()
-        .is_some_and(|process| process.started(Timestamp::now()) > asked && process.alive())
+        .is_some_and(|process| process.started(Timestamp::now()) > asked && process.is_alive())
 }

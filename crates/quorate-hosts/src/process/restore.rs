@@ -158,7 +158,7 @@ async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName
             return Err(LoadError::Blocked(decision.reason().to_owned()));
         }
         for step in decision.steps() {
-            engine.carry_out(&world, step).await?;
+            engine.execute(&world, step).await?;
             if let Step::Reserve { name, .. } = step {
                 return Ok(name.clone());
             }
@@ -173,7 +173,7 @@ async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName
 /// Returns an error if another restore of this cluster is in progress, or if a file operation fails.
 pub fn prepare(folder: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
     let work = WorkDir::begin(folder.restoring())?;
-    let fresh = ClusterDir::new(work.folder());
+    let fresh = ClusterDir::new(work.path());
     for place in [folder.tls(), fresh.members()] {
         fs::create_dir_all(&place).map_err(|error| FileError::io("creating", &place, error))?;
     }
@@ -238,7 +238,7 @@ impl ProcessPlatform {
             record: Record { cluster_id: Some(restored.cluster_id), ..stored.record.clone() },
             ..accepted.clone()
         };
-        Ok(files::write_yaml(&self.folder.record(), &StoredRecord { file, added: stored.added, lineage })?)
+        Ok(files::write_yaml(&self.dir.record(), &StoredRecord { file, added: stored.added, lineage })?)
     }
 }
 
@@ -250,9 +250,9 @@ impl ProcessPlatform {
 /// the next [`finish`] completes the restore.
 pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
     members.stop_all().await?;
-    files::rename(prepared, &members.folder.restored())?;
-    members.lives.lock().clear();
-    Ok(finish(&members.folder)?)
+    files::rename(prepared, &members.dir.restored())?;
+    members.process_states.lock().clear();
+    Ok(finish(&members.dir)?)
 }
 
 /// Commits the prepared restore and moves it into place. Call this only while no member is running and no
@@ -298,7 +298,7 @@ pub fn finish(folder: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
         files::rename(&former, &place)?;
         kept = Some(place);
     }
-    files::remove_folder(&restored)?;
+    files::remove_dir(&restored)?;
     Ok(kept)
 }
 

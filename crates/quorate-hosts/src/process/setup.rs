@@ -34,7 +34,7 @@ pub fn prepare(folder: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, P
     restore::finish(folder)?;
     let members = folder.members();
     fs::create_dir_all(&members).map_err(|error| FileError::io("creating", &members, error))?;
-    clear_debris(folder)?;
+    remove_partial_dirs(folder)?;
     let found = files::read_yaml::<RecordFile>(&folder.record())?;
     let names = observe::member_names(folder)?;
     names.iter().try_for_each(|name| refuse_copy(name, &folder.member(name)))?;
@@ -70,10 +70,10 @@ pub fn record_join(
 
 /// Deletes the member directories that a crash left partly created or partly deleted. Their names start with
 /// a dot.
-pub(super) fn clear_debris(folder: &ClusterDir) -> Result<(), FileError> {
+pub(super) fn remove_partial_dirs(folder: &ClusterDir) -> Result<(), FileError> {
     let place = folder.members();
     for name in files::names(&place)?.iter().filter(|name| name.starts_with('.')) {
-        files::remove_folder(&place.join(name))?;
+        files::remove_dir(&place.join(name))?;
     }
     Ok(())
 }
@@ -86,7 +86,7 @@ pub(super) fn clear_debris(folder: &ClusterDir) -> Result<(), FileError> {
 pub fn wipe(folder: &ClusterDir) -> Result<(), FileError> {
     let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
     for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
-        files::remove_folder(&path)?;
+        files::remove_dir(&path)?;
     }
     tls::remove_users(folder, |_| true)?;
     // The record is deleted last, because it identifies the cluster of any remaining members.

@@ -150,7 +150,7 @@ pub struct MemberFile {
 
 impl MemberFile {
     /// Returns the member template.
-    pub fn recipe(&self) -> MemberTemplate {
+    pub fn template(&self) -> MemberTemplate {
         MemberTemplate {
             version: self.version,
             options: self.options.clone(),

@@ -25,9 +25,9 @@ const TURN_INTERVAL: Duration = Duration::from_millis(500);
 /// A work directory. It starts empty, only its owner can read it, and it is deleted on drop, unless [`WorkDir::keep`] is called.
 #[derive(Debug)]
 pub struct WorkDir {
-    folder: PathBuf,
+    dir: PathBuf,
     /// The open directory, which holds the lock.
-    _place: File,
+    _locked_dir: File,
     done: bool,
 }
 
@@ -51,14 +51,14 @@ impl WorkDir {
         // This fails on a file system without permissions, and for a directory that another user left.
         let _ = place.set_permissions(Permissions::from_mode(0o700));
         clear(&folder).map_err(failed("clearing"))?;
-        Ok(Self { folder, _place: place, done: false })
+        Ok(Self { dir: folder, _locked_dir: place, done: false })
     }
 
     /// Like [`Self::begin`], but waits until no other command holds the lock.
     ///
     /// # Errors
     /// Returns an error if a file operation fails.
-    pub async fn begin_in_turn(folder: PathBuf) -> Result<Self, ProcessError> {
+    pub async fn begin_when_unlocked(folder: PathBuf) -> Result<Self, ProcessError> {
         loop {
             match Self::begin(folder.clone()) {
                 Err(ProcessError::AtWork(_)) => tokio::time::sleep(TURN_INTERVAL).await,
@@ -72,7 +72,7 @@ impl WorkDir {
         let Ok(place) = File::open(&folder) else { return };
         let is_own = place.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
         if is_own && place.try_lock().is_ok() {
-            drop(Self { folder, _place: place, done: false });
+            drop(Self { dir: folder, _locked_dir: place, done: false });
         }
     }
 
@@ -82,8 +82,8 @@ impl WorkDir {
     }
 
     /// Returns the path of the directory.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn path(&self) -> &Path {
+        &self.dir
     }
 }
 
@@ -93,7 +93,7 @@ impl Drop for WorkDir {
             return;
         }
         // The next command deletes anything that cannot be deleted here.
-        let _ = clear(&self.folder).and_then(|()| fs::remove_dir(&self.folder));
+        let _ = clear(&self.dir).and_then(|()| fs::remove_dir(&self.dir));
     }
 }
 
@@ -102,7 +102,7 @@ fn clear(folder: &Path) -> std::io::Result<()> {
     for pid in child::on_data_below(folder) {
         let Ok(process) = ProcessId::of(pid, Timestamp::now()) else { continue };
         process.signal(Signal::KILL)?;
-        while process.alive() {
+        while process.is_alive() {
             std::thread::sleep(POLL_INTERVAL);
         }
     }

@@ -7,11 +7,11 @@ use quorate_backup::{
     OnProgress, Origin, Restored, Salvaged, salvage,
     survivors::{Candidate, Survivors, narrow},
 };
-use quorate_engine::{Clients, look};
+use quorate_engine::{Clients, observe_world};
 use quorate_plan::{MemberName, Policy, World, restore::losses, status::ClusterStatus};
 use quorate_util::files::{self, FileError};
 
-use super::{RestorerError, Result, load_until_switch, newest_backup, programs};
+use super::{RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
 use crate::process::{
     Members, ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, restore, state::RecordFile,
     work_dir::WorkDir,
@@ -111,8 +111,8 @@ impl Cluster<'_> {
         work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Salvaged> {
-        let programs = programs(self.record, &Binaries::find(self.etcd).await?)?;
-        let copy = work.folder().join(&name.0);
+        let programs = etcd_binaries(self.record, &Binaries::find(self.etcd).await?)?;
+        let copy = work.path().join(&name.0);
         fs::create_dir_all(&copy).map_err(|error| FileError::io("creating", &copy, error))?;
         Ok(salvage(&programs, &self.dir.member(name).data(), &copy, on_progress).await?)
     }
@@ -127,7 +127,7 @@ impl Cluster<'_> {
             let binaries = Binaries::find(self.etcd).await?;
             let request = restore::Request {
                 origin,
-                programs: programs(self.record, &binaries)?,
+                programs: etcd_binaries(self.record, &binaries)?,
                 binaries,
                 first_port: self.first_port(),
                 seen: last_revision(self.dir),
@@ -147,7 +147,7 @@ impl Loaded {
     /// See [`restore::switch`].
     pub async fn switch(self, dir: &ClusterDir) -> Result<(Restored, Option<PathBuf>)> {
         // The directory stays locked until it is renamed, or another command would take it for abandoned.
-        let former = restore::switch(&members(dir), self.work.folder()).await?;
+        let former = restore::switch(&members(dir), self.work.path()).await?;
         self.work.keep();
         Ok((self.restored, former))
     }
@@ -156,8 +156,8 @@ impl Loaded {
     ///
     /// # Errors
     /// Returns an error if the cluster directory is not writable.
-    pub fn hand_over(self, dir: &ClusterDir) -> Result<(Restored, Handover<'_>)> {
-        files::rename(self.work.folder(), &dir.restore_request())?;
+    pub fn transfer_lease(self, dir: &ClusterDir) -> Result<(Restored, Handover<'_>)> {
+        files::rename(self.work.path(), &dir.restore_request())?;
         self.work.keep();
         Ok((self.restored, Handover(dir)))
     }
@@ -181,7 +181,7 @@ impl Handover<'_> {
         if files::rename(&self.0.restore_request(), &self.0.restoring()).is_err() {
             return Ok(false);
         }
-        files::remove_folder(&self.0.restoring())?;
+        files::remove_dir(&self.0.restoring())?;
         Ok(true)
     }
 
@@ -206,5 +206,5 @@ fn members(dir: &ClusterDir) -> Members {
 
 async fn observe(dir: &ClusterDir) -> Result<World> {
     let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
-    Ok(look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
+    Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }

@@ -86,11 +86,11 @@ pub fn desired_version(cluster: &RecordFile) -> Result<EtcdVersion> {
 ///
 /// # Errors
 /// Returns an error if the spec is invalid or a binary is missing.
-pub fn programs(cluster: &RecordFile, binaries: &Binaries) -> Result<EtcdBinaries> {
+pub fn etcd_binaries(cluster: &RecordFile, binaries: &Binaries) -> Result<EtcdBinaries> {
     let version = desired_version(cluster)?;
     let etcd =
         binaries.get(version).ok_or_else(|| RestorerError::MissingBinary(binaries.missing(version)))?;
-    Ok(EtcdBinaries::beside(etcd)?)
+    Ok(EtcdBinaries::locate(etcd)?)
 }
 
 /// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.

@@ -18,7 +18,7 @@ pub fn deployment(member: &EtcdMember, status: &ClusterStatus, pod: Pod) -> Opti
     (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);
     spec.init_containers.as_mut()?.retain(|one| one.name != labels::INIT_CONTAINER);
     let etcd = spec.containers.iter_mut().find(|one| one.name == labels::CONTAINER)?;
-    etcd.command = Some(vec![render::program(member).unwrap_or("etcd").to_owned()]);
+    etcd.command = Some(vec![render::etcd_path(member).unwrap_or("etcd").to_owned()]);
     etcd.args = Some(flags.iter().map(|flag| render::literal(flag)).collect());
     etcd.env.as_mut()?.retain(|one| one.name != ASSIGNMENT);
     etcd.ports.as_mut()?.retain(|one| one.container_port != i32::from(GUARD_PORT));

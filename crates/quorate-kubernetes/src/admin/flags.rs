@@ -25,7 +25,7 @@ pub fn of_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>)
         let assignment = render::assignment(object, started, domain);
         let pod_ip = pod.and_then(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
         let usual = guard::addresses(&assignment, pod_ip);
-        let known = render::told_client_listen(object, pod);
+        let known = render::existing_client_listen(object, pod);
         let addresses = Addresses { listen_client_url: known.unwrap_or(usual.listen_client_url), ..usual };
         // The guard skips the initial corruption check if it cannot reach a quorum of its peers.
         let check = !started || status.holds(ConditionType::Available);

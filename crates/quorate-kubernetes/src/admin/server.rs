@@ -76,13 +76,13 @@ impl Server {
         let mut found = self.clusters().list(&ListParams::default()).await.map_err(self.failed(&what))?.items;
         match (name, found.len()) {
             (None, 1) => found.pop().ok_or_else(|| AdminError::Failed(what)),
-            (_, 0) => Err(self.nothing(name).await),
+            (_, 0) => Err(self.no_cluster_error(name).await),
             (name, _) => Err(AdminError::NotFound(choice(namespace, name, &found))),
         }
     }
 
     /// Returns the error for a namespace that has no clusters or does not exist.
-    async fn nothing(&self, name: Option<&str>) -> AdminError {
+    async fn no_cluster_error(&self, name: Option<&str>) -> AdminError {
         let namespace = &self.namespace;
         let known = Api::<Namespace>::all(self.client.clone()).get_metadata_opt(namespace).await;
         let message = match (known, name) {

@@ -47,7 +47,7 @@ pub async fn newest_backup(
     let mut pod = StorePod::new(server);
     let ended = timeout(CHECK_TIMEOUT, async {
         pod.start(cluster, task, &policy.store, policy.pod_template.as_ref(), on_progress).await?;
-        pod.ended(on_progress).await
+        pod.wait_for_exit(on_progress).await
     });
     let ended = ended.await;
     pod.delete(warn).await;
@@ -121,7 +121,7 @@ impl<'s> StorePod<'s> {
         for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
             container.command.get_or_insert_default().extend_from_slice(&self.extra_arguments);
         }
-        let name = self.name.insert(writer.make_backup_pod(&pod).await?.name_any()).clone();
+        let name = self.name.insert(writer.create_backup_pod(&pod).await?.name_any()).clone();
         let began = Instant::now();
         on_progress(format!("reading the backup store in Pod {name}"));
         while let PodProgress::Starts(why) = self.progress().await? {
@@ -134,7 +134,7 @@ impl<'s> StorePod<'s> {
     }
 
     /// Reports the Pod's progress until it exits. Returns its exit code and termination message.
-    pub async fn ended(&self, on_progress: &dyn Fn(String)) -> Result<(i32, String), AdminError> {
+    pub async fn wait_for_exit(&self, on_progress: &dyn Fn(String)) -> Result<(i32, String), AdminError> {
         loop {
             if let PodProgress::Exited { code, message } = self.progress().await? {
                 return Ok((code, message));

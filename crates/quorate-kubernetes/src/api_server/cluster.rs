@@ -113,12 +113,12 @@ impl ClusterObjects {
     }
 
     /// Returns the PVC of a member.
-    pub fn claim(&self, member: &str) -> Option<Arc<PvcView>> {
+    pub fn pvc(&self, member: &str) -> Option<Arc<PvcView>> {
         self.writer.stores.claims.get(&self.namespace, member)
     }
 
     /// Returns the PVCs labeled with this cluster's name, including those left by a previous cluster.
-    pub fn claims(&self) -> Vec<Arc<PvcView>> {
+    pub fn pvcs(&self) -> Vec<Arc<PvcView>> {
         self.writer.stores.claims.of_cluster(&self.namespace, &self.name)
     }
 }

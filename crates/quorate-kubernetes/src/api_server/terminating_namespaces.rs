@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 /// How long a namespace is skipped after a rejected create. Its objects are deleted in the meantime, and a
 /// new namespace with the same name is not delayed for long.
-pub const LEFT_ALONE: Duration = Duration::from_secs(10);
+pub const SKIP_DURATION: Duration = Duration::from_secs(10);
 
 /// The time of the last rejected create in each terminating namespace.
 #[derive(Debug, Default)]
@@ -19,14 +19,14 @@ impl TerminatingNamespaces {
     /// Records that a create was rejected because the namespace is terminating.
     pub fn refused(&self, namespace: &str) {
         let mut all = self.0.lock();
-        all.retain(|_, at| at.elapsed() < LEFT_ALONE);
+        all.retain(|_, at| at.elapsed() < SKIP_DURATION);
         all.insert(namespace.to_owned(), Instant::now());
     }
 
     /// Returns the remaining backoff for a namespace, if any.
-    pub fn rest(&self, namespace: &str) -> Option<Duration> {
+    pub fn backoff(&self, namespace: &str) -> Option<Duration> {
         let all = self.0.lock();
-        let rest = LEFT_ALONE.saturating_sub(all.get(namespace)?.elapsed());
+        let rest = SKIP_DURATION.saturating_sub(all.get(namespace)?.elapsed());
         (!rest.is_zero()).then_some(rest)
     }
 }
@@ -38,9 +38,9 @@ mod tests {
     #[test]
     fn a_namespace_is_left_alone_for_a_while() {
         let namespaces = TerminatingNamespaces::default();
-        assert_eq!(namespaces.rest("a"), None);
+        assert_eq!(namespaces.backoff("a"), None);
         namespaces.refused("a");
-        assert!(namespaces.rest("a").is_some_and(|rest| rest <= LEFT_ALONE));
-        assert_eq!(namespaces.rest("b"), None);
+        assert!(namespaces.backoff("a").is_some_and(|rest| rest <= SKIP_DURATION));
+        assert_eq!(namespaces.backoff("b"), None);
     }
 }

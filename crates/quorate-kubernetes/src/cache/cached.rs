@@ -12,7 +12,7 @@ use quorate_plan::{ClusterState, Transport};
 use tracing::warn;
 
 use super::{
-    managed_fields::{asked_for_size, owned},
+    managed_fields::{owned, owns_requested_size},
     partial_types::{ContainerStatus, PersistentVolumeClaim, Pod, PodStatus},
     store::{Identity, View},
 };
@@ -95,7 +95,7 @@ pub struct Termination {
 
 impl PodView {
     /// Returns whether all containers have exited and will not be restarted.
-    pub fn ended(&self) -> bool {
+    pub fn has_terminated(&self) -> bool {
         self.phase == "Failed" || self.phase == "Succeeded"
     }
 
@@ -225,7 +225,7 @@ impl PvcView {
                 .unwrap_or_default(),
             version: annotation(labels::VERSION),
             fingerprint: annotation(labels::FINGERPRINT),
-            requested_by_operator: asked_for_size(&claim.metadata),
+            requested_by_operator: owns_requested_size(&claim.metadata),
             phase: claim.status.phase,
             volume: claim.spec.volume_name,
             class: claim.spec.storage_class_name,

@@ -21,7 +21,7 @@ pub fn owned(meta: &ObjectMeta) -> Option<usize> {
 
 /// Returns whether the operator was the last to write a PVC's requested size. An administrator or a volume
 /// autoscaler may also increase the size.
-pub fn asked_for_size(meta: &ObjectMeta) -> bool {
+pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
     let size = "/f:spec/f:resources/f:requests/f:storage";
     let mut own =
         meta.managed_fields.iter().flatten().filter(|entry| entry.manager.as_deref() == Some(MANAGER));

@@ -148,7 +148,7 @@ struct Inner<V> {
     by_cluster: BTreeMap<Key, Vec<Arc<V>>>,
     /// The UIDs of deleted objects, each with the watch's delete event once that has arrived. Until then the
     /// watch may still deliver an older state, and for a while afterwards so may the response to a write.
-    gone: HashMap<String, Option<Tombstone>>,
+    deleted: HashMap<String, Option<Tombstone>>,
     /// The objects that the operator wrote since the current list began. The list may predate these writes.
     written: HashSet<Key>,
 }
@@ -168,7 +168,7 @@ impl<V> Default for Store<V> {
                 objects: BTreeMap::new(),
                 added: AssertUnwindSafe::default(),
                 by_cluster: BTreeMap::new(),
-                gone: HashMap::new(),
+                deleted: HashMap::new(),
                 written: HashSet::new(),
             }),
         }
@@ -266,9 +266,9 @@ impl<V: View> Store<V> {
     pub(crate) fn learn_entry(&self, entry: Entry<V>) -> bool {
         let mut inner = self.inner.lock();
         let identity = entry.view.identity();
-        match inner.gone.get(&identity.uid) {
+        match inner.deleted.get(&identity.uid) {
             Some(Some(tombstone)) if identity.version >= tombstone.version => {
-                inner.gone.remove(&identity.uid);
+                inner.deleted.remove(&identity.uid);
             }
             Some(_) => return false,
             None => {}
@@ -291,15 +291,17 @@ impl<V: View> Store<V> {
         if inner.objects.get(&key).is_some_and(|known| known.identity().uid == identity.uid) {
             inner.remove(&key);
         }
-        inner.gone.entry(identity.uid.clone()).or_default();
+        inner.deleted.entry(identity.uid.clone()).or_default();
     }
 
     /// Records a delete event from the watch.
     pub fn deleted(&self, identity: &Identity) {
         self.forget(identity);
         let (mut inner, now) = (self.inner.lock(), Instant::now());
-        inner.gone.insert(identity.uid.clone(), Some(Tombstone { received: now, version: identity.version }));
-        inner.gone.retain(|_, tombstone| {
+        inner
+            .deleted
+            .insert(identity.uid.clone(), Some(Tombstone { received: now, version: identity.version }));
+        inner.deleted.retain(|_, tombstone| {
             tombstone.as_ref().is_none_or(|tombstone| now.duration_since(tombstone.received) < TOMBSTONE_TTL)
         });
     }
@@ -349,7 +351,7 @@ mod tests {
         }
     }
 
-    fn thing(name: &str, uid: &str, version: u64) -> TestObject {
+    fn test_object(name: &str, uid: &str, version: u64) -> TestObject {
         TestObject(Identity {
             namespace: "ns".into(),
             name: name.into(),
@@ -363,10 +365,10 @@ mod tests {
     #[test]
     fn an_own_write_is_not_undone_by_an_older_event() {
         let store = Store::default();
-        assert!(store.learn(thing("a", "1", 7)));
-        assert!(!store.learn(thing("a", "1", 6)));
-        assert_eq!(store.get("ns", "a"), Some(thing("a", "1", 7).into()));
-        assert!(store.learn(thing("a", "2", 5)), "another UID is another object");
+        assert!(store.learn(test_object("a", "1", 7)));
+        assert!(!store.learn(test_object("a", "1", 6)));
+        assert_eq!(store.get("ns", "a"), Some(test_object("a", "1", 7).into()));
+        assert!(store.learn(test_object("a", "2", 5)), "another UID is another object");
     }
 
     #[test]
@@ -376,18 +378,18 @@ mod tests {
             store.of_cluster("ns", cluster).iter().map(|object| object.0.name.clone()).collect()
         };
         for (name, version) in [("b", 1), ("a", 2), ("c", 3), ("b", 4)] {
-            store.learn(thing(name, name, version));
+            store.learn(test_object(name, name, version));
         }
         assert_eq!(names("demo"), ["a", "b", "c"]);
-        let mut moved = thing("b", "b", 5);
+        let mut moved = test_object("b", "b", 5);
         moved.0.cluster = Some("other".into());
         store.learn(moved.clone());
         assert_eq!((names("demo"), names("other")), (vec!["a".into(), "c".into()], vec!["b".into()]));
         moved.0.cluster = None;
         moved.0.version = 6;
         store.learn(moved);
-        store.forget(&thing("a", "a", 2).0);
-        store.replace(Some("ns"), vec![thing("b", "b", 6)]);
+        store.forget(&test_object("a", "a", 2).0);
+        store.replace(Some("ns"), vec![test_object("b", "b", 6)]);
         assert!(names("demo").is_empty() && names("other").is_empty());
         assert_eq!(store.len(), 1);
     }
@@ -415,42 +417,42 @@ mod tests {
     #[test]
     fn a_late_event_does_not_restore_a_deleted_object() {
         let store = Store::default();
-        store.learn(thing("a", "1", 7));
-        store.forget(&thing("a", "1", 7).0);
-        assert!(!store.learn(thing("a", "1", 8)));
+        store.learn(test_object("a", "1", 7));
+        store.forget(&test_object("a", "1", 7).0);
+        assert!(!store.learn(test_object("a", "1", 8)));
         assert_eq!(store.get("ns", "a"), None);
-        assert!(store.learn(thing("a", "2", 9)));
-        store.deleted(&thing("a", "1", 8).0);
+        assert!(store.learn(test_object("a", "2", 9)));
+        store.deleted(&test_object("a", "1", 8).0);
         assert_eq!(
             store.get("ns", "a"),
-            Some(thing("a", "2", 9).into()),
+            Some(test_object("a", "2", 9).into()),
             "deleting the old object does not remove the new object"
         );
-        store.deleted(&thing("a", "2", 10).0);
-        store.wrote(thing("a", "2", 9));
+        store.deleted(&test_object("a", "2", 10).0);
+        store.wrote(test_object("a", "2", 9));
         assert_eq!(store.get("ns", "a"), None, "the write response arrived after the delete event");
     }
 
     #[test]
     fn an_object_that_lost_its_label_is_found_again() {
         let store = Store::default();
-        store.learn(thing("a", "1", 7));
+        store.learn(test_object("a", "1", 7));
         // The delete event has the old object, with the resourceVersion of the change that removed the label.
-        store.deleted(&thing("a", "1", 8).0);
-        assert!(!store.learn(thing("a", "1", 7)));
-        assert!(store.learn(thing("a", "1", 8)), "a direct read finds the object");
-        assert_eq!(store.get("ns", "a"), Some(thing("a", "1", 8).into()));
+        store.deleted(&test_object("a", "1", 8).0);
+        assert!(!store.learn(test_object("a", "1", 7)));
+        assert!(store.learn(test_object("a", "1", 8)), "a direct read finds the object");
+        assert_eq!(store.get("ns", "a"), Some(test_object("a", "1", 8).into()));
     }
 
     #[test]
     fn a_list_removes_missing_objects_unless_they_were_written_meanwhile() {
         let store = Store::default();
-        for object in [thing("old", "1", 13), thing("kept", "2", 4)] {
+        for object in [test_object("old", "1", 13), test_object("kept", "2", 4)] {
             store.wrote(object);
         }
         store.begin_list(Some("ns"));
-        store.wrote(thing("written", "3", 12));
-        let gone = store.replace(Some("ns"), vec![thing("kept", "2", 4)]);
+        store.wrote(test_object("written", "3", 12));
+        let gone = store.replace(Some("ns"), vec![test_object("kept", "2", 4)]);
         assert_eq!(gone.iter().map(|object| object.name.as_str()).collect::<Vec<_>>(), ["old"]);
         assert_eq!(store.keys().iter().map(|key| key.name.as_str()).collect::<Vec<_>>(), ["kept", "written"]);
         assert_eq!(store.of_cluster("ns", "demo").len(), 2);

@@ -86,7 +86,7 @@ pub(crate) struct CredentialSpecs(Mutex<BTreeMap<String, (Option<i64>, Credentia
 
 impl CredentialSpecs {
     /// Records the form of an EtcdUser, and returns its view. A cached view is thus never newer than its form.
-    pub fn learn(&self, user: EtcdUser) -> UserView {
+    pub fn record(&self, user: EtcdUser) -> UserView {
         let (password, secret) = (user.spec.password.clone(), user.spec.secret.clone().unwrap_or_default());
         let (form, view, mut all) = (CredentialSpec { password, secret }, UserView::of(user), self.0.lock());
         let known = all.get(&view.identity.uid);

@@ -13,11 +13,11 @@ use super::{CLIENT_ENTRIES, ClusterCertificates, EntryNames, PASS_MAX_AGE};
 use crate::{error::KubernetesError, labels, render};
 
 /// The lifetime of a certificate that a guard borrows. It is checked only when the snapshot starts.
-const LOAN: Duration = Duration::from_secs(3600);
+const TEMPORARY_LIFETIME: Duration = Duration::from_secs(3600);
 
 impl ClusterCertificates<'_> {
     /// Returns the operator's credentials, sealed for the guard of `member`.
-    pub(crate) async fn lend(
+    pub(crate) async fn seal_credentials(
         &self,
         member: &str,
         password: Option<Password>,
@@ -33,7 +33,7 @@ impl ClusterCertificates<'_> {
             OperatorIdentity::Signed(authorities) => authorities.issuer().and_then(|issuer| {
                 let request = Request { common_name: OPERATOR.into(), names: Vec::new() };
                 issuer
-                    .issue(&request, Timestamp::now(), LOAN)
+                    .issue(&request, Timestamp::now(), TEMPORARY_LIFETIME)
                     .ok()
                     .map(|issued| (issued.certificate, issued.key))
             }),
@@ -70,7 +70,7 @@ impl ClusterCertificates<'_> {
         }
         let password = known.unwrap_or_else(Password::generate);
         let held = [("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())];
-        self.secrets.make(&render::login_secret(self.cluster, name, held.into())).await?;
+        self.secrets.create(&render::login_secret(self.cluster, name, held.into())).await?;
         Ok(password)
     }
 }

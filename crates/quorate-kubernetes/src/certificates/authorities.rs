@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{Policy, Side};
 
-use super::{ClusterCertificates, SecretView, foreign_secret_message, is_own, secrets::PASS_MAX_AGE};
+use super::{ClusterCertificates, SecretView, foreign_secret_message, is_owned, secrets::PASS_MAX_AGE};
 use crate::{
     error::{KubernetesError, LeafError},
     labels, render,
@@ -20,7 +20,7 @@ impl ClusterCertificates<'_> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
         match self.secret(&name, age).await {
             Ok(None) => Authorities::default(),
-            Ok(Some(secret)) if !is_own(&secret, &self.uid()) => {
+            Ok(Some(secret)) if !is_owned(&secret, &self.uid()) => {
                 Authorities::unusable(foreign_secret_message(&name))
             }
             Ok(Some(secret)) => Authorities::of(&secret.held).kept_in(&format!("Secret {name}")),
@@ -67,7 +67,7 @@ impl ClusterCertificates<'_> {
     async fn authority_secret(&self, side: Side) -> Result<(String, Option<SecretView>), KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
         match self.secret(&name, PASS_MAX_AGE).await? {
-            Some(secret) if !is_own(&secret, &self.uid()) => {
+            Some(secret) if !is_owned(&secret, &self.uid()) => {
                 Err(KubernetesError::Foreign { kind: "Secret", name })
             }
             found => Ok((name, found)),

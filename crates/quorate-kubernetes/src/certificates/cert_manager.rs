@@ -38,7 +38,7 @@ fn owner(meta: &ObjectMeta) -> Option<&str> {
 
 /// Returns whether an existing Certificate belongs to the same cluster as the desired one. A Certificate
 /// without an owner counts if its cluster label matches: `kubectl delete --cascade=orphan` left it behind.
-fn is_own(found: &ObjectMeta, desired: &ObjectMeta) -> bool {
+fn is_owned(found: &ObjectMeta, desired: &ObjectMeta) -> bool {
     let cluster = |meta: &ObjectMeta| meta.labels.as_ref()?.get(labels::CLUSTER).cloned();
     match owner(found) {
         Some(uid) => owner(desired) == Some(uid),
@@ -70,15 +70,15 @@ impl CertificateRequests {
         let mut recheck_after = RECHECK_AFTER;
         for certificate in &desired {
             match writer.certificate(&certificates.namespace(), &certificate.name_any()).await? {
-                None => writer.make_certificate(certificate).await?,
-                Some(found) if !is_own(found.meta(), certificate.meta()) => {
+                None => writer.create_certificate(certificate).await?,
+                Some(found) if !is_owned(found.meta(), certificate.meta()) => {
                     return Err(KubernetesError::Foreign {
                         kind: "Certificate",
                         name: certificate.name_any(),
                     });
                 }
                 Some(found) if found.spec == certificate.spec && owner(found.meta()).is_some() => {
-                    if own_secret(certificates, &found).await? {
+                    if set_secret_owner(certificates, &found).await? {
                         continue;
                     }
                 }
@@ -93,7 +93,7 @@ impl CertificateRequests {
 
 /// Makes a Certificate the owner of its Secret, so that the Secret is deleted with the cluster. By default,
 /// cert-manager leaves it behind. Returns whether the Secret exists and has an owner.
-async fn own_secret(
+async fn set_secret_owner(
     certificates: &ClusterCertificates<'_>,
     certificate: &Certificate,
 ) -> Result<bool, KubernetesError> {
@@ -103,7 +103,7 @@ async fn own_secret(
         return Ok(true);
     }
     let (uid, owner) = (certificates.uid(), render::owner(certificate));
-    let owned = certificates.secrets.own(&secret.identity, &uid, &owner).await;
+    let owned = certificates.secrets.set_owner(&secret.identity, &uid, &owner).await;
     if let Err(error) = &owned {
         // The certificate is usable anyway. The write may have raced with cert-manager.
         debug!(secret = secret.identity.name, %error, "failed to set the owner of a cert-manager Secret");
@@ -212,7 +212,7 @@ mod tests {
             ("another cluster's", Some("other"), None, false),
             ("created by a user", None, None, false),
         ] {
-            assert_eq!(is_own(&meta(label, owner), &desired), expected, "{case}");
+            assert_eq!(is_owned(&meta(label, owner), &desired), expected, "{case}");
         }
     }
 }

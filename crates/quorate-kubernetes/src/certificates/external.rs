@@ -34,7 +34,7 @@ impl ClusterCertificates<'_> {
         let now = Timestamp::now();
         let unusable = |why| CertificateSource {
             authorities: Authorities::unusable(why),
-            given: true,
+            is_external: true,
             ..CertificateSource::default()
         };
         let held = match self.external_secret(&members, age).await {
@@ -43,12 +43,12 @@ impl ClusterCertificates<'_> {
             Err(why) => return unusable(why),
         };
         let found = ExternalCertificate::of(&held, now);
-        let names = render::names_of_all(self.cluster, self.cluster_domain, side);
+        let names = render::shared_names(self.cluster, self.cluster_domain, side);
         let mut problem = found.lacks(&names, true, side == Side::Peer);
         if let Some(why) = &problem {
             problem = Some(format!("Secret {members}: {why}"));
         }
-        let mut source = CertificateSource { given: true, ..CertificateSource::default() };
+        let mut source = CertificateSource { is_external: true, ..CertificateSource::default() };
         if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
             match self.external_clients(&clients, &held, &remedy(&clients), age).await {
                 Ok(leaf) => source.clients = Some(leaf),
@@ -58,7 +58,7 @@ impl ClusterCertificates<'_> {
         if problem.is_none() {
             // Clients can still connect, so the certificate is used. Rejecting a renewal would cut them off
             // when the current certificate expires.
-            source.shortcoming = found.lacks(&[], true, true).map(|why| {
+            source.warning = found.lacks(&[], true, true).map(|why| {
                 format!(
                     "Secret {members}: {why}; until then, etcd's JSON gateway and etcdctl in member Pods do \
                      not work"
@@ -182,7 +182,7 @@ mod tests {
         let source = certificates.external(Side::Client, &place, Duration::ZERO).await;
         assert_eq!(source.authorities.observed().problem, None);
         assert!(source.members.is_some() && source.clients.is_some());
-        let warning = source.shortcoming.unwrap();
+        let warning = source.warning.unwrap();
         assert!(
             warning.starts_with("Secret my-server: tls.crt lacks the extended key usage clientAuth"),
             "{warning}"

@@ -72,7 +72,7 @@ pub(super) fn of_clients(
             issue_if_due(Side::Client, CLIENT_ENTRIES, held, source, &request, now, life)?
         }
     };
-    let bundle = match source.given {
+    let bundle = match source.is_external {
         false => source.authorities.bundle(),
         // The external Secret may have dropped a CA that signed certificates which members still present.
         true => {
@@ -100,7 +100,7 @@ fn issue_if_due(
     now: Timestamp,
     life: Duration,
 ) -> Result<Entries, LeafError> {
-    let kept = kept(held, files, &source.authorities);
+    let kept = stored_certificate(held, files, &source.authorities);
     let Some(issuer) = source.authorities.issuer() else {
         return match kept {
             StoredCertificate::Leaf(_) => Ok(Entries::new()),
@@ -130,7 +130,11 @@ fn copy_external(
         return Ok(Entries::new());
     }
     if !source.all_members_trust(&facts.issuer) {
-        return keep_until_trusted(&kept(held, files, &source.authorities), side, &facts.issuer);
+        return keep_until_trusted(
+            &stored_certificate(held, files, &source.authorities),
+            side,
+            &facts.issuer,
+        );
     }
     tracing::info!(usage = side.name(), expires = %facts.not_after, "copying external certificate");
     Ok(certificate_entries(files, issued))
@@ -155,12 +159,12 @@ fn certificate_entries(files: EntryNames, issued: &Issued) -> Entries {
     ])
 }
 
-fn kept(held: &SecretData, files: EntryNames, authorities: &Authorities) -> StoredCertificate {
+fn stored_certificate(held: &SecretData, files: EntryNames, authorities: &Authorities) -> StoredCertificate {
     let key = held.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
     let former = held.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
     let known: Vec<_> = authorities.certificates().into_iter().chain(former).collect();
-    pki::kept(held.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
+    pki::stored_certificate(held.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
 }
 
 /// Builds the PEM bundle of the CAs in `trust`. Each CA is taken from `authorities` or, failing that, from
@@ -191,12 +195,12 @@ pub(super) fn observe_member_leaf(
     side: Side,
     authorities: &Authorities,
 ) -> Option<Leaf> {
-    pki::in_use(&kept(held, EntryNames::of_member(side), authorities), holder)
+    pki::in_use(&stored_certificate(held, EntryNames::of_member(side), authorities), holder)
 }
 
 /// Returns the certificate in the client Secret as the planner sees it.
 pub(super) fn observe_client_leaf(held: &SecretData, authorities: &Authorities) -> Option<Leaf> {
-    pki::in_use(&kept(held, CLIENT_ENTRIES, authorities), CLIENT)
+    pki::in_use(&stored_certificate(held, CLIENT_ENTRIES, authorities), CLIENT)
 }
 
 #[cfg(test)]

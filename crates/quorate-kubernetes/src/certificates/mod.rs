@@ -62,7 +62,7 @@ pub(super) struct ClusterCertificates<'c> {
 #[derive(Default)]
 pub(super) struct ObservedCertificates {
     /// The identities with which the operator connects to members.
-    pub(super) own: Sides<OperatorIdentity>,
+    pub(super) operator_identities: Sides<OperatorIdentity>,
     /// The input for the planner.
     pub(super) certificates: Sides<Certificates>,
     /// The members whose Secrets need an update.
@@ -71,13 +71,13 @@ pub(super) struct ObservedCertificates {
 
 /// Returns whether a Secret belongs to the cluster or member with this UID. Either the label or the owner
 /// reference is enough.
-fn is_own(secret: &SecretView, uid: &str) -> bool {
+fn is_owned(secret: &SecretView, uid: &str) -> bool {
     [&secret.cluster_uid, &secret.owner].into_iter().flatten().any(|candidate| candidate == uid)
 }
 
 /// Returns whether a Secret belongs to a member or to the member's cluster.
 fn is_of_member(secret: &SecretView, member: &MemberView) -> bool {
-    is_own(secret, &member.object.spec.cluster_uid) || is_own(secret, &member.identity.uid)
+    is_owned(secret, &member.object.spec.cluster_uid) || is_owned(secret, &member.identity.uid)
 }
 
 fn foreign_secret_message(name: &str) -> String {
@@ -154,7 +154,7 @@ impl ClusterCertificates<'_> {
         let found = self.secret(&name, PASS_MAX_AGE).await?;
         // A status condition reports both cases, and the members keep running.
         let no_certificate = source.authorities.issuer().is_none() && source.clients.is_none();
-        if no_certificate || found.as_ref().is_some_and(|secret| !is_own(secret, &self.uid())) {
+        if no_certificate || found.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid())) {
             return Ok(());
         }
         let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
@@ -175,7 +175,7 @@ impl ClusterCertificates<'_> {
             Some(secret) => Ok(self.secrets.change(&secret.identity, &entries).await?),
             None => {
                 let held = entries.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-                Ok(self.secrets.make(&make(held)).await?)
+                Ok(self.secrets.create(&make(held)).await?)
             }
         }
     }
@@ -214,7 +214,7 @@ impl ClusterCertificates<'_> {
         }
         let source = self.source(side, PASS_MAX_AGE).await;
         let mut certificates = source.authorities.observed();
-        certificates.shortcoming.clone_from(&source.shortcoming);
+        certificates.shortcoming.clone_from(&source.warning);
         let mut kept = None;
         for member in listening {
             let holder = &member.identity.name;
@@ -242,7 +242,7 @@ impl ClusterCertificates<'_> {
         if side == Side::Client {
             let name = labels::client_secret(&self.cluster.name_any());
             if let Ok(Some(secret)) = self.secret(&name, PASS_MAX_AGE).await {
-                if is_own(&secret, &self.uid()) {
+                if is_owned(&secret, &self.uid()) {
                     certificates
                         .leaves
                         .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
@@ -252,7 +252,7 @@ impl ClusterCertificates<'_> {
                 }
             }
         }
-        *known.own.get_mut(side) = source.operator_identity(kept);
+        *known.operator_identities.get_mut(side) = source.operator_identity(kept);
         *known.certificates.get_mut(side) = certificates;
     }
 
@@ -288,7 +288,7 @@ mod tests {
             let (cluster_uid, owner) = (label.map(str::to_owned), owner.map(str::to_owned));
             let secret =
                 SecretView { identity: Identity::default(), cluster_uid, owner, held: SecretData::default() };
-            assert_eq!(is_own(&secret, "c"), expected, "{case}");
+            assert_eq!(is_owned(&secret, "c"), expected, "{case}");
         }
     }
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
 use quorate_pki::Entries;
 
-use super::is_own;
+use super::is_owned;
 use crate::{
     api_server::writes::ApiWriter,
     cache::{
@@ -110,17 +110,17 @@ impl Secrets {
     ///
     /// # Errors
     /// Fails if the API server rejects the request or its response is lost.
-    pub async fn make(&self, secret: &Secret) -> Result<(), CallError> {
+    pub async fn create(&self, secret: &Secret) -> Result<(), CallError> {
         let metadata = &secret.metadata;
         let key = Identity::of(metadata).key();
-        let made = self.writer.make_secret(secret).await;
+        let made = self.writer.create_secret(secret).await;
         self.cache_write(key, made)
     }
 
     /// Updates entries of a Secret, provided that it has not changed since it was read.
     ///
     /// # Errors
-    /// See [`Self::make`].
+    /// See [`Self::create`].
     pub async fn change(&self, secret: &Identity, entries: &Entries) -> Result<(), CallError> {
         let changed = self.writer.change_secret(secret, entries).await;
         self.cache_write(secret.key(), changed)
@@ -130,7 +130,7 @@ impl Secrets {
     /// that has a different owner, because it is about to be garbage collected.
     ///
     /// # Errors
-    /// See [`Self::make`].
+    /// See [`Self::create`].
     pub async fn adopt(
         &self,
         cluster: &EtcdCluster,
@@ -152,22 +152,22 @@ impl Secrets {
         let orphaned = |secret: &SecretView| {
             let free = secret.owner.as_ref().is_none_or(|uid| *uid == owner.uid);
             let meant = from.is_none() || from == secret.cluster_uid.as_deref();
-            free && meant && secret.identity.cluster == cluster.metadata.name && !is_own(secret, &uid)
+            free && meant && secret.identity.cluster == cluster.metadata.name && !is_owned(secret, &uid)
         };
         match self.get(&namespace, name, PASS_MAX_AGE).await?.filter(orphaned) {
-            Some(secret) => self.own(&secret.identity, &uid, owner).await,
+            Some(secret) => self.set_owner(&secret.identity, &uid, owner).await,
             None => Ok(()),
         }
     }
 
     /// Sets a Secret's cluster UID label and its owner reference.
-    pub(super) async fn own(
+    pub(super) async fn set_owner(
         &self,
         secret: &Identity,
         cluster_uid: &str,
         owner: &OwnerReference,
     ) -> Result<(), CallError> {
-        let owned = self.writer.own_secret(secret, cluster_uid, owner).await;
+        let owned = self.writer.set_secret_owner(secret, cluster_uid, owner).await;
         self.cache_write(secret.key(), owned)
     }
 

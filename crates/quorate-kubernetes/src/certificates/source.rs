@@ -30,9 +30,9 @@ pub(super) struct CertificateSource {
     /// The CAs that at least one member trusts.
     pub(super) trusted_by_any: BTreeSet<AuthorityId>,
     /// Whether the source is external.
-    pub(super) given: bool,
+    pub(super) is_external: bool,
     /// A warning about features that do not work with the members' certificate.
-    pub(super) shortcoming: Option<String>,
+    pub(super) warning: Option<String>,
 }
 
 impl CertificateSource {
@@ -54,7 +54,7 @@ impl CertificateSource {
     pub(super) fn operator_identity(self, kept: Option<Identity>) -> OperatorIdentity {
         let signs = self.authorities.issuer().is_some_and(|issuer| self.all_members_trust(issuer.id()));
         match kept {
-            _ if signs && !self.given => OperatorIdentity::Signed(Box::new(self.authorities)),
+            _ if signs && !self.is_external => OperatorIdentity::Signed(Box::new(self.authorities)),
             Some(kept) => OperatorIdentity::Kept(kept),
             None => OperatorIdentity::Nothing,
         }
@@ -83,7 +83,7 @@ impl ClusterCertificates<'_> {
     /// is recorded as a problem instead of being returned, because running members do not depend on the
     /// source.
     pub(super) async fn source(&self, side: Side, age: Duration) -> CertificateSource {
-        let source = match Tls::given(self.cluster.spec.tls.as_ref(), side) {
+        let source = match Tls::external_source(self.cluster.spec.tls.as_ref(), side) {
             Some(place) => self.external(side, &place, age).await,
             None => {
                 let authorities = self.authorities(side, age).await;

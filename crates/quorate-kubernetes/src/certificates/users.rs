@@ -7,7 +7,9 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use quorate_api::{UserPassword, UserSecret};
 use quorate_member::guard::protocol::{CLIENT_PORT, CLIENT_TLS_PORT};
-use quorate_pki::{Authorities, Certificate, Entries, Password, SecretKey, UserCredentials, in_use, kept};
+use quorate_pki::{
+    Authorities, Certificate, Entries, Password, SecretKey, UserCredentials, in_use, stored_certificate,
+};
 use quorate_plan::{Policy, Scheme, Side};
 
 use super::{CACHE_TTL, ClusterCertificates, SecretView, Secrets};
@@ -65,7 +67,7 @@ impl UserSource {
         let entry = |file: &str| held.get(user.name_of(file)).map_or("", String::as_str);
         let authorities = self.authorities.certificates();
         let leaf = in_use(
-            &kept(Some((entry("tls.crt"), &SecretKey::new(entry("tls.key")))), &authorities),
+            &stored_certificate(Some((entry("tls.crt"), &SecretKey::new(entry("tls.key")))), &authorities),
             user.name,
         );
         let issued = leaf.is_some_and(|leaf| authorities.iter().any(|ca| ca.id == leaf.issuer));
@@ -152,7 +154,12 @@ impl ClusterCertificates<'_> {
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
         let written = match found.map(|secret| (secret, changes(&user, &held, desired.clone(), is_tls))) {
             None => writer
-                .make_secret(&render::user_secret(&owner.namespace, name, (&owner.name, &owner.uid), desired))
+                .create_secret(&render::user_secret(
+                    &owner.namespace,
+                    name,
+                    (&owner.name, &owner.uid),
+                    desired,
+                ))
                 .await
                 .map(drop),
             Some((_, entries)) if entries.is_empty() => Ok(()),
@@ -182,10 +189,10 @@ fn changes(user: &UserCredentials<'_>, held: &SecretData, mut desired: SecretDat
 mod tests {
     use super::*;
 
-    const LIFE: Duration = Duration::from_secs(86_400);
+    const LIFETIME: Duration = Duration::from_secs(86_400);
 
     fn source(tls: bool) -> UserSource {
-        let entries = Authorities::default().with_another("demo", Timestamp::now(), LIFE).unwrap();
+        let entries = Authorities::default().with_another("demo", Timestamp::now(), LIFETIME).unwrap();
         let held =
             entries.into_iter().filter_map(|(name, text)| Some((name, text.filter(|_| tls)?))).collect();
         let password = (!tls).then(Password::generate);
@@ -201,7 +208,7 @@ mod tests {
             };
             let UserSource { authorities, password, .. } = &own;
             let held =
-                authorities.user_files("app", "", password.as_ref(), &[].into(), Timestamp::now(), LIFE);
+                authorities.user_files("app", "", password.as_ref(), &[].into(), Timestamp::now(), LIFETIME);
             let mut secret = render::user_secret("prod", "app-etcd".into(), ("app", "old"), held.unwrap());
             let ownerless = |secret: &Secret| {
                 let mut secret = secret.clone();

@@ -166,7 +166,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
 
     async fn begin(&mut self, engine: &Engine<KubernetesPlatform>) -> Turn<Self::Guard> {
         let Task { controller, slots, metrics, key, .. } = &self.task;
-        if let Some(rest) = controller.shared.writer.terminating.rest(&key.namespace) {
+        if let Some(rest) = controller.shared.writer.terminating.backoff(&key.namespace) {
             tokio::time::sleep(rest).await;
         }
         let _waiting = metrics.operator().waiting(NAME);

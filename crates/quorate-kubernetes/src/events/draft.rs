@@ -71,7 +71,7 @@ pub struct EventDraft {
 pub struct Reported {
     initialized: bool,
     /// Whether the start of the bootstrap was reported.
-    begun: bool,
+    bootstrap_started: bool,
     /// Whether all members have been ready at least once. Until then, unhealthy members are not reported.
     settled: bool,
     degraded: bool,
@@ -109,7 +109,7 @@ impl Reported {
         let forming =
             status.operation.as_ref().is_some_and(|one| one.kind() == Some(OperationKind::Bootstrap));
         self.settled = status.cluster_id.is_some();
-        self.begun = forming || self.settled;
+        self.bootstrap_started = forming || self.settled;
         self.degraded = self.settled && status.holds(Degraded);
     }
 
@@ -118,7 +118,8 @@ impl Reported {
         let mut steps = outcomes.iter().filter(|one| one.error.is_none()).map(|one| &one.step).peekable();
         steps.peek()?;
         let reported: Vec<_> = steps.filter(|step| is_reported(operation, step)).collect();
-        let first = !std::mem::replace(&mut self.begun, true) && operation == OperationKind::Bootstrap;
+        let first =
+            !std::mem::replace(&mut self.bootstrap_started, true) && operation == OperationKind::Bootstrap;
         if reported.is_empty() && !first {
             return None;
         }

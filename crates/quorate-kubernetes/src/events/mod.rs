@@ -23,14 +23,14 @@ use quorate_plan::{Decision, status::ClusterStatus};
 pub struct EventRecorder {
     sender: EventSender,
     regarding: ObjectReference,
-    told: draft::Reported,
+    reported: draft::Reported,
 }
 
 impl EventRecorder {
     /// Creates a recorder for the object `regarding`. The reference must include the UID, which
     /// `kubectl describe` uses to find Events.
     pub fn new(sender: EventSender, regarding: ObjectReference) -> Self {
-        Self { sender, regarding, told: draft::Reported::default() }
+        Self { sender, regarding, reported: draft::Reported::default() }
     }
 
     /// Records the Events for one pass, from the status before and after it, the decision, and the outcomes
@@ -42,7 +42,7 @@ impl EventRecorder {
         decision: &Decision,
         outcomes: &[Outcome],
     ) {
-        for event in self.told.events(previous, status, decision, outcomes) {
+        for event in self.reported.events(previous, status, decision, outcomes) {
             self.sender.send(&self.regarding, event);
         }
     }

@@ -58,7 +58,7 @@ pub struct Elector {
     api: Api<Lease>,
     namespace: String,
     name: String,
-    me: String,
+    identity: String,
     metrics: Arc<Metrics>,
     seen: Option<ObservedLease>,
     /// Whether `seen` may be outdated, so that the Lease must be read before the next write.
@@ -67,7 +67,7 @@ pub struct Elector {
     renewed: Option<Instant>,
     /// Whether any write by this replica may have acquired the Lease.
     touched: bool,
-    complaint: LastError,
+    last_error: LastError,
     pauses: u64,
 }
 
@@ -87,13 +87,13 @@ impl Elector {
             api: Api::namespaced(client, namespace),
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            me: identity.to_owned(),
+            identity: identity.to_owned(),
             metrics,
             seen: None,
             stale: true,
             renewed: None,
             touched: false,
-            complaint: LastError::default(),
+            last_error: LastError::default(),
             pauses: 0,
         }
     }
@@ -104,12 +104,12 @@ impl Elector {
         loop {
             match self.attempt().await {
                 Ok(true) => {
-                    info!(lease = self.label(), identity = self.me, "acquired the leader lease");
-                    self.complaint.settle();
+                    info!(lease = self.label(), identity = self.identity, "acquired the leader lease");
+                    self.last_error.settle();
                     self.metrics.operator().leader(true);
                     return;
                 }
-                Ok(false) => _ = self.complaint.settle(),
+                Ok(false) => _ = self.last_error.settle(),
                 Err(error) => self.log_failure(&error),
             }
             sleep(self.pause()).await;
@@ -128,7 +128,7 @@ impl Elector {
                 Ok(Err(lost)) => break lost,
                 Ok(Ok(())) if !late => {}
                 _ => {
-                    let why = self.complaint.settle().unwrap_or_else(|| "no response".to_owned());
+                    let why = self.last_error.settle().unwrap_or_else(|| "no response".to_owned());
                     break LeadershipLost::NotRenewed { lease: self.label(), why };
                 }
             }
@@ -187,7 +187,9 @@ impl Elector {
     async fn try_release(&mut self) -> Result<(), CallError> {
         self.read().await?;
         match &self.seen {
-            Some(ObservedLease { record, version: Some(version), .. }) if record.holder() == self.me => {
+            Some(ObservedLease { record, version: Some(version), .. })
+                if record.holder() == self.identity =>
+            {
                 let (spec, version) = (write::release(record, Timestamp::now()), version.clone());
                 self.patch(&spec, &version).await.map(|_| ())
             }
@@ -203,7 +205,7 @@ impl Elector {
             Some(seen) => (Some(&seen.record), seen.at),
             None => (None, now),
         };
-        match evaluate(record, &self.me, at, now) {
+        match evaluate(record, &self.identity, at, now) {
             Verdict::Theirs { .. } => Ok(false),
             Verdict::Mine | Verdict::Free => match self.claim().await {
                 Ok(()) => Ok(true),
@@ -221,7 +223,7 @@ impl Elector {
         loop {
             match self.renew().await? {
                 Ok(()) => {
-                    self.complaint.settle();
+                    self.last_error.settle();
                     return Ok(());
                 }
                 // The Lease was modified. The next read shows who holds it.
@@ -244,7 +246,7 @@ impl Elector {
         }
         match &self.seen {
             // Leadership is lost even if the holder is empty: another replica may have led in between.
-            Some(ObservedLease { record, version: Some(_), .. }) if record.holder() != self.me => {
+            Some(ObservedLease { record, version: Some(_), .. }) if record.holder() != self.identity => {
                 Err(LeadershipLost::Taken { lease: self.label(), by: record.holder().to_owned() })
             }
             _ => Ok(self.claim().await),
@@ -256,7 +258,8 @@ impl Elector {
         // Measure from before the write. The server may apply it at any later time, and other replicas
         // measure from then.
         let sent = Instant::now();
-        let spec = write::claim(self.seen.as_ref().map(|seen| &seen.record), &self.me, Timestamp::now());
+        let spec =
+            write::claim(self.seen.as_ref().map(|seen| &seen.record), &self.identity, Timestamp::now());
         let version = self.seen.as_ref().and_then(|seen| seen.version.clone());
         self.touched = true;
         self.stale = true;
@@ -311,7 +314,7 @@ impl Elector {
     fn pause(&mut self) -> Duration {
         self.pauses += 1;
         let mut hasher = DefaultHasher::new();
-        (&self.me, self.pauses).hash(&mut hasher);
+        (&self.identity, self.pauses).hash(&mut hasher);
         let share = f64::from((hasher.finish() % 1000) as u32) / 1000.0;
         RETRY.mul_f64(1.0 + 0.5 * share)
     }
@@ -319,7 +322,7 @@ impl Elector {
     /// Logs a failure unless it repeats the previous failure.
     fn log_failure(&mut self, error: &CallError) {
         let message = error.to_string();
-        if self.complaint.is_new(&message) {
+        if self.last_error.is_new(&message) {
             warn!(
                 lease = self.label(),
                 error = message,

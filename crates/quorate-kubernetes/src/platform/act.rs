@@ -74,7 +74,7 @@ impl Platform for KubernetesPlatform {
     ) -> Result<(), KubernetesError> {
         let effective = Effective::of(&self.objects)?;
         let desired = desired(&self.objects, &effective)?;
-        let over = AdoptedVolume { desired: &desired, alone, transport };
+        let over = AdoptedVolume { desired: &desired, is_sole_volume: alone, transport };
         adopt(&self.objects, &self.shared.secrets, &effective.cluster, name, over).await
     }
 
@@ -88,12 +88,12 @@ impl Platform for KubernetesPlatform {
     async fn start(&self, name: &MemberName, _check: bool) -> Result<(), KubernetesError> {
         let Some(member) = self.objects.member(name) else {
             let transport =
-                self.objects.claim(&name.0).map(|claim| claim.transport.clone()).unwrap_or_default();
+                self.objects.pvc(&name.0).map(|claim| claim.transport.clone()).unwrap_or_default();
             return self.adopt(name, false, &transport).await;
         };
         // The member controller creates a missing Pod.
         let Some(pod) = self.objects.pod(&name.0) else { return Ok(()) };
-        let answer = self.shared.guards.ask(&pod).await;
+        let answer = self.shared.guards.query(&pod).await;
         let waits = answer.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
         if let Some(admission) = member.object.spec.admission.as_ref().filter(|_| waits) {
             self.shared.guards.start(Some(&pod), &name.0, &member.identity.uid, admission).await?;
@@ -133,7 +133,7 @@ impl Platform for KubernetesPlatform {
         };
         let (old, new) = (fields(spec), fields(&fresh.spec));
         let moves = spec.version != recipe.version || spec.transport != recipe.transport;
-        if let Some(claim) = self.objects.claim(&name.0).filter(|_| moves) {
+        if let Some(claim) = self.objects.pvc(&name.0).filter(|_| moves) {
             let transport = render::transport_annotation(&recipe.transport);
             let annotations = json!({ labels::VERSION: recipe.version, labels::TRANSPORT: transport });
             let change = json!({ "metadata": { "annotations": annotations } });
@@ -196,11 +196,11 @@ impl Platform for KubernetesPlatform {
                     .await?;
             }
         }
-        if let Some(claim) = self.objects.claim(&name.0).filter(|claim| {
+        if let Some(claim) = self.objects.pvc(&name.0).filter(|claim| {
             claim.cluster_uid.as_deref() == Some(self.objects.uid.as_str()) && !claim.identity.deleting
         }) {
             match replaced {
-                true => self.objects.writer.set_claim_aside(&claim.identity, &self.objects.name).await?,
+                true => self.objects.writer.detach_pvc(&claim.identity, &self.objects.name).await?,
                 false => self.objects.writer.delete::<PersistentVolumeClaim>(&claim.identity).await?,
             }
         }
@@ -294,7 +294,7 @@ impl Platform for KubernetesPlatform {
     }
 
     /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.
-    fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {
+    fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
         self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
         if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();

@@ -46,7 +46,7 @@ pub struct Shared {
 
 impl Shared {
     /// Returns the operator settings that are needed to render Pods in a namespace.
-    pub(crate) fn surroundings(&self, namespace: &str) -> RenderContext {
+    pub(crate) fn render_context(&self, namespace: &str) -> RenderContext {
         RenderContext {
             namespace: namespace.to_owned(),
             cluster_domain: self.cluster_domain.clone(),

@@ -10,7 +10,7 @@ use quorate_plan::{Admission, Desired, Sides, certificates::Source};
 
 use super::{
     effective::{Effective, check_added_fields, core_spec},
-    formed::{formed, own_json, record},
+    formed::{formed, parse_own_annotation, record},
 };
 use crate::{
     api_server::cluster::ClusterObjects,
@@ -34,7 +34,7 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     })?;
     desired.tls = sources(objects, cluster);
     desired.adopt |= super::velero::adopts(objects, cluster);
-    desired.joins &= super::velero::evidence::former(cluster).is_none();
+    desired.joins &= super::velero::evidence::former_cluster(cluster).is_none();
     // During and after a migration, ignore a rotation request that predates the EtcdCluster. It came with a
     // copied manifest, and would retire the imported CA and invalidate its clients' certificates.
     let created = cluster.creation_timestamp().filter(|_| record.join.is_some()).map(|time| time.0);
@@ -46,12 +46,12 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
         desired.not_applied.push(format!("annotation {} is not applied: {why}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
-    desired.join_request = own_json(cluster, labels::JOIN_REQUEST);
+    desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
     if let Some(join) = record.open_join() {
         desired.hold_for(join);
     }
-    desired.unfit = member::unfit(&desired.options, desired.version);
-    if let Some(options) = &effective.held_options {
+    desired.unfit = member::incompatibilities(&desired.options, desired.version);
+    if let Some(options) = &effective.retained_options {
         desired.options.clone_from(options);
         desired.unfit.push("the members keep their settings until the spec is corrected".into());
     }
@@ -69,13 +69,13 @@ pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<
         let returns = |member: &Arc<MemberView>| member.object.spec.admission.as_ref().is_some_and(over_data);
         !claim.identity.deleting && member.is_none_or(returns)
     };
-    let claims = objects.claims();
+    let claims = objects.pvcs();
     Sides::each(|side| {
         let members: Vec<_> =
             members.iter().map(|member| member.object.spec.transport.get(side).listen).collect();
         let left: Vec<_> =
             claims.iter().filter(left).map(|member| member.transport.get(side).listen).collect();
-        let requested = Tls::asked(cluster.spec.tls.as_ref(), side);
+        let requested = Tls::requested_source(cluster.spec.tls.as_ref(), side);
         Source::of(requested, formed(cluster).is_some(), &members, &left)
     })
 }

@@ -25,7 +25,7 @@ pub(crate) struct Effective {
     /// One message for each part of the user's spec that is not applied.
     pub not_applied: Vec<String>,
     /// The etcd options of the members, if they stay in effect because the member template is invalid.
-    pub held_options: Option<EtcdOptions>,
+    pub retained_options: Option<EtcdOptions>,
 }
 
 impl Effective {
@@ -48,7 +48,7 @@ impl Effective {
     /// template, once the cluster has formed.
     fn isolating(mut cluster: Arc<EtcdCluster>, core: &EtcdClusterSpec, model: Option<&EtcdMember>) -> Self {
         let mut not_applied = render::not_applied(&cluster.spec);
-        let Some(model) = model else { return Self { cluster, not_applied, held_options: None } };
+        let Some(model) = model else { return Self { cluster, not_applied, retained_options: None } };
         let mut holds = core.pod_template.as_ref().is_some_and(|template| render::check(template).is_err());
         for problem in validate::check(&model.spec.cluster, core).err().unwrap_or_default() {
             match problem.field.split('.').nth(1) {
@@ -73,14 +73,14 @@ impl Effective {
         Self {
             cluster,
             not_applied,
-            held_options: holds.then(|| model.spec.options.clone().split_server_only().0),
+            retained_options: holds.then(|| model.spec.options.clone().split_server_only().0),
         }
     }
 }
 
 /// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
 pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
-    let kept = kept(objects).unwrap_or_else(|| {
+    let kept = pinned_defaults(objects).unwrap_or_else(|| {
         record(cluster).join().map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
     });
     EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(kept) }
@@ -104,11 +104,11 @@ pub(super) fn check_added_fields(
 
 /// Returns the members' current values for the settings that a spec may omit. The newest version is used,
 /// because only some members run it during an upgrade.
-fn kept(objects: &ClusterObjects) -> Option<PinnedDefaults> {
+fn pinned_defaults(objects: &ClusterObjects) -> Option<PinnedDefaults> {
     let members = objects.members();
     let of_members = members.iter().map(|member| member.object.spec.version);
     // A PVC records its version even after the member's other objects are gone.
-    let claims = objects.claims();
+    let claims = objects.pvcs();
     let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
     let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
     let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
@@ -136,7 +136,7 @@ mod tests {
         let effective = Effective::isolating(Arc::new(cluster), &core, is_formed.then_some(&model));
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");
-        (json!(effective.cluster.spec), effective.held_options.is_some())
+        (json!(effective.cluster.spec), effective.retained_options.is_some())
     }
 
     #[test]

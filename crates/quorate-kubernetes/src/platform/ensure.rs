@@ -36,7 +36,7 @@ impl KubernetesPlatform {
     pub(crate) async fn ensure_objects(&self) -> Result<Vec<String>, KubernetesError> {
         let cluster = self.objects.cluster()?;
         Box::pin(self.resume_restored(&cluster)).await?;
-        let is_new = formed(&cluster).is_none() && velero::evidence::former(&cluster).is_none();
+        let is_new = formed(&cluster).is_none() && velero::evidence::former_cluster(&cluster).is_none();
         if cluster.spec.join().is_some() && is_new && self.objects.members().is_empty() {
             match Box::pin(self.begin_join(&cluster)).await {
                 Err(KubernetesError::Join(why)) => return Ok(vec![format!("spec.bootstrap.join: {why}")]),
@@ -45,7 +45,7 @@ impl KubernetesPlatform {
         }
         let effective = Effective::of(&self.objects)?;
         let cluster = Arc::clone(&effective.cluster);
-        let restored = velero::evidence::former(&cluster);
+        let restored = velero::evidence::former_cluster(&cluster);
         let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         if adopts && formed(&cluster).is_none() {
             self.adopt_secrets(&cluster, None).await?;
@@ -57,8 +57,8 @@ impl KubernetesPlatform {
         // Clients also use the members of a former cluster that are still running.
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
         let voters = members.iter().filter(|member| member.votes()).count();
-        let surroundings = self.shared.surroundings(&self.objects.namespace);
-        let has_no_pod = |member: &MemberView| self.setback(member).is_some();
+        let surroundings = self.shared.render_context(&self.objects.namespace);
+        let has_no_pod = |member: &MemberView| self.creation_error(member).is_some();
         let desired = desired(&self.objects, &effective)?;
         let ensured = [
             ("a running Pod", self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await),
@@ -87,7 +87,7 @@ impl KubernetesPlatform {
                 Err(error) => refused.push(format!("cannot reconcile {what}: {error}")),
             }
         }
-        let mut claims = self.objects.claims();
+        let mut claims = self.objects.pvcs();
         claims.retain(|claim| claim.cluster_uid.as_ref() == Some(&self.objects.uid));
         let (writer, members) = (&self.objects.writer, self.objects.members());
         refused.extend(self.volumes.ensure(writer, &cluster, &members, &claims).await);

@@ -20,12 +20,12 @@ pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
 
 /// Returns the cluster ID and the migration state.
 pub(super) fn record(cluster: &EtcdCluster) -> Record {
-    let join = own_json(cluster, labels::JOIN).or_else(|| cluster.status.as_ref()?.join.clone());
+    let join = parse_own_annotation(cluster, labels::JOIN).or_else(|| cluster.status.as_ref()?.join.clone());
     Record { cluster_id: formed(cluster), join, ..Record::default() }
 }
 
 /// Parses an annotation of the form `<uid>/<json>`. Returns `None` unless the UID is this object's.
-pub(super) fn own_json<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
+pub(super) fn parse_own_annotation<T: DeserializeOwned>(cluster: &EtcdCluster, name: &str) -> Option<T> {
     serde_json::from_str(cluster.annotations().get(name)?.strip_prefix(&cluster.uid()?)?.strip_prefix('/')?)
         .ok()
 }

@@ -43,18 +43,18 @@ impl Default for Guards {
 }
 
 impl Guards {
-    /// Sets whether [`Self::ask`] keeps its connections open for reuse.
+    /// Sets whether [`Self::query`] keeps its connections open for reuse.
     pub fn keep(&self, keep: bool) {
         self.keep.store(keep, Ordering::Relaxed);
     }
 
     /// Returns the state of the guard in a Pod, and the time on the guard's clock. Returns `None` if the
     /// guard does not respond or its response cannot be parsed.
-    pub async fn ask(&self, pod: &PodView) -> Option<(GuardState, Option<Timestamp>)> {
+    pub async fn query(&self, pod: &PodView) -> Option<(GuardState, Option<Timestamp>)> {
         self.report(pod).await.map(|(report, date)| (report.state, date))
     }
 
-    /// Like [`Self::ask`], with the code of the guard's reason.
+    /// Like [`Self::query`], with the code of the guard's reason.
     pub(crate) async fn report(&self, pod: &PodView) -> Option<(GuardReport, Option<Timestamp>)> {
         let address = pod.address.as_ref().filter(|_| pod.container.running.is_some())?;
         let http = if self.keep.load(Ordering::Relaxed) { &self.keep_alive } else { &self.one_shot };

@@ -36,7 +36,7 @@ impl Nodes {
     /// Returns the state of a member's node. `in_doubt` is whether the member shows signs of a node failure.
     pub(super) async fn host(&self, writer: &ApiWriter, name: &str, in_doubt: bool) -> Host {
         let params = ListParams::default().fields(&format!("metadata.name={name}"));
-        let hurried = |nodes: &[Node]| in_doubt || nodes.iter().any(|node| trouble(node).is_some());
+        let hurried = |nodes: &[Node]| in_doubt || nodes.iter().any(|node| problem(node).is_some());
         let found =
             self.list(writer, &params, |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL }).await;
         let host = match found.as_deref() {
@@ -67,7 +67,7 @@ impl Nodes {
         let own = ListParams::default().fields(&format!("metadata.name={}", first.name));
         let own = self.list(writer, &own, |_| LONG_TTL).await?;
         let others = self.list(writer, &params.limit(SAMPLE), |_| OTHERS_TTL).await?;
-        others.iter().find(|other| own.iter().any(|own| is_like(other, own))).map(host)
+        others.iter().find(|other| own.iter().any(|own| is_equivalent_node(other, own))).map(host)
     }
 
     /// Returns the cached list unless it is older than `ttl` says. After a failed request, the last result stands.
@@ -109,11 +109,11 @@ fn trimmed(mut node: Node) -> Node {
 
 fn host(node: &Node) -> Host {
     let zone = node.labels().get(ZONE).cloned().unwrap_or_default();
-    Host { name: node.name_any(), zone, trouble: trouble(node), ..Host::default() }
+    Host { name: node.name_any(), zone, trouble: problem(node), ..Host::default() }
 }
 
 /// Describes a node that is not ready, and what to do about it.
-fn trouble(node: &Node) -> Option<String> {
+fn problem(node: &Node) -> Option<String> {
     let ready =
         node.status.conditions.iter().find(|one| one.kind == "Ready").filter(|one| one.status != "True")?;
     let name = node.name_any();
@@ -130,8 +130,8 @@ fn deleted(name: &str) -> String {
 }
 
 /// Returns whether a Pod that runs on `own` can be expected to run on `other` too.
-fn is_like(other: &Node, own: &Node) -> bool {
-    trouble(other).is_none() && other.spec.taints.iter().all(|taint| own.spec.taints.contains(taint))
+fn is_equivalent_node(other: &Node, own: &Node) -> bool {
+    problem(other).is_none() && other.spec.taints.iter().all(|taint| own.spec.taints.contains(taint))
 }
 
 #[cfg(test)]
@@ -169,7 +169,13 @@ mod tests {
     #[test]
     fn a_node_with_another_taint_is_no_alternative() {
         let own = node("True", &["etcd"]);
-        assert!(is_like(&node("True", &[]), &own) && is_like(&node("True", &["etcd"]), &own));
-        assert!(!is_like(&node("True", &["control-plane"]), &own) && !is_like(&node("Unknown", &[]), &own));
+        assert!(
+            is_equivalent_node(&node("True", &[]), &own)
+                && is_equivalent_node(&node("True", &["etcd"]), &own)
+        );
+        assert!(
+            !is_equivalent_node(&node("True", &["control-plane"]), &own)
+                && !is_equivalent_node(&node("Unknown", &[]), &own)
+        );
     }
 }

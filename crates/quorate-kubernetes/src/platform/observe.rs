@@ -41,7 +41,7 @@ impl KubernetesPlatform {
             &self.objects.namespace,
             &self.shared.cluster_domain,
         ));
-        let claims = self.objects.claims();
+        let claims = self.objects.pvcs();
         let (own, former): (Vec<_>, Vec<_>) =
             claims.into_iter().partition(|claim| claim.cluster_uid.as_ref() == Some(&self.objects.uid));
         let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &own).await;
@@ -56,7 +56,7 @@ impl KubernetesPlatform {
         }
         desired.users = Box::pin(self.desired_users(&cluster)).await.filter(|_| record.open_join().is_none());
         let credentials = certificates
-            .credentials(&self.credentials, &known.own)?
+            .credentials(&self.credentials, &known.operator_identities)?
             .with_password(self.password.lock().clone().flatten());
         known.outdated.into_iter().for_each(|member| self.shared.enqueue_member(member));
         self.record_readiness();

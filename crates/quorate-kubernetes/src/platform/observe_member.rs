@@ -92,7 +92,7 @@ fn url(address: &str, listen: Listen, plain: u16, secure: u16) -> String {
 
 impl KubernetesPlatform {
     /// Returns the last error that prevented a member's objects from being created.
-    pub(crate) fn setback(&self, member: &MemberView) -> Option<String> {
+    pub(crate) fn creation_error(&self, member: &MemberView) -> Option<String> {
         let all = self.shared.setbacks.lock();
         all.get(&member.identity.key()).cloned()
     }
@@ -110,11 +110,11 @@ impl KubernetesPlatform {
         misplaced: &BTreeMap<String, String>,
     ) -> ObservedMember {
         let name = &member.identity.name;
-        let (pod, claim) = (self.objects.pod(name), self.objects.claim(name));
-        let VolumeLocation { gone: volume_gone, node: volume_node } =
+        let (pod, claim) = (self.objects.pod(name), self.objects.pvc(name));
+        let VolumeLocation { lost_reason: volume_gone, node: volume_node } =
             self.volumes.locate(&self.objects.writer, pod.as_deref(), claim.as_deref()).await;
         let node = pod.as_ref().and_then(|pod| pod.node.clone()).or(volume_node);
-        let (answer, host) = self.ask_guard_and_node(pod.as_deref(), node.as_deref()).await;
+        let (answer, host) = self.query_guard_and_node(pod.as_deref(), node.as_deref()).await;
         // A Pod on a silent node keeps running although it is being deleted.
         let lingers = answer.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
         let pod = pod.map(|pod| if lingers { Arc::new(still_running(&pod)) } else { pod });
@@ -123,12 +123,12 @@ impl KubernetesPlatform {
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
         let guard = report.map(|report| report.state);
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
-        let setback = self.setback(member);
+        let setback = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
         let facts = Facts {
             member,
             pod: pod.as_deref(),
-            claim: claim.as_deref(),
+            pvc: claim.as_deref(),
             guard: guard.as_ref(),
             guard_blocker,
             clock_offset,
@@ -181,7 +181,7 @@ impl KubernetesPlatform {
 
     /// Returns the response of a member's guard, and the state of its node. The guard of a Pod that is being
     /// deleted is asked only if the node is not ready, because it is otherwise about to exit.
-    async fn ask_guard_and_node(
+    async fn query_guard_and_node(
         &self,
         pod: Option<&PodView>,
         node: Option<&str>,
@@ -210,7 +210,7 @@ impl KubernetesPlatform {
         let name = MemberName(claim.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, claim.transport.peer.listen);
         let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
-        let recipe = MemberTemplate { version, ..desired.recipe(claim.transport.clone()) };
+        let recipe = MemberTemplate { version, ..desired.template(claim.transport.clone()) };
         let created = claim.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
         let why = format!(

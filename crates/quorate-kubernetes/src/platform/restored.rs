@@ -20,7 +20,7 @@ impl KubernetesPlatform {
         {
             let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
             let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
-            let (guard, _) = guards.ask(&pod).await.ok_or_else(stale)?;
+            let (guard, _) = guards.query(&pod).await.ok_or_else(stale)?;
             return Ok((guard.restored, guards.lineage(&pod).await.ok_or_else(stale)?));
         }
         let adopts = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);

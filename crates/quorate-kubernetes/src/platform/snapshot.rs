@@ -14,7 +14,8 @@ impl KubernetesPlatform {
         // Requests to the guard are unencrypted, so the password is sent as it is only if etcd receives it that way too.
         if !member.object.spec.transport.client.listen.has(Scheme::Http) {
             let cluster = self.objects.cluster()?;
-            let credentials = self.shared.certificates(&cluster).lend(&name.0, password.take()).await?;
+            let credentials =
+                self.shared.certificates(&cluster).seal_credentials(&name.0, password.take()).await?;
             let request = TakeSealedSnapshot { credentials, to };
             let store = self.shared.users.in_etcd.lock().get(&self.objects.uid).cloned();
             match guards.sealed_snapshot(pod.as_deref(), &name.0, uid, &request).await {

@@ -51,7 +51,7 @@ impl KubernetesPlatform {
 
     async fn tolerate(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {
         let (writer, spec, name) = (&self.objects.writer, &member.object.spec, &pod.identity.name);
-        let pinned = match self.objects.claim(name) {
+        let pinned = match self.objects.pvc(name) {
             Some(claim) => super::volumes::is_local(writer, &claim).await?,
             None => spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()),
         };

@@ -7,7 +7,7 @@ use quorate_api::{
     BackupIdentity, BackupPolicy, BackupSource, BackupStore, EtcdBackup, EtcdCluster, EtcdMember,
 };
 use quorate_backup::{pod, timeline::Lineage};
-use quorate_member::guard::protocol::{CLIENT_PORT, POD_FOLDER};
+use quorate_member::guard::protocol::{CLIENT_PORT, POD_DIR};
 use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Listen};
 use serde_json::{Map, Value, json};
 
@@ -15,7 +15,7 @@ use super::{
     ImagePull, RenderContext, merge, meta,
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
-    pod::{binary_volume, container_security_context, guard, literal, pod_security_context, program},
+    pod::{binary_volume, container_security_context, etcd_path, guard, literal, pod_security_context},
     restore::{lineage, optional_secret, source_volumes, store_volumes, unmounted},
     secret::client_urls,
     template,
@@ -215,7 +215,7 @@ pub fn store_pod(
         "spec": {"restartPolicy": "Never", "activeDeadlineSeconds": READ_DEADLINE_SECONDS},
     });
     if let StoreTask::Run { status, .. } = task {
-        let etcd = literal(program(member).unwrap_or(ETCD));
+        let etcd = literal(etcd_path(member).unwrap_or(ETCD));
         let env = json!([{"name": "QUORATE_ETCD", "value": etcd}, {"name": "TMPDIR", "value": pod::WORK}]);
         merge::merge(
             &mut pod,
@@ -278,7 +278,7 @@ fn writing_pod(
     arguments.extend([
         format!("--of={}/{cluster}", around.namespace),
         format!("--to={}", store.address(pod::VOLUME)),
-        format!("--etcd={}", program(member).unwrap_or(ETCD)),
+        format!("--etcd={}", etcd_path(member).unwrap_or(ETCD)),
         format!("--cluster-uid={}", member.spec.cluster_uid),
     ]);
     arguments.extend(policy.into_iter().flat_map(encoding_flags));
@@ -308,10 +308,10 @@ fn base_pod(
     member: &EtcdMember,
     around: &RenderContext,
 ) -> Value {
-    let command = [format!("{POD_FOLDER}/quorate")].into_iter().chain(arguments);
+    let command = [format!("{POD_DIR}/quorate")].into_iter().chain(arguments);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();
     let always = [
-        (binary_volume(), json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER})),
+        (binary_volume(), json!({"name": BINARY_VOLUME, "mountPath": POD_DIR})),
         (json!({"name": WORK, "emptyDir": {}}), json!({"name": WORK, "mountPath": pod::WORK})),
     ];
     let (volumes, mounts): (Vec<_>, Vec<_>) = always.into_iter().chain(more).unzip();

@@ -59,7 +59,7 @@ pub fn issued_sides(cluster: &EtcdCluster) -> impl Iterator<Item = Side> {
 }
 
 fn issuers(cluster: &EtcdCluster) -> impl Iterator<Item = (Side, IssuerRef)> {
-    Side::ALL.into_iter().filter_map(|side| match Tls::given(cluster.spec.tls.as_ref(), side)? {
+    Side::ALL.into_iter().filter_map(|side| match Tls::external_source(cluster.spec.tls.as_ref(), side)? {
         ExternalCertificates::Issuer(issuer) => Some((side, issuer)),
         ExternalCertificates::Secrets { .. } => None,
     })
@@ -71,7 +71,7 @@ pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certific
     let mut all = Vec::new();
     for (side, issuer) in issuers(cluster) {
         let extra = Tls::extra_names(cluster.spec.tls.as_ref().filter(|_| side == Side::Client));
-        let names = names_of_all(cluster, cluster_domain, side).into_iter().chain(extra);
+        let names = shared_names(cluster, cluster_domain, side).into_iter().chain(extra);
         let (addresses, mut dns_names): (Vec<_>, Vec<_>) =
             names.partition(|name| name.parse::<core::net::IpAddr>().is_ok());
         dns_names.push("localhost".to_owned());
@@ -126,7 +126,7 @@ fn certificate(
 }
 
 /// Returns the names that a certificate must cover if all members share it.
-pub fn names_of_all(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> Vec<String> {
+pub fn shared_names(cluster: &EtcdCluster, cluster_domain: &str, side: Side) -> Vec<String> {
     let namespace = cluster.namespace().unwrap_or_default();
     let peers = super::peer_domain(&cluster.name_any(), &namespace, cluster_domain);
     let shared = match side {

@@ -125,7 +125,7 @@ pub fn fixed_part(template: Option<&Value>) -> Value {
             fields.remove("resources");
         }
     }
-    tidy(rest)
+    remove_empty(rest)
 }
 
 /// Returns whether two templates differ, and only in fields that can be changed in place. If other fields
@@ -153,7 +153,7 @@ fn resizable(container: &Value) -> Option<&Value> {
 }
 
 /// Removes the objects and containers that are empty after the in-place fields were removed.
-fn tidy(mut template: Value) -> Value {
+fn remove_empty(mut template: Value) -> Value {
     let named_only = |container: &Value| {
         container.as_object().is_some_and(|fields| fields.keys().all(|field| field == "name"))
     };

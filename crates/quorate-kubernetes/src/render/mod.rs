@@ -27,14 +27,14 @@ mod template;
 
 pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, scheduled_backup, store_pod};
 pub use budget::budget;
-pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, names_of_all};
+pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, shared_names};
 pub use in_place::{InPlaceFields, differ_in_place};
 pub use member::{difference, image, member_spec, with_added_fields};
 pub use meta::{fingerprint, owners_to_wait};
 pub(super) use meta::{owner, waiting_owner};
-pub use pod::{assignment, literal, pod, pod_fingerprint, program, told_client_listen, without_user};
+pub use pod::{assignment, etcd_path, existing_client_listen, literal, pod, pod_fingerprint, without_user};
 pub use pull::ImagePull;
-pub use pvc::{claim, claim_metadata, claims_go_with, transport_annotation};
+pub use pvc::{deletes_pvcs_with, pvc, pvc_metadata, transport_annotation};
 pub use reserved::{ignored, ignored_of_service};
 pub(crate) use restore::selection;
 pub use restore::{data_request, first_data, lineage, succeeds};
@@ -75,7 +75,7 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
         Err(why) => vec![message(Template::ClientService, why)],
     });
     let variables = spec.etcd.iter().flat_map(|etcd| etcd.0.extra_env.keys());
-    let variables = variables.filter(|name| names::is_own_variable(name));
+    let variables = variables.filter(|name| names::is_reserved_variable(name));
     let variables = variables.map(|name| {
         format!("spec.etcd.extraEnv.{name} is not applied: the operator sets this variable; use another name")
     });

@@ -37,6 +37,6 @@ pub(super) const PEER: &str = "peer";
 pub(super) const PEER_TLS: &str = "peer-tls";
 
 /// Returns whether the operator sets this environment variable itself.
-pub(super) fn is_own_variable(name: &str) -> bool {
+pub(super) fn is_reserved_variable(name: &str) -> bool {
     [ASSIGNMENT, POD_IP, SELECTION].contains(&name)
 }

@@ -5,7 +5,7 @@ use kube::ResourceExt;
 use quorate_api::EtcdMember;
 use quorate_backup::{pod::SELECTION, timeline::Selection};
 use quorate_member::guard::protocol::{
-    ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, POD_FOLDER, VOLUME, authorities_file,
+    ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, POD_DIR, VOLUME, authorities_file,
     certificate_file, key_file,
 };
 use quorate_plan::{
@@ -20,7 +20,7 @@ use super::{
     merge, meta,
     names::{
         BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS,
-        POD_IP, PORTS, is_own_variable,
+        POD_IP, PORTS, is_reserved_variable,
     },
     peer_domain, probes, reserved, restore,
     secret::client_urls,
@@ -33,7 +33,7 @@ use crate::{
 
 /// The default `PATH` of container images.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Where the init container mounts the binary's volume. Its image has a file at [`POD_FOLDER`].
+/// Where the init container mounts the binary's volume. Its image has a file at [`POD_DIR`].
 const INIT_BINARY_DIR: &str = "/program";
 /// The guard's flag that overrides etcd's client listen URLs.
 const CLIENT_LISTEN: &str = "--client-listen=";
@@ -141,7 +141,7 @@ fn base_pod(
             "readinessGates": [{"conditionType": labels::IN_SERVICE}],
             "securityContext": pod_security_context(),
             "affinity": affinity(cluster),
-            "topologySpreadConstraints": spread(cluster),
+            "topologySpreadConstraints": spread_constraints(cluster),
             "initContainers": [guard(member, around)],
             "containers": [etcd(member, started, selection, around)?],
             "volumes": volumes(member, started),
@@ -224,16 +224,16 @@ fn etcd(
 
 /// Returns the command line that starts the guard.
 fn command(member: &EtcdMember) -> Vec<String> {
-    let mut command = vec![format!("{POD_FOLDER}/quorate"), "member".to_owned(), "run".to_owned()];
+    let mut command = vec![format!("{POD_DIR}/quorate"), "member".to_owned(), "run".to_owned()];
     command.extend(client_listen(member).map(|urls| [CLIENT_LISTEN, &urls].concat()));
-    command.extend(program(member).map(|path| format!("--etcd={path}")));
+    command.extend(etcd_path(member).map(|path| format!("--etcd={path}")));
     command
 }
 
 /// Returns the path of the etcd binary if the member's Pod template sets one.
-pub fn program(member: &EtcdMember) -> Option<&str> {
+pub fn etcd_path(member: &EtcdMember) -> Option<&str> {
     let template = member.spec.pod_template.as_ref();
-    template::container(template, "containers", labels::CONTAINER).and_then(reserved::program)
+    template::container(template, "containers", labels::CONTAINER).and_then(reserved::etcd_path)
 }
 
 /// Returns etcd's client listen URLs if they differ from the guard's default.
@@ -245,7 +245,7 @@ fn client_listen(member: &EtcdMember) -> Option<String> {
 
 /// Returns the guard's `--client-listen` value in the existing Pod, which an earlier release may have
 /// created. Without a Pod, returns the value that the next Pod will have.
-pub fn told_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<String> {
+pub fn existing_client_listen(member: &EtcdMember, pod: Option<&Pod>) -> Option<String> {
     let Some(pod) = pod else { return client_listen(member) };
     let containers = &pod.spec.as_ref()?.containers;
     let etcd = containers.iter().find(|container| container.name == labels::CONTAINER)?;
@@ -268,7 +268,7 @@ fn variables(
     let etcdctl = etcdctl(member);
     let missing = etcdctl.into_iter().filter(|(name, _)| !extra.contains_key(*name));
     all.extend(missing.map(|(name, value)| json!({"name": name, "value": value})));
-    let others = extra.iter().filter(|(name, _)| !is_own_variable(name));
+    let others = extra.iter().filter(|(name, _)| !is_reserved_variable(name));
     all.extend(others.map(|(name, value)| json!({"name": name, "value": literal(value)})));
     Ok(all)
 }
@@ -281,14 +281,14 @@ fn variables(
 /// The guard binary precedes the image's etcdctl in `PATH`, and lets flags override these variables.
 fn etcdctl(member: &EtcdMember) -> Vec<(&'static str, String)> {
     let file = |name: &str| format!("{CERTIFICATES}/{name}");
-    let own = program(member).and_then(|path| Some(format!("{}:", path.rsplit_once('/')?.0)));
+    let own = etcd_path(member).and_then(|path| Some(format!("{}:", path.rsplit_once('/')?.0)));
     match member.spec.transport.client.listen {
         Listen::Plain | Listen::Both => Vec::new(),
         Listen::Tls => vec![
             ("ETCDCTL_CACERT", file(authorities_file(Side::Client))),
             ("ETCDCTL_CERT", file(certificate_file(Side::Client))),
             ("ETCDCTL_KEY", file(key_file(Side::Client))),
-            ("PATH", format!("{POD_FOLDER}:{}{DEFAULT_PATH}", own.unwrap_or_default())),
+            ("PATH", format!("{POD_DIR}:{}{DEFAULT_PATH}", own.unwrap_or_default())),
         ],
     }
 }
@@ -317,7 +317,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
         peers,
         started,
         restores: restore::source(member).filter(|_| !started),
-        alone: member.annotations().contains_key(labels::ALONE),
+        alone: member.annotations().contains_key(labels::SOLE_VOLUME),
     }
 }
 
@@ -349,7 +349,7 @@ fn volumes(member: &EtcdMember, started: bool) -> Vec<Value> {
 fn mounts(member: &EtcdMember, started: bool) -> Vec<Value> {
     let mut all = vec![
         json!({"name": DATA, "mountPath": VOLUME}),
-        json!({"name": BINARY_VOLUME, "mountPath": POD_FOLDER}),
+        json!({"name": BINARY_VOLUME, "mountPath": POD_DIR}),
     ];
     if !member.spec.transport.is_default() {
         all.push(json!({"name": CERTIFICATES_VOLUME, "mountPath": CERTIFICATES, "readOnly": true}));
@@ -400,7 +400,7 @@ fn affinity(cluster: &str) -> Value {
 }
 
 /// Spreads the members evenly over zones and nodes where possible.
-fn spread(cluster: &str) -> [Value; 2] {
+fn spread_constraints(cluster: &str) -> [Value; 2] {
     ["topology.kubernetes.io/zone", "kubernetes.io/hostname"].map(|key| {
         json!({
             "maxSkew": 1,

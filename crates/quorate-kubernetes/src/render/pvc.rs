@@ -18,7 +18,7 @@ const DEFAULT_SIZE: &str = "10Gi";
 ///
 /// By default the PVC has no owner, so the data survives an accidental deletion of other objects. With
 /// `deletionPolicy: Delete`, the EtcdCluster owns it, as a StatefulSet can own its PVCs.
-pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
+pub fn pvc(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     let spec = match &member.spec.storage {
         Some(storage) if storage.empty_dir.is_some() => return None,
         Some(storage) => storage.volume_claim_template.as_ref().map(|template| &template.spec),
@@ -30,7 +30,7 @@ pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
     let mut labels = meta::member_labels(member);
     // Argo CD and similar tools treat an ownerless object with this label as their own, and prune it.
     labels.remove(labels::APP_INSTANCE);
-    let more = claim_metadata(member.spec.storage.as_ref()).unwrap_or_default();
+    let more = pvc_metadata(member.spec.storage.as_ref()).unwrap_or_default();
     labels.extend(more.labels);
     let annotations = [
         (labels::SERIAL, Some(member.spec.serial.to_string())),
@@ -47,14 +47,14 @@ pub fn claim(member: &EtcdMember) -> Option<PersistentVolumeClaim> {
             owner_references: owner,
             ..ObjectMeta::default()
         },
-        spec: Some(claim_spec(spec)),
+        spec: Some(pvc_spec(spec)),
         status: None,
     })
 }
 
 /// Returns the PVC labels and annotations from the spec, without the reserved `quorate.dev/` keys. Adds a
 /// fingerprint annotation that shows whether a PVC is up to date.
-pub fn claim_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
+pub fn pvc_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
     let mut more = storage?.volume_claim_template.as_ref()?.metadata.clone()?;
     for entries in [&mut more.labels, &mut more.annotations] {
         entries.retain(|name, _| !name.starts_with("quorate.dev/"));
@@ -65,7 +65,7 @@ pub fn claim_metadata(storage: Option<&Storage>) -> Option<ClaimMetadata> {
 }
 
 /// Returns whether the spec asks for the PVCs to be deleted with the cluster.
-pub fn claims_go_with(cluster: &EtcdCluster) -> bool {
+pub fn deletes_pvcs_with(cluster: &EtcdCluster) -> bool {
     is_delete_policy(cluster.spec.deletion_policy.as_deref())
 }
 
@@ -80,7 +80,7 @@ pub fn transport_annotation(transport: &Transport) -> Option<String> {
     written.and_then(Result::ok)
 }
 
-fn claim_spec(spec: Option<&ClaimSpec>) -> PersistentVolumeClaimSpec {
+fn pvc_spec(spec: Option<&ClaimSpec>) -> PersistentVolumeClaimSpec {
     let modes = spec.map(|spec| spec.access_modes.clone()).filter(|modes| !modes.is_empty());
     let size = spec.map_or(DEFAULT_SIZE, |spec| &spec.resources.requests.storage.0);
     PersistentVolumeClaimSpec {

@@ -167,7 +167,7 @@ impl Strip {
             self.not_null(path, metadata, field);
             let Some(entries) = metadata.get_mut(field).and_then(Value::as_object_mut) else { continue };
             entries.retain(|key, _| {
-                let own = labels::OWN.contains(&key.as_str())
+                let own = labels::RESERVED.contains(&key.as_str())
                     || [labels::FINGERPRINT, labels::CHANGED_IN_PLACE].contains(&key.as_str());
                 if own {
                     self.ignore(
@@ -222,7 +222,7 @@ impl Strip {
     }
 
     fn etcd(&mut self, path: &str, container: &mut Value) {
-        let has_program = program(container).is_some();
+        let has_program = etcd_path(container).is_some();
         let Some(fields) = container.as_object_mut() else { return };
         if has_program {
             // The path is passed to the guard as `--etcd` instead.
@@ -231,7 +231,7 @@ impl Strip {
         self.fields(path, fields, ETCD_FIELDS);
         self.list(path, fields, "env", |strip, path, variable| {
             let name = variable.get("name").and_then(Value::as_str).unwrap_or_default();
-            let own = name.starts_with("ETCD_") || names::is_own_variable(name);
+            let own = name.starts_with("ETCD_") || names::is_reserved_variable(name);
             if own {
                 strip.ignore(path, "it would override the member's configuration; use spec.etcd");
             }
@@ -250,7 +250,7 @@ impl Strip {
             let below =
                 |own: &str| at.strip_prefix(own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
             // A mount at or below one of these paths would hide the member's files.
-            let own = [protocol::VOLUME, protocol::POD_FOLDER, protocol::CERTIFICATES]
+            let own = [protocol::VOLUME, protocol::POD_DIR, protocol::CERTIFICATES]
                 .into_iter()
                 .find(|own| below(own));
             if let Some(own) = own {
@@ -263,7 +263,7 @@ impl Strip {
 
 /// Returns the path of the etcd binary if the container's `command` is a single absolute path. Third-party
 /// images keep the binary in a different directory.
-pub(super) fn program(container: &Value) -> Option<&str> {
+pub(super) fn etcd_path(container: &Value) -> Option<&str> {
     match container.get("command")?.as_array()?.as_slice() {
         [path] => path.as_str().filter(|path| path.starts_with('/')),
         _ => None,

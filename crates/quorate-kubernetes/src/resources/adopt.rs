@@ -31,7 +31,7 @@ pub(crate) struct AdoptedVolume<'d> {
     /// The desired state of the adopting cluster.
     pub(crate) desired: &'d Desired,
     /// Whether this is the only remaining volume.
-    pub(crate) alone: bool,
+    pub(crate) is_sole_volume: bool,
     /// The member's TLS settings and trusted CAs.
     pub(crate) transport: &'d Transport,
 }
@@ -45,14 +45,14 @@ pub(crate) async fn adopt(
     name: &MemberName,
     over: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
-    let claim = objects.claim(&name.0);
+    let claim = objects.pvc(&name.0);
     match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
         // Velero created the EtcdMember during this pass. The next pass deletes it and adopts the PVC.
         (Some(member), _) if is_restored(objects, member) => return Ok(()),
         (Some(member), _) => adopt_member(objects, secrets, cluster, member).await?,
         // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}
-        (None, Some(claim)) => create_on_claim(objects, cluster, claim, over).await?,
+        (None, Some(claim)) => create_on_pvc(objects, cluster, claim, over).await?,
         (None, None) => return Err(KubernetesError::NoSuchMember(name.clone())),
     }
     if let Some(claim) = claim.filter(|claim| claim.cluster_uid.as_ref() != Some(&objects.uid)) {
@@ -70,11 +70,11 @@ pub(crate) async fn adopt(
 }
 
 /// Creates an EtcdMember for an existing PVC.
-async fn create_on_claim(
+async fn create_on_pvc(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
     claim: &PvcView,
-    AdoptedVolume { desired, alone, transport }: AdoptedVolume<'_>,
+    AdoptedVolume { desired, is_sole_volume: alone, transport }: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
     let name = MemberName(claim.identity.name.clone());
     let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
@@ -89,7 +89,7 @@ async fn create_on_claim(
             .metadata
             .annotations
             .get_or_insert_default()
-            .insert(labels::ALONE.to_owned(), "true".to_owned());
+            .insert(labels::SOLE_VOLUME.to_owned(), "true".to_owned());
     }
     Ok(objects
         .writer

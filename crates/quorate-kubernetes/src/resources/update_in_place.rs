@@ -33,7 +33,7 @@ struct Refusal {
     /// The fields of the rejected update.
     desired: InPlaceFields,
     /// The API server's error, or why the update would have no effect.
-    why: String,
+    reason: String,
 }
 
 impl InPlaceUpdates {
@@ -89,7 +89,8 @@ impl InPlaceUpdates {
                     }
                 };
                 if let Some(why) = refused {
-                    let refusal = Refusal { pod: pod.identity.uid.clone(), desired: desired.clone(), why };
+                    let refusal =
+                        Refusal { pod: pod.identity.uid.clone(), desired: desired.clone(), reason: why };
                     self.0.lock().insert(member.identity.name.clone(), refusal);
                     continue;
                 }
@@ -116,7 +117,7 @@ impl InPlaceUpdates {
     fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<String> {
         let all = self.0.lock();
         let known = all.get(&member.identity.name)?;
-        (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.why.clone())
+        (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.reason.clone())
     }
 }
 

@@ -46,7 +46,11 @@ pub(super) fn credentials(assignment: &Assignment, dir: &Path) -> Credentials {
 }
 
 /// Opens the credentials that the operator has sealed for this member.
-pub(super) fn lent(assignment: &Assignment, dir: &Path, sealed: &str) -> Result<Credentials, String> {
+pub(super) fn unseal_credentials(
+    assignment: &Assignment,
+    dir: &Path,
+    sealed: &str,
+) -> Result<Credentials, String> {
     let own = read(&command::certificates(assignment, dir).client.ok_or("the member has no client TLS")?)?;
     let SnapshotCredentials { certificate, key, password } = SnapshotCredentials::unseal(sealed, &own.key)
         .ok_or("the kubelet has not updated the member's certificate yet")?;

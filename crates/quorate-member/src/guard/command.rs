@@ -14,7 +14,7 @@ use super::protocol::{
 use crate::{Addresses, CertificateFiles, Launch, render};
 
 /// Returns the wildcard address of the Pod's IP family. Defaults to IPv4 if the Pod has no address.
-pub fn everywhere(pod_ip: Option<IpAddr>) -> IpAddr {
+pub fn wildcard_address(pod_ip: Option<IpAddr>) -> IpAddr {
     match pod_ip {
         Some(IpAddr::V6(_)) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
         _ => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
@@ -23,8 +23,9 @@ pub fn everywhere(pod_ip: Option<IpAddr>) -> IpAddr {
 
 /// Returns the listen and advertise URLs of a member in a Pod.
 pub fn addresses(assignment: &Assignment, pod_ip: Option<IpAddr>) -> Addresses {
-    let url =
-        |scheme: Scheme, port| format!("{}://{}", scheme.name(), SocketAddr::new(everywhere(pod_ip), port));
+    let url = |scheme: Scheme, port| {
+        format!("{}://{}", scheme.name(), SocketAddr::new(wildcard_address(pod_ip), port))
+    };
     let urls = |channel: &Channel, plain, secure| {
         let ports = [(Scheme::Http, plain), (Scheme::Https, secure)];
         let listens = ports.into_iter().filter(|(scheme, _)| channel.listen.has(*scheme));

@@ -102,16 +102,16 @@ mod tests {
         while !deaf.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }
-        const A_WHILE: Duration = Duration::from_millis(200);
-        let early = tokio::time::timeout(A_WHILE, stop(&mut child, dir.path())).await;
+        const SHORT_DELAY: Duration = Duration::from_millis(200);
+        let early = tokio::time::timeout(SHORT_DELAY, stop(&mut child, dir.path())).await;
         assert!(early.is_err(), "a database that was never locked proves nothing");
         database.lock().unwrap();
         let closes = async {
-            tokio::time::sleep(A_WHILE).await;
+            tokio::time::sleep(SHORT_DELAY).await;
             drop(database);
         };
         let began = std::time::Instant::now();
         tokio::join!(stop(&mut child, dir.path()), closes);
-        assert!((A_WHILE..STOP_TIMEOUT).contains(&began.elapsed()), "{:?}", began.elapsed());
+        assert!((SHORT_DELAY..STOP_TIMEOUT).contains(&began.elapsed()), "{:?}", began.elapsed());
     }
 }

@@ -23,7 +23,7 @@ mod start_check;
 mod state;
 mod version;
 
-pub use command::{addresses, everywhere, flags};
+pub use command::{addresses, flags, wildcard_address};
 pub use install::{InstallError, install};
 pub use run::{GuardError, Setup, run};
-pub use start_check::{Facts, Owner, Peers, Verdict, VolumeMark, judge};
+pub use start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start};

@@ -28,7 +28,7 @@ pub const METRICS_PORT: u16 = 2381;
 pub const VOLUME: &str = "/var/lib/etcd";
 /// The directory that lasts as long as the Pod. It holds the binary and the markers that must survive a
 /// container restart.
-pub const POD_FOLDER: &str = "/quorate";
+pub const POD_DIR: &str = "/quorate";
 /// The mount point of the member's certificates. See [`certificate_file`], [`key_file`] and
 /// [`authorities_file`] for the file names.
 pub const CERTIFICATES: &str = "/etc/quorate";

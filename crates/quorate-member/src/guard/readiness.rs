@@ -48,7 +48,7 @@ impl Readiness {
     }
 
     async fn query_within(&self, within: Duration) -> EtcdReadiness {
-        EtcdReadiness::asked(&self.http, &self.url, within).await
+        EtcdReadiness::probe(&self.http, &self.url, within).await
     }
 
     /// Returns whether etcd is serving clients. Until the first success, this waits for up to

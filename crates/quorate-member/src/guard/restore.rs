@@ -67,8 +67,8 @@ impl Guard {
         };
         let origin = origin.unlock(pod::identities()?).await.map_err(RestoreError::from)?;
         let dir = state.markers.restoring();
-        files::make_empty(&dir)?;
-        let programs = EtcdBinaries::beside(&self.etcd)?;
+        files::create_empty_dir(&dir)?;
+        let programs = EtcdBinaries::locate(&self.etcd)?;
         let admission = state.admission();
         let mut peers = admission.iter().flat_map(|admission| &admission.initial_cluster);
         let own = peers.find(|peer| peer.name == assignment.name.0);
@@ -92,7 +92,7 @@ impl Guard {
         // The data directory may exist, but it is empty, because etcd has never started on it.
         let _ = fs::remove_dir(&data);
         files::rename(&dir.join("data"), &data)?;
-        files::remove_folder(&dir)?;
+        files::remove_dir(&dir)?;
         Ok(Some(restored))
     }
 }

@@ -19,7 +19,7 @@ use super::{
     state::SharedState,
     version,
 };
-use crate::{Addresses, has_log, is_unheard};
+use crate::{Addresses, has_log, is_unresponsive};
 
 /// The interval for rechecking whether etcd may start, and for checking the data directory while etcd runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,7 +75,7 @@ pub(super) struct Ready {
     first: bool,
     initial_check: bool,
     /// Whether a single-member cluster must be forced first.
-    alone: bool,
+    force_new_cluster: bool,
 }
 
 pub(super) struct Guard {
@@ -114,7 +114,7 @@ impl Guard {
             () = signals.received() => return Ok(0),
             ready = self.until_startable() => ready,
         };
-        if ready.alone {
+        if ready.force_new_cluster {
             let ended = tokio::select! {
                 biased;
                 () = signals.received() => return Ok(0),
@@ -170,7 +170,7 @@ impl Guard {
         let mut resolved = None;
         let image = version::of_image(&self.etcd);
         loop {
-            let verdict = self.state.judge(report.map_or(Peers::NotAsked, |report| report.peers));
+            let verdict = self.state.check_start(report.map_or(Peers::NotAsked, |report| report.peers));
             if let (Verdict::Ask | Verdict::Start { .. }, Err(why)) =
                 (&verdict, self.state.check_certificates())
             {
@@ -194,7 +194,13 @@ impl Guard {
                     let later = alone || (first && self.state.assignment.restores.is_some());
                     let marked = if later { Ok(()) } else { self.mark(first) };
                     match marked {
-                        Ok(()) => return Ready { first, initial_check: first || report.quorum, alone },
+                        Ok(()) => {
+                            return Ready {
+                                first,
+                                initial_check: first || report.quorum,
+                                force_new_cluster: alone,
+                            };
+                        }
                         Err(why) => self.back_off(Phase::Refused, why).await,
                     }
                 }
@@ -221,7 +227,7 @@ impl Guard {
         let client_url = command::local(leadership::first(&self.addresses.listen_client_url));
         loop {
             tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
-            match is_unheard(self.readiness.query().await, || self.http(), &client_url).await {
+            match is_unresponsive(self.readiness.query().await, || self.http(), &client_url).await {
                 None => {}
                 Some(true) => return,
                 Some(false) => std::future::pending().await,

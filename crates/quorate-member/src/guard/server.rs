@@ -103,7 +103,7 @@ async fn sealed_snapshot(
 ) -> Result<StatusCode, Refusal> {
     let request: TakeSealedSnapshot = read(&shared, &headers, &body, "snapshot")?;
     let credentials =
-        shared.lent_credentials(&request.credentials).map_err(|why| (StatusCode::CONFLICT, why))?;
+        shared.unseal_credentials(&request.credentials).map_err(|why| (StatusCode::CONFLICT, why))?;
     Ok(begin_snapshot(&shared, credentials, request.to))
 }
 

@@ -47,7 +47,7 @@ pub enum Peers {
     Started,
 }
 
-/// The inputs of [`judge`].
+/// The inputs of [`check_start`].
 #[derive(Debug, Clone)]
 pub struct Facts<'a> {
     /// The member's name.
@@ -75,7 +75,7 @@ pub struct Facts<'a> {
 pub enum Verdict {
     /// Wait, because the first start is not possible yet for this reason.
     Wait(&'static str),
-    /// Query the peers, then call [`judge`] again with the result.
+    /// Query the peers, then call [`check_start`] again with the result.
     Ask,
     /// Start etcd.
     Start {
@@ -90,7 +90,7 @@ pub enum Verdict {
 ///
 /// A member that has started before never starts on an empty data directory. It would vote under its old ID
 /// without its log, which can lose acknowledged writes. A member also never starts on another member's data.
-pub fn judge(facts: &Facts<'_>) -> Verdict {
+pub fn check_start(facts: &Facts<'_>) -> Verdict {
     match &facts.owner {
         Owner::Unreadable(why) => return Verdict::Refuse(why.clone()),
         // The EtcdMember was recreated on its original volume, and the operator confirms the earlier start.
@@ -181,7 +181,7 @@ mod tests {
             word: true,
         };
         change(&mut facts);
-        judge(&facts)
+        check_start(&facts)
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
                     peers,
                     word: bit(3),
                 };
-                let verdict = judge(&facts);
+                let verdict = check_start(&facts);
                 let own = facts.told_started || facts.pod_mark || *owner == mark("demo-a", UID, true);
                 if facts.present && own {
                     assert_eq!(verdict, Verdict::Start { first: false }, "{facts:?}");

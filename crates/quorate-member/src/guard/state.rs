@@ -17,7 +17,7 @@ use super::{
     certificates,
     markers::Markers,
     protocol::{Assignment, GuardReport, GuardState, Phase, ReasonCode, Start},
-    start_check::{Facts, Owner, Peers, Verdict, VolumeMark, judge},
+    start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start},
 };
 use crate::Snapshots;
 
@@ -34,7 +34,7 @@ pub(super) struct SharedState {
     pub(super) snapshots: Arc<Snapshots>,
     /// The path of the etcd binary, once the guard has found it.
     pub(super) etcd: OnceLock<PathBuf>,
-    began: Instant,
+    started_at: Instant,
     current: Mutex<Current>,
     /// Notified when a new start request is accepted.
     changed: Notify,
@@ -43,7 +43,7 @@ pub(super) struct SharedState {
 #[derive(Debug)]
 struct Current {
     phase: Phase,
-    why: Option<String>,
+    reason: Option<String>,
     code: ReasonCode,
     since: Option<Timestamp>,
     admission: Option<Admission>,
@@ -72,7 +72,7 @@ impl SharedState {
         let saved = markers.saved_admission();
         let current = Current {
             phase: Phase::Waiting,
-            why: None,
+            reason: None,
             code: ReasonCode::Other,
             since: None,
             may_start: saved.is_some(),
@@ -86,24 +86,25 @@ impl SharedState {
             certificates,
             etcd: OnceLock::new(),
             snapshots,
-            began: Instant::now(),
+            started_at: Instant::now(),
             current: Mutex::new(current),
             changed: Notify::new(),
         }
     }
 
     /// Decides whether etcd may start, given the peers' responses.
-    pub(super) fn judge(&self, peers: Peers) -> Verdict {
+    pub(super) fn check_start(&self, peers: Peers) -> Verdict {
         let mut current = self.current.lock();
         current.peers_saw_start |= peers == Peers::Started;
-        if !current.may_start && current.admission.is_some() && self.began.elapsed() >= OPERATOR_TIMEOUT {
+        if !current.may_start && current.admission.is_some() && self.started_at.elapsed() >= OPERATOR_TIMEOUT
+        {
             current.may_start = true;
             tracing::info!(
                 timeout = ?OPERATOR_TIMEOUT,
                 "received no start request from the operator; proceeding without one"
             );
         }
-        judge(&Facts {
+        check_start(&Facts {
             name: &self.assignment.name,
             uid: &self.assignment.uid,
             admission: current.admission.as_ref().map(|admission| admission.state),
@@ -130,8 +131,8 @@ impl SharedState {
     }
 
     /// Opens the credentials that the operator has sealed for this member.
-    pub(super) fn lent_credentials(&self, sealed: &str) -> Result<Credentials, String> {
-        certificates::lent(&self.assignment, &self.certificates, sealed)
+    pub(super) fn unseal_credentials(&self, sealed: &str) -> Result<Credentials, String> {
+        certificates::unseal_credentials(&self.assignment, &self.certificates, sealed)
     }
 
     /// Returns the directory of the member's certificates.
@@ -158,7 +159,7 @@ impl SharedState {
     /// Like [`Self::set_phase`], for a reason that the operator acts on.
     pub(super) fn set_phase_with_code(&self, phase: Phase, why: Option<String>, code: ReasonCode) {
         let mut current = self.current.lock();
-        if (current.phase, &current.why) != (phase, &why) {
+        if (current.phase, &current.reason) != (phase, &why) {
             let name = &self.assignment.name;
             match (phase, &why) {
                 (Phase::Refused, Some(reason)) => {
@@ -173,7 +174,7 @@ impl SharedState {
         if phase == Phase::Running {
             current.since = Some(Timestamp::now());
         }
-        (current.phase, current.why, current.code) = (phase, why, code);
+        (current.phase, current.reason, current.code) = (phase, why, code);
     }
 
     /// Returns the response to `GET /state`.
@@ -182,7 +183,7 @@ impl SharedState {
         let current = self.current.lock();
         let state = GuardState {
             phase: current.phase,
-            why: current.why.clone(),
+            why: current.reason.clone(),
             unfit: (current.phase == Phase::Waiting).then(|| self.check_certificates().err()).flatten(),
             started: self.assignment.started
                 || current.peers_saw_start
@@ -219,7 +220,7 @@ impl SharedState {
             }
             Phase::Stopping => return too_late("is stopping"),
             Phase::Refused => {
-                return too_late(&format!("cannot start: {}", current.why.as_deref().unwrap_or_default()));
+                return too_late(&format!("cannot start: {}", current.reason.as_deref().unwrap_or_default()));
             }
         }
         self.markers.save_admission(&admission)?;
@@ -261,8 +262,8 @@ mod tests {
             (None, OPERATOR_TIMEOUT, false),
         ] {
             let mut state = state(dir.path(), admission);
-            state.began = Instant::now().checked_sub(waited).unwrap();
-            assert_eq!(state.judge(Peers::NotAsked) == Verdict::Ask, expected, "{waited:?}");
+            state.started_at = Instant::now().checked_sub(waited).unwrap();
+            assert_eq!(state.check_start(Peers::NotAsked) == Verdict::Ask, expected, "{waited:?}");
         }
     }
 
@@ -271,13 +272,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = state(dir.path(), Some(admission("made")));
         assert_eq!(first.admission(), Some(admission("made")));
-        assert!(matches!(first.judge(Peers::NotAsked), Verdict::Wait(_)));
+        assert!(matches!(first.check_start(Peers::NotAsked), Verdict::Wait(_)));
         for token in ["told", "told again", "told again"] {
             first.accept_start(Start { admission: admission(token) }).unwrap();
         }
         let second = state(dir.path(), Some(admission("made")));
         assert_eq!(second.admission(), Some(admission("told again")));
-        assert_eq!(second.judge(Peers::NotAsked), Verdict::Ask);
+        assert_eq!(second.check_start(Peers::NotAsked), Verdict::Ask);
     }
 
     #[test]
@@ -312,7 +313,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let state = state(dir.path(), None);
         assert!(!state.report().state.started);
-        assert!(matches!(state.judge(Peers::Started), Verdict::Refuse(_)));
+        assert!(matches!(state.check_start(Peers::Started), Verdict::Refuse(_)));
         assert!(state.report().state.started);
     }
 }

@@ -14,7 +14,7 @@ pub fn needs_admission(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
 /// first start.
 pub fn admission_due(view: &View<'_>, seat: &ListedMember<'_>, member: &Incarnation) -> Option<Admission> {
-    let mut initial_cluster: Vec<Peer> = view.seats().flat_map(entries).collect();
+    let mut initial_cluster: Vec<Peer> = view.listed_members().flat_map(entries).collect();
     initial_cluster.sort();
     let told = member.admission.as_ref();
     if told.is_some_and(|told| member.data.started || told.initial_cluster == initial_cluster) {

@@ -89,7 +89,12 @@ pub fn decide(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose, why: &
 
 /// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
 /// compared once. A previous operator process may have found a divergence that this one does not know about.
-pub fn once_compared(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose, why: &str) -> Decision {
+pub fn decide_after_comparison(
+    view: &View<'_>,
+    seat: &ListedMember<'_>,
+    purpose: Purpose,
+    why: &str,
+) -> Decision {
     let decision = decide(view, seat, purpose, why);
     let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
     if removes && view.world.divergence.is_none() {
@@ -106,7 +111,7 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
     // not wait for that, and a member that lost its data must not. For those, only the start times of closed
     // members count.
     let told_for_good = purpose == Purpose::ScaleIn && leaving.draining.is_some();
-    let only_starts = told_for_good || leaving.data_fault().is_some();
+    let only_starts = told_for_good || leaving.data_loss_evidence().is_some();
     let back = |member: &Incarnation| match member.process {
         Process::Running { since } => {
             let returned = member.returned.filter(|_| !only_starts || member.closed.is_none());

@@ -9,15 +9,15 @@ use crate::{
 };
 
 /// Returns the number of initial members.
-pub fn founders(world: &World) -> usize {
+pub fn initial_size(world: &World) -> usize {
     if world.desired.restores { 1 } else { world.desired.size.get() }
 }
 
 /// Returns the steps that reserve the initial members with their full bootstrap configuration. This is for
 /// platforms where member addresses are known in advance.
 pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
-    let founders: Vec<_> = names(world).take(founders(world)).collect();
-    let scheme = match recipe(world).transport.peer.listen {
+    let founders: Vec<_> = names(world).take(initial_size(world)).collect();
+    let scheme = match member_template(world).transport.peer.listen {
         Listen::Plain => Scheme::Http,
         Listen::Both | Listen::Tls => Scheme::Https,
     };
@@ -41,16 +41,16 @@ pub fn names(world: &World) -> impl Iterator<Item = (u64, MemberName)> {
 
 /// Returns the step that reserves an initial member.
 pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Option<&Admission>) -> Step {
-    Step::Reserve { name, serial, recipe: recipe(world), admission: admission.cloned() }
+    Step::Reserve { name, serial, recipe: member_template(world), admission: admission.cloned() }
 }
 
 /// Returns the template of an initial member. It follows the spec, except that its heartbeat interval and
 /// election timeout must be compatible with those of members that already exist.
-fn recipe(world: &World) -> Box<MemberTemplate> {
+fn member_template(world: &World) -> Box<MemberTemplate> {
     let others = world.incarnations.iter().map(|member| &member.options);
     let options = timing::joining(others, &world.desired.options);
     // If the certificates disappeared after the first member was reserved, copy that member's transport.
-    let transport = tls_migration::founding(world)
+    let transport = tls_migration::initial_transport(world)
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
     // `serverOnly` stays off, because authentication may be disabled in restored data.

@@ -48,7 +48,7 @@ pub fn loses_data(member: &Incarnation) -> bool {
 
 /// Returns whether the member is crash looping or cannot start with its current template.
 pub fn fails(member: &Incarnation) -> bool {
-    member.keeps_ending().is_some() || matches!(member.process, Process::Blocked { .. })
+    member.crash_loop_log().is_some() || matches!(member.process, Process::Blocked { .. })
 }
 
 /// Returns whether a rolling update has reached the member. An updated member stays drained until it is

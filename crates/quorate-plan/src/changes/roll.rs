@@ -12,7 +12,7 @@ use crate::{
 
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
 pub fn progress(view: &View<'_>) -> String {
-    let members: Vec<_> = view.seats().filter_map(|seat| seat.incarnation).collect();
+    let members: Vec<_> = view.listed_members().filter_map(|seat| seat.incarnation).collect();
     let changed = members.iter().filter(|member| difference(view.world, member).is_none()).count();
     format!("{changed} of {} members updated", members.len())
 }
@@ -30,7 +30,7 @@ pub fn operation(view: &View<'_>, seat: &ListedMember<'_>) -> Operation {
 
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
 pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
-    let template = |member: &Incarnation| (member.recipe(), member.drift.clone().map(|drift| drift.cause));
+    let template = |member: &Incarnation| (member.template(), member.drift.clone().map(|drift| drift.cause));
     let same = |other: &Incarnation| template(other) == template(member);
     !view.healthy().any(|seat| seat.incarnation.is_some_and(same))
 }
@@ -39,7 +39,7 @@ pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
 pub fn may_update_next(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
     let out = |other: &&ListedMember<'_>| {
         let touched = other.incarnation.is_some_and(|member| touched(view.world, member));
-        !other.healthy(view.world) && other.data_fault().is_none() && touched
+        !other.healthy(view.world) && other.data_loss_evidence().is_none() && touched
     };
     // A voter that was only drained, for some other reason, sorts after voters that are up to date or
     // failing.

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     decision::{Decision, Operation, OperationKind},
-    evidence::{V2_DATA, of_v2_data, shorten, telling_line},
+    evidence::{V2_DATA, exit_cause, of_v2_data, shorten},
     presence::Presence,
     quorum::quorum,
     step::Step,
@@ -65,7 +65,7 @@ fn can_check(world: &World, member: &Incarnation) -> bool {
 
 fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
     // A member that lost its data must never vote again under its old ID.
-    if member.data_fault().is_some() {
+    if member.data_loss_evidence().is_some() {
         return false;
     }
     match &member.process {
@@ -114,7 +114,7 @@ fn names(members: &[&&Incarnation]) -> String {
 }
 
 fn last_log_line(log: &str) -> String {
-    match telling_line(log) {
+    match exit_cause(log) {
         _ if of_v2_data(log) => format!("; {V2_DATA}"),
         Some(line) => format!("; last log line: {}", shorten(line)),
         None => String::new(),

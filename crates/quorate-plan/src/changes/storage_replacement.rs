@@ -27,8 +27,8 @@ pub fn next_failing(view: &View<'_>) -> Option<Decision> {
         return None;
     }
     let helps = |member: &Incarnation| {
-        let for_its_place = |log: &str| evidence::of_a_full_disk(log) || !roll::is_unproven(view, member);
-        due(view.world, member).is_some() && member.keeps_ending().is_some_and(for_its_place)
+        let for_its_place = |log: &str| evidence::reports_full_disk(log) || !roll::is_unproven(view, member);
+        due(view.world, member).is_some() && member.crash_loop_log().is_some_and(for_its_place)
     };
     let seat = view.voters.iter().find(|seat| seat.incarnation.is_some_and(helps))?;
     replace(view, seat)
@@ -36,7 +36,7 @@ pub fn next_failing(view: &View<'_>) -> Option<Decision> {
 
 /// Replaces the next misplaced voter, the leader last. Does nothing while any voter is unhealthy.
 pub fn next(view: &View<'_>) -> Option<Decision> {
-    if view.healthy().count() < view.own_voters().count() {
+    if view.healthy().count() < view.managed_voters().count() {
         return None;
     }
     let leader = view.leader();
@@ -63,7 +63,7 @@ fn replace(view: &View<'_>, seat: &ListedMember<'_>) -> Option<Decision> {
     {
         return Some(Decision::wait(None, format!("{why}, but {none}")));
     }
-    Some(departure::once_compared(view, seat, Purpose::Replace, &why))
+    Some(departure::decide_after_comparison(view, seat, Purpose::Replace, &why))
 }
 
 /// Returns the `SpecApplied` message about misplaced members, or `None` if there are none.

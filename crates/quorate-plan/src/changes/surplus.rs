@@ -10,9 +10,9 @@ use crate::{
 
 /// Returns the surplus voters, in the order of their removal.
 pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
-    let mut staying: Vec<_> = view.own_voters().collect();
+    let mut staying: Vec<_> = view.managed_voters().collect();
     let mut going = Vec::new();
-    while staying.len() > view.world.wanted() {
+    while staying.len() > view.world.desired_size() {
         let Some(next) = victim(view, &staying) else { break };
         staying.retain(|seat| seat.listed.id != next.listed.id);
         going.push(next);

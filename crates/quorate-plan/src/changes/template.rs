@@ -61,7 +61,7 @@ pub fn next(world: &World, member: &Incarnation) -> Option<MemberTemplate> {
 
 /// Returns whether recreating the member from `recipe` would change it.
 pub fn changes(recipe: &MemberTemplate, member: &Incarnation) -> bool {
-    *recipe != member.recipe() || member.drift.is_some()
+    *recipe != member.template() || member.drift.is_some()
 }
 
 /// Returns the kind of operation that the status shows for the update of a member.

@@ -38,14 +38,14 @@ pub fn peer_scheme(world: &World) -> Option<Scheme> {
 
 /// Returns the transport of a new cluster's initial members, or `None` while the certificates are not
 /// available. It follows the spec directly, because there are no existing members to stay compatible with.
-pub fn founding(world: &World) -> Option<Transport> {
+pub fn initial_transport(world: &World) -> Option<Transport> {
     Some(Transport { peer: goal(world, Side::Peer)?, client: goal(world, Side::Client)? })
 }
 
 /// Returns the transport of members on adopted volumes, whose stored member list may have URLs of either
 /// scheme.
 pub fn returning(world: &World) -> Transport {
-    let mut transport = founding(world)
+    let mut transport = initial_transport(world)
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
     if transport.peer.listen == Listen::Tls {
@@ -57,7 +57,7 @@ pub fn returning(world: &World) -> Transport {
 /// Returns a member's next transport on the way to the spec, or its current transport if it must wait.
 pub fn next(world: &World, member: &Incarnation) -> Transport {
     if world.record.cluster_id.is_none() {
-        return founding(world).unwrap_or_else(|| member.transport.clone());
+        return initial_transport(world).unwrap_or_else(|| member.transport.clone());
     }
     let listed_members = ListedMembers::of(world);
     let own = &member.transport;

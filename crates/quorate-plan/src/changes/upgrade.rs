@@ -24,7 +24,7 @@ const SNAPSHOT_MAX_AGE: Duration = Duration::from_secs(3600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a new cluster may report an older storage version. A 3.7 cluster starts with storage version 3.5
 /// (measured: for a few seconds).
-const YOUNG: Duration = Duration::from_secs(60);
+const NEW_CLUSTER_PERIOD: Duration = Duration::from_secs(60);
 /// The raft log length from which clients notice the pause while members read their logs (measured: 150 ms
 /// for 14,000 entries).
 const LONG_LOG: u64 = 2000;
@@ -80,7 +80,7 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
         Some(to) => return Some(stage.cancel(to)),
         None => {}
     }
-    let young = here().all(|member| elapsed(member.created, view.now) < YOUNG);
+    let young = here().all(|member| elapsed(member.created, view.now) < NEW_CLUSTER_PERIOD);
     let older =
         stage.reports().filter_map(|report| report.storage).filter(|storage| *storage < wanted).min()?;
     (!young).then(|| {

@@ -92,7 +92,7 @@ impl Incarnation {
 
     /// Returns the member's template.
     pub fn recipe(&self) -> MemberTemplate {
-        crate::Incarnation::from(self).recipe()
+        crate::Incarnation::from(self).template()
     }
 
     /// Returns when the member was drained, if it is drained.
@@ -107,7 +107,7 @@ impl Incarnation {
 
     /// Returns the evidence that the member's data is lost or corrupt, if there is any.
     pub fn data_fault(&self) -> Option<String> {
-        crate::Incarnation::from(self).data_fault()
+        crate::Incarnation::from(self).data_loss_evidence()
     }
 
     /// Returns whether the member was created on a previous cluster's volume.

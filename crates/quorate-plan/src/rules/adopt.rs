@@ -24,7 +24,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if back.is_empty() {
         return None;
     }
-    if let Some(cluster_id) = agreed(&back) {
+    if let Some(cluster_id) = common_cluster_id(&back) {
         let steps = vec![Step::RecordFormed { cluster_id }];
         return Some(Decision::act(
             bootstrap(),
@@ -86,7 +86,7 @@ fn adopt(world: &World) -> Decision {
 }
 
 /// Returns the cluster ID if a quorum of the members is ready and all reports agree on the ID.
-fn agreed(back: &[&Incarnation]) -> Option<ClusterId> {
+fn common_cluster_id(back: &[&Incarnation]) -> Option<ClusterId> {
     let reports: Vec<_> = back.iter().filter_map(|member| member.report.as_ref()).collect();
     let serving = reports.iter().filter(|report| report.ready).count();
     let first = reports.first()?.cluster_id;

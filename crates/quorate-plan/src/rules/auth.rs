@@ -8,8 +8,8 @@ use jiff::Timestamp;
 
 use crate::{
     auth::{
-        ADMIN, AccessLevel, AuthChange, AuthStore, CLIENT, OWN, Permission, REVOKED, ROOT, UserState, Users,
-        password_marks, role_of,
+        ADMIN, AccessLevel, AuthChange, AuthStore, CLIENT, Permission, REVOKED, ROLE_PREFIX, ROOT, UserState,
+        Users, password_marks, role_of,
     },
     certificates::Source,
     changes::{
@@ -54,7 +54,7 @@ pub fn revoke(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Restarts the members that may still serve a watch that is no longer authorized, the leader last.
-pub fn end_watches(view: &View<'_>) -> Option<Decision> {
+pub fn close_watches(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
     // Ignore timestamps in the future, which no restart could satisfy.
     let (at, role) = store.revocations().filter(|(at, _)| *at <= view.now).max()?;
@@ -107,7 +107,7 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
     }
     let pending = users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending);
     let (with_marks, pending): (Vec<_>, Vec<_>) = pending.partition(|(user, wanted)| {
-        !(password_marks(wanted).is_empty() && password_marks(held(store, &role_of(user))).is_empty())
+        !(password_marks(wanted).is_empty() && password_marks(granted(store, &role_of(user))).is_empty())
     });
     // Group the changes by kind, because after every change etcd reloads each user and each role that a user
     // has.
@@ -128,7 +128,7 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
 fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
     let (begun, mut times) = (store.roles.contains_key(REVOKING), store.revocations());
     let mut changes = Vec::new();
-    if store.enabled && takes_reading_away(store, users) {
+    if store.enabled && revokes_read_access(store, users) {
         changes.extend((!begun).then(|| AuthChange::RoleAdd(REVOKING.into())));
         changes.extend(times.map(|(_, role)| AuthChange::RoleDelete(role.clone())));
     } else if begun {
@@ -200,7 +200,7 @@ fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange>
 fn with_password_mark(store: &AuthStore, user: &str, wanted: &[Permission]) -> Vec<AuthChange> {
     let own = role_of(user);
     let exists = store.users.contains_key(user);
-    let is_current = exists && password_marks(held(store, &own)) == password_marks(wanted);
+    let is_current = exists && password_marks(granted(store, &own)) == password_marks(wanted);
     let mut changes = Vec::from_iter((exists && !is_current).then(|| AuthChange::UserDelete(user.into())));
     changes.extend(role(store, &own, wanted));
     if !is_current {
@@ -214,19 +214,19 @@ fn with_password_mark(store: &AuthStore, user: &str, wanted: &[Permission]) -> V
     changes
 }
 
-fn held<'s>(store: &'s AuthStore, role: &str) -> &'s [Permission] {
+fn granted<'s>(store: &'s AuthStore, role: &str) -> &'s [Permission] {
     store.roles.get(role).map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Returns the users that Quorate manages, with their current permissions.
 fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
-    let all = store.roles.iter().filter_map(|(role, held)| Some((role.strip_prefix(OWN)?, held)));
+    let all = store.roles.iter().filter_map(|(role, held)| Some((role.strip_prefix(ROLE_PREFIX)?, held)));
     all.filter(|(user, _)| {
         !user.starts_with(':') && ![ROOT, CLIENT, ADMIN, store.operator.as_str()].contains(user)
     })
 }
 
-fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {
+fn revokes_read_access(store: &AuthStore, users: &Users) -> bool {
     owned(store).any(|(user, held)| {
         let stays =
             |permission| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(permission)));
@@ -239,7 +239,7 @@ fn takes_reading_away(store: &AuthStore, users: &Users) -> bool {
 /// Returns the changes that give a role the desired permissions. Grants come before revocations, so a user
 /// whose access grows never loses it in between.
 fn role(store: &AuthStore, role: &str, wanted: &[Permission]) -> Vec<AuthChange> {
-    let held = held(store, role);
+    let held = granted(store, role);
     let missing: Vec<_> = wanted.iter().filter(|permission| !held.contains(permission)).collect();
     let surplus = held.iter().filter(|permission| {
         !wanted.contains(permission) && !missing.iter().any(|new| new.has_range_of(permission))

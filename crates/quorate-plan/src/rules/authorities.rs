@@ -28,7 +28,7 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt {
         return None;
     }
-    let missing: Vec<_> = Side::ALL.into_iter().filter(|side| makes_first(world, *side)).collect();
+    let missing: Vec<_> = Side::ALL.into_iter().filter(|side| can_create_first(world, *side)).collect();
     let operation = Operation::on_cluster(OperationKind::Bootstrap);
     if !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|side| side.name()).collect();
@@ -59,7 +59,7 @@ fn decide(view: &View<'_>) -> impl Iterator<Item = Decision> {
 fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
     let World { certificates, desired, .. } = view.world;
     let certificates = certificates.get(side);
-    if makes_first(view.world, side) {
+    if can_create_first(view.world, side) {
         let reason = format!("creating the {side} CA");
         return Some(step(Step::AddAuthority { side }, reason));
     }
@@ -93,7 +93,7 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
         ));
     }
     if let Some(old) = certificates.authorities.iter().find(|ca| ca.id != newest.id) {
-        if let Some(holder) = left(view, certificates, side) {
+        if let Some(holder) = pending_holder(view, certificates, side) {
             let message = format!("waiting for CA {} to issue the {side} certificate of {holder}", newest.id);
             return Some(waiting(message, RECHECK_INTERVAL));
         }
@@ -129,7 +129,7 @@ fn due(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
 
 /// Returns whether the first CA of `side` can be created. If members trust a CA that was lost, no running
 /// member would trust a new CA.
-fn makes_first(world: &World, side: Side) -> bool {
+fn can_create_first(world: &World, side: Side) -> bool {
     let certificates = world.certificates.get(side);
     *world.desired.tls.get(side) == Source::Managed
         && certificates.problem.is_none()
@@ -138,7 +138,7 @@ fn makes_first(world: &World, side: Side) -> bool {
 }
 
 /// Returns a holder whose certificate is missing or was not issued by the newest CA.
-fn left(view: &View<'_>, certificates: &Certificates, side: Side) -> Option<String> {
+fn pending_holder(view: &View<'_>, certificates: &Certificates, side: Side) -> Option<String> {
     let newest = &certificates.authorities.last()?.id;
     if let Some(leaf) = certificates.leaves.iter().find(|leaf| leaf.issuer != *newest) {
         return Some(leaf.holder.clone());
@@ -149,7 +149,7 @@ fn left(view: &View<'_>, certificates: &Certificates, side: Side) -> Option<Stri
 
 /// Returns the listed members that have a TLS listener on `side`.
 fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Incarnation> {
-    view.seats()
+    view.listed_members()
         .filter_map(|seat| seat.incarnation)
         .filter(move |member| member.transport.get(side).listen != Listen::Plain)
 }
@@ -193,7 +193,7 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
         let message = format!("{done} of {members} members trust only the new {side} CA {newest}");
         return Some(Rotation { step: "Drop", message });
     }
-    let (why, wanted) = (due(view.world, issuer, view.now)?, view.world.wanted());
+    let (why, wanted) = (due(view.world, issuer, view.now)?, view.world.desired_size());
     let message = format!(
         "the {side} CA is due for rotation ({why}), which waits until the cluster has {wanted} healthy voters; it \
          has {}",

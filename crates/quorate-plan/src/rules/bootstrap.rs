@@ -13,7 +13,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{
-        initial_members::{found, founders, names, reserve, token},
+        initial_members::{found, initial_size, names, reserve, token},
         recreate, start, timing, tls_migration,
     },
     decision::{Decision, Operation, OperationKind},
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The retry interval while the members are unreachable, which an administrator has to fix.
-const UNREACHED_INTERVAL: Duration = Duration::from_secs(10);
+const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Waits if members exist although the record has allocated no name. A serial is always recorded before its
 /// member is created, so the record must have been lost.
@@ -79,7 +79,7 @@ fn next(world: &World, now: Timestamp) -> Decision {
 
 /// Reserves the initial members, and then admits all of them. Called while no member has been admitted.
 fn prepare(world: &World) -> Decision {
-    let wanted = founders(world);
+    let wanted = initial_size(world);
     let reserved = &world.incarnations;
     if let Some(why) = reserved.iter().find_map(|member| outdated(world, member)) {
         return discard_all(world, why);
@@ -148,7 +148,7 @@ fn outdated(world: &World, member: &Incarnation) -> Option<String> {
             member.name, member.version
         ));
     }
-    let founding = tls_migration::founding(world)?;
+    let founding = tls_migration::initial_transport(world)?;
     Side::ALL.into_iter().find_map(|side| {
         let (own, wanted) = (member.transport.get(side).listen, founding.get(side).listen);
         (own != wanted).then(|| {
@@ -173,7 +173,7 @@ fn broken(world: &World, admission: &Admission) -> Option<String> {
         return Some(format!("{} no longer exists", missing.name));
     }
     world.incarnations.iter().find_map(|member| {
-        let fault = || member.misplaced.clone().or_else(|| member.data_fault());
+        let fault = || member.misplaced.clone().or_else(|| member.data_loss_evidence());
         outdated(world, member).or_else(|| fault().map(|why| format!("{}: {why}", member.name)))
     })
 }
@@ -241,9 +241,9 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
         && !world.desired.restores
     {
         let seconds = limit.as_secs();
-        return match unreached(world) {
+        return match unreachable_reason(world) {
             Some(reason) => {
-                Decision::Wait { operation: Some(operation()), reason, again: UNREACHED_INTERVAL }
+                Decision::Wait { operation: Some(operation()), reason, again: UNREACHABLE_INTERVAL }
             }
             None => discard_all(
                 world,
@@ -254,7 +254,7 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
     let ready =
         world.incarnations.iter().filter(|member| member.report.as_ref().is_some_and(|r| r.ready)).count();
     let blocked = world.incarnations.iter().find_map(start::obstacle);
-    let wanted = founders(world);
+    let wanted = initial_size(world);
     if let Some(why) = blocked.as_ref().filter(|_| wanted < world.incarnations.len()) {
         return discard_all(
             world,
@@ -268,7 +268,7 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
 /// Explains why it is unknown whether the cluster formed, or returns `None` if the attempt is known to have
 /// failed. The members may be healthy behind a network that blocks the operator, and then every further
 /// attempt would end the same way.
-fn unreached(world: &World) -> Option<String> {
+fn unreachable_reason(world: &World) -> Option<String> {
     let failed = |member: &Incarnation| {
         !member.supervised
             || member.report.as_ref().is_some_and(|report| !report.ready)

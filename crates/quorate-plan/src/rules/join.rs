@@ -41,7 +41,7 @@ pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
 
 /// Removes Quorate's members, and then the key and the user that it created in the source cluster.
 pub fn abandon(view: &View<'_>) -> Option<Decision> {
-    let join = view.world.record.open_join().filter(|_| view.world.wanted() == 0)?;
+    let join = view.world.record.open_join().filter(|_| view.world.desired_size() == 0)?;
     if let Some(seat) = surplus(view).first() {
         let why = format!("removing {} to abandon the migration", seat.label());
         return Some(departure::decide(view, seat, Purpose::ScaleIn, &why));
@@ -58,7 +58,7 @@ pub fn abandon(view: &View<'_>) -> Option<Decision> {
 
 /// Waits instead of adding a member while a source member is unhealthy.
 pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
-    view.world.record.open_join().filter(|_| view.own_voters().count() < view.world.wanted())?;
+    view.world.record.open_join().filter(|_| view.managed_voters().count() < view.world.desired_size())?;
     let seat = view.unmanaged().find(|seat| !seat.healthy(view.world))?;
     let (name, id) = (seat.label(), seat.listed.id);
     Some(Decision::wait(

@@ -31,7 +31,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         ));
     }
     let host_leaves = view.world.host_of(member).is_some_and(|host| host.leaving);
-    if view.own_voters().count() >= view.world.wanted() || host_leaves {
+    if view.managed_voters().count() >= view.world.desired_size() || host_leaves {
         return Some(remove_learner(
             seat,
             Some(member),
@@ -59,7 +59,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 fn fault(world: &World, member: &Incarnation) -> Option<String> {
     let cannot_start = !member.data.started && matches!(member.process, Process::Blocked { .. });
     member
-        .data_fault()
+        .data_loss_evidence()
         .or_else(|| member.replace_requested.then(|| "its replacement was requested".into()))
         .or_else(|| world.lost_node(member).map(|_| format!("its node {} is not ready", member.node)))
         .or_else(|| member.misplaced.clone().filter(|_| cannot_start))

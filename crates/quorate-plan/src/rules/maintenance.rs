@@ -10,7 +10,7 @@ use crate::{
         roll::lagging,
     },
     decision::{Decision, Operation, OperationKind},
-    defragmentation::{free, is_fragmented, is_near_quota, may_make_space},
+    defragmentation::{free, is_fragmented, is_near_quota, may_reclaim_space},
     step::Step,
     view::{ListedMember, View},
     world::{Incarnation, Report, waited},
@@ -29,7 +29,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 
 /// Compacts, defragments and then disarms NOSPACE. In any other order, the next put would raise the alarm
 /// again.
-pub fn make_space(view: &View<'_>) -> Option<Decision> {
+pub fn reclaim_space(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     if !world.desired.maintenance.make_space || !world.is_full() {
         return None;
@@ -44,7 +44,7 @@ pub fn make_space(view: &View<'_>) -> Option<Decision> {
         ));
     }
     let newest = members(view).map(|(.., report)| report.revision).min()?;
-    let expendable = world.findings.expendable(&world.desired.options, newest, view.now);
+    let expendable = world.findings.compactable_revision(&world.desired.options, newest, view.now);
     if let Some((revision, compacted)) = expendable.zip(world.findings.compacted)
         && revision > compacted.max(0)
         && !view.voters.iter().any(ListedMember::is_drained)
@@ -54,13 +54,13 @@ pub fn make_space(view: &View<'_>) -> Option<Decision> {
         );
         return Some(act(Step::Compact { revision }, reason));
     }
-    next(view, |member, report| may_make_space(world, member, report, view.now))
-        .or_else(|| end_snapshot(view))
+    next(view, |member, report| may_reclaim_space(world, member, report, view.now))
+        .or_else(|| abort_snapshot(view))
 }
 
 /// Handles snapshots that are the only remaining reason why writes are rejected. etcd has no call to cancel a
 /// snapshot, so a member that does not finish in time is restarted.
-fn end_snapshot(view: &View<'_>) -> Option<Decision> {
+fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
     let full = members(view).filter(|(_, member, report)| is_near_quota(member, report));
     let postponed =
         full.map(|(seat, member, _)| Some((seat, member, view.world.findings.postponed(&member.name)?)));

@@ -356,14 +356,14 @@ pub const RULES: &[Rule] = &[
         phase: Phase::Update,
         why: "etcd rejects writes while the NOSPACE alarm is raised, and any quota change has already been \
               rolled out",
-        decide: Urgent(maintenance::make_space),
+        decide: Urgent(maintenance::reclaim_space),
     },
     Rule {
         name: "end-watches",
         phase: Phase::Update,
         why: "etcd authorizes a watch only when it is created, so revoking access requires closing its \
               connection",
-        decide: Urgent(auth::end_watches),
+        decide: Urgent(auth::close_watches),
     },
     Rule {
         name: "finish-upgrade",
@@ -402,7 +402,7 @@ pub const RULES: &[Rule] = &[
         phase: Phase::Review,
         why: "etcd authentication is enabled and the operator lacks the `root` role, so operations that \
               need it are not started",
-        decide: Last(missing_role::hold),
+        decide: Last(missing_role::defer),
     },
     Rule {
         name: "undrain",

@@ -78,15 +78,18 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             .map_or(!member.data.present, |report| Some(report.cluster_id) != world.record.cluster_id)
     };
     let needs_data = kind == Outage::DataLost || world.incarnations.iter().any(is_new);
-    let way_back = if needs_data { restore::way_back(world) } else { String::new() };
+    let way_back = if needs_data { restore::rollback_advice(world) } else { String::new() };
     let known = format!("{} of {} voters are known to be running", voters.running, voters.count);
     let outage = match kind {
         Outage::DataLost => data_lost(&voters),
         Outage::Down => {
             let needed = quorum(voters.count);
-            let details =
-                [stopped(world, &voters), unreached(world, &voters), silent_machines(world, &voters)]
-                    .concat();
+            let details = [
+                stopped(world, &voters),
+                unreachable_voters(world, &voters),
+                silent_machines(world, &voters),
+            ]
+            .concat();
             format!("quorum lost: {known} and {needed} are needed{details}")
         }
         Outage::Unreachable => format!(
@@ -95,7 +98,7 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             silent_machines(world, &voters)
         ),
         Outage::NoLeader => {
-            let details = [unreached(world, &voters), silent_machines(world, &voters)].concat();
+            let details = [unreachable_voters(world, &voters), silent_machines(world, &voters)].concat();
             format!("{known}, but none can confirm the member list yet: {why}{details}")
         }
     };
@@ -110,7 +113,7 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
     if !obstacles.is_empty() {
         message = format!("; restarting the others with their existing data: {}", obstacles.join("; "));
     }
-    if down().any(|member| member.keeps_ending().is_some()) {
+    if down().any(|member| member.crash_loop_log().is_some()) {
         message += "; if a change of the spec makes etcd exit, revert it";
     }
     let held =
@@ -127,7 +130,7 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
 }
 
 /// Names the voters that do not respond although their machines are not known to be silent.
-fn unreached(world: &World, voters: &Voters<'_>) -> String {
+fn unreachable_voters(world: &World, voters: &Voters<'_>) -> String {
     let others = voters.unobserved.iter().filter(|member| world.silence(member).is_none());
     let names: Vec<_> = others.map(|member| member.name.0.as_str()).collect();
     if names.is_empty() { String::new() } else { format!("; cannot reach {}", names.join(", ")) }
@@ -172,11 +175,11 @@ fn data_lost(voters: &Voters<'_>) -> String {
     format!(
         "{}. If you can get the original data directories back, put them in place and the members restart \
          automatically (do not use an older copy, which would lose acknowledged writes){rest}",
-        gone(&lost, voters.count)
+        data_loss_message(&lost, voters.count)
     )
 }
 
-fn gone(lost: &[String], voters: usize) -> String {
+fn data_loss_message(lost: &[String], voters: usize) -> String {
     format!(
         "the data of {} of {voters} voters is lost: {}; quorum needs {} voters, so no member is removed or \
          wiped",
@@ -192,11 +195,11 @@ pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
     if !view.majority_data_lost() {
         return None;
     }
-    let fault = |seat: &ListedMember<'_>| Some(format!("{} ({})", seat.label(), seat.data_fault()?));
+    let fault = |seat: &ListedMember<'_>| Some(format!("{} ({})", seat.label(), seat.data_loss_evidence()?));
     let lost: Vec<_> = view.voters.iter().filter_map(fault).collect();
     Some(format!(
         "{}. The cluster is available only while their processes keep running: do not stop them, and take a \
          snapshot immediately with `etcdctl snapshot save`",
-        gone(&lost, view.voters.len())
+        data_loss_message(&lost, view.voters.len())
     ))
 }

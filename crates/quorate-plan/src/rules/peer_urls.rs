@@ -13,7 +13,7 @@ use crate::{
 /// Updates the peer URL of a member whose host has a new address. The member listens on all addresses of its
 /// host.
 pub fn follow_address(view: &View<'_>) -> Option<Decision> {
-    view.seats().find_map(|seat| {
+    view.listed_members().find_map(|seat| {
         let member = seat.incarnation.filter(|member| !member.is_at(&seat.listed.peer_urls))?;
         view.world.host_of(member).filter(|host| view.world.assigns_hosts() && host.trouble.is_none())?;
         let peer_url = member.peer_url_under(Scheme::of(seat.listed.peer_urls.first()?))?.to_owned();
@@ -31,11 +31,11 @@ pub fn follow_address(view: &View<'_>) -> Option<Decision> {
 pub fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
     let listens = |member: &Incarnation| member.transport.peer.listen.has(scheme) && member.drift.is_none();
-    let all = view.seats().all(|seat| seat.incarnation.is_some_and(listens));
+    let all = view.listed_members().all(|seat| seat.incarnation.is_some_and(listens));
     if !all || view.healthy().count() < view.voters.len() {
         return None;
     }
-    let left: Vec<_> = view.seats().filter(|seat| !under(&seat.listed.peer_urls, scheme)).collect();
+    let left: Vec<_> = view.listed_members().filter(|seat| !under(&seat.listed.peer_urls, scheme)).collect();
     let seat = left.first()?;
     let member = seat.incarnation?;
     let peer_url = member.peer_url_under(scheme)?.to_owned();
@@ -44,7 +44,7 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
         member.name,
         scheme.name(),
         left.len(),
-        view.seats().count()
+        view.listed_members().count()
     );
     let step = Step::UpdatePeerUrl { name: member.name.clone(), id: seat.listed.id, peer_url };
     Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))

@@ -22,12 +22,13 @@ const STEADY: Duration = Duration::from_secs(10);
 /// Recreates a stopped member from the current spec, if the other voters form a quorum without it or if it is
 /// failing with its current template anyway.
 pub fn stopped(view: &View<'_>) -> Option<Decision> {
-    let (seat, member, recipe) = view.seats().find_map(|seat| {
+    let (seat, member, recipe) = view.listed_members().find_map(|seat| {
         let member = seat
             .incarnation
             .filter(|member| stays_down(member, view.now) && view.world.silence(member).is_none())?;
-        let fit =
-            member.admission.is_some() && member.data_fault().is_none() && roll::may_update_next(view, seat);
+        let fit = member.admission.is_some()
+            && member.data_loss_evidence().is_none()
+            && roll::may_update_next(view, seat);
         let free = seat.listed.learner || fails(member) && !loses_data(member) || view.may_lose(seat).is_ok();
         let recipe = template::next(view.world, member).filter(|_| fit && free)?;
         let held = upgrade::needs_preparation(view.world, member, recipe.version);
@@ -52,7 +53,7 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
         };
         down && world.silence(member).is_none()
             && member.admission.is_some()
-            && member.data_fault().is_none()
+            && member.data_loss_evidence().is_none()
             && !loses_data(member)
     };
     let first = world.incarnations.iter().filter(out).find(|member| touched(world, member));

@@ -19,7 +19,7 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
     let (seat, fault) = view
         .voters
         .iter()
-        .filter_map(|seat| seat.data_fault().map(|fault| (seat, fault)))
+        .filter_map(|seat| seat.data_loss_evidence().map(|fault| (seat, fault)))
         .min_by_key(|(seat, _)| (seat.serving(view.world), !seat.is_drained()))?;
     let why = format!("replacing {}: {fault}", seat.label());
     let since = seat.incarnation.and_then(|member| member.lost_since);
@@ -55,7 +55,7 @@ fn replace_requested(view: &View<'_>, which: impl Fn(&ListedMember<'_>) -> bool)
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
 /// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let member = view.own_voters().find(|seat| !seat.healthy(view.world))?.incarnation?;
+    let member = view.managed_voters().find(|seat| !seat.healthy(view.world))?.incarnation?;
     let detail =
         view.world.unobserved(member).or_else(|| start::cause(member)).unwrap_or_else(|| {
             match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {

@@ -25,7 +25,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         let steps = found(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
     };
-    if let Some(why) = member.misplaced.clone().or_else(|| member.data_fault()) {
+    if let Some(why) = member.misplaced.clone().or_else(|| member.data_loss_evidence()) {
         let steps = vec![Step::Discard { name: member.name.clone() }];
         return Some(act(steps, format!("recreating {}: {why}", member.name)));
     }
@@ -67,7 +67,8 @@ pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
 
 fn waiting(world: &World, member: &Incarnation) -> Decision {
     let detail = start::cause(member).map(|why| format!(": {why}")).unwrap_or_default();
-    let way_back = if world.incarnations.is_empty() { restore::way_back(world) } else { String::new() };
+    let way_back =
+        if world.incarnations.is_empty() { restore::rollback_advice(world) } else { String::new() };
     Decision::wait(
         operation(),
         format!("waiting for {} to load the restored data{detail}{way_back}", member.name),
@@ -78,7 +79,7 @@ fn waiting(world: &World, member: &Incarnation) -> Decision {
 /// data go first: after a crash, the survivors alone could look like a complete cluster.
 fn discard_previous(former: &[Incarnation], why: String) -> Decision {
     let mut members: Vec<_> = former.iter().collect();
-    members.sort_by_key(|member| member.data_fault().is_some());
+    members.sort_by_key(|member| member.data_loss_evidence().is_some());
     let steps = members.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
     act(steps, format!("{why}; removing the {} previous members and moving their data aside", former.len()))
 }

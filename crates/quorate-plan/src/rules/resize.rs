@@ -27,10 +27,10 @@ const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn shrink(view: &View<'_>) -> Option<Decision> {
     let surplus = surplus(view);
     let victim = surplus.first()?;
-    let wanted = view.world.wanted();
-    let count = view.own_voters().count();
+    let wanted = view.world.desired_size();
+    let count = view.managed_voters().count();
     let why = format!("removing {} to scale in from {count} to {wanted} voters", victim.label());
-    let mut decision = departure::once_compared(view, victim, Purpose::ScaleIn, &why);
+    let mut decision = departure::decide_after_comparison(view, victim, Purpose::ScaleIn, &why);
     if let Decision::Act { steps, .. } = &mut decision
         && matches!(steps.as_slice(), [Step::Drain { .. }])
     {
@@ -55,19 +55,19 @@ pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// Below the minimum cluster size, this applies even while the members' data diverges, because no replacement
 /// request can be carried out without a third voter.
 pub fn scale_out(view: &View<'_>) -> Option<Decision> {
-    if view.data_differs() && !are_few(view) { None } else { grow(view) }
+    if view.data_differs() && !is_below_minimum(view) { None } else { grow(view) }
 }
 
 /// Returns whether a scale-out is waiting although the cluster already has the minimum size. The new member
 /// may never get a node or host, so urgent work does not wait for it.
 pub fn waits_for_more(view: &View<'_>) -> bool {
-    !are_few(view) && matches!(scale_out(view), Some(Decision::Wait { .. }))
+    !is_below_minimum(view) && matches!(scale_out(view), Some(Decision::Wait { .. }))
 }
 
 /// Describes a cluster that cannot get its next member, or else has too few voters to tolerate a failure.
 pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
-    let (voters, wanted) = (view.voters.len(), view.world.wanted());
-    if voters == 0 || view.own_voters().count() >= wanted {
+    let (voters, wanted) = (view.voters.len(), view.world.desired_size());
+    if voters == 0 || view.managed_voters().count() >= wanted {
         return None;
     }
     let count = format!("with {voters} of {wanted} voters");
@@ -82,7 +82,7 @@ pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
 
 /// Returns what keeps the next member from being added, if that is more than the usual delay.
 fn obstacle(view: &View<'_>) -> Option<String> {
-    match place(view) {
+    match reserved_member(view) {
         _ if !view.learners.is_empty() => None,
         Some(member) if elapsed(member.created, view.now) < PROVISIONING_TIMEOUT => None,
         Some(member) => {
@@ -94,15 +94,15 @@ fn obstacle(view: &View<'_>) -> Option<String> {
     }
 }
 
-fn are_few(view: &View<'_>) -> bool {
-    view.own_voters().count() < ClusterSize::MIN as usize
+fn is_below_minimum(view: &View<'_>) -> bool {
+    view.managed_voters().count() < ClusterSize::MIN as usize
 }
 
 /// Adds one learner if voters are missing. The member is reserved first, which fixes its name and address.
 fn grow(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
-    let wanted = world.wanted();
-    let count = view.own_voters().count();
+    let wanted = world.desired_size();
+    let count = view.managed_voters().count();
     if count >= wanted {
         return None;
     }
@@ -113,7 +113,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message()),
         ));
     }
-    let place = place(view);
+    let place = reserved_member(view);
     if let Some((member, why)) = place.and_then(|member| Some((member, provisioning_delay(member)?))) {
         let name = Some(member.name.clone());
         return Some(Decision::wait(
@@ -132,7 +132,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             }
             let serial = world.record.serial + 1;
             let name = MemberName::nth(&world.cluster, &world.uid, serial);
-            Step::Reserve { name, serial, recipe: Box::new(recipe(world)), admission: None }
+            Step::Reserve { name, serial, recipe: Box::new(member_template(world)), admission: None }
         }
     };
     let since = place.map(|member| member.created);
@@ -142,7 +142,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
 }
 
 /// Returns the reserved member to add next, if it is still usable.
-fn place<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+fn reserved_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
     let up_to_date = |member: &Incarnation| member.drift.is_none() && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
@@ -172,7 +172,7 @@ fn provisioning_delay(member: &Incarnation) -> Option<&str> {
 /// The member gets the version that the cluster runs, because versions change only through a rolling upgrade.
 /// If the desired options are for another version or would keep etcd from starting, it copies the options of
 /// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
-fn recipe(world: &World) -> MemberTemplate {
+fn member_template(world: &World) -> MemberTemplate {
     let oldest = world.incarnations.iter().min_by_key(|member| (member.version, member.created));
     let version = oldest.map_or(world.desired.version, |member| member.version);
     let fit = version == world.desired.version && world.desired.unfit.is_empty();
@@ -187,8 +187,8 @@ fn recipe(world: &World) -> MemberTemplate {
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
 pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
     let learns = view.learners.iter().any(|seat| !seat.unmanaged);
-    let grows = view.own_voters().count() < view.world.wanted() && !learns;
-    let next = place(view).map(|member| &member.name);
+    let grows = view.managed_voters().count() < view.world.desired_size() && !learns;
+    let next = reserved_member(view).map(|member| &member.name);
     let gone: Vec<&Incarnation> = view
         .unlisted()
         .filter(|member| member.admission.is_some() || !grows || next != Some(&member.name))

@@ -37,10 +37,10 @@ pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// Waits for an updated voter to become healthy while other members still have to be updated.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
     let other = view
-        .seats()
+        .listed_members()
         .filter_map(|seat| seat.incarnation)
         .find(|member| difference(view.world, member).is_some())?;
-    let seat = held_up_by(view)?;
+    let seat = blocking_voter(view)?;
     let member = seat.incarnation?;
     let reason = stopped(view).unwrap_or_else(|| {
         format!(
@@ -60,7 +60,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 
 /// Returns why the rolling update has stopped, or `None` if it is still progressing.
 pub fn stopped(view: &View<'_>) -> Option<String> {
-    let member = held_up_by(view)?.incarnation?;
+    let member = blocking_voter(view)?.incarnation?;
     let limit =
         READY_TIMEOUT.max(timing::elections(view.world.incarnations.iter().map(|member| &member.options)));
     let gives_up = match &member.process {
@@ -82,7 +82,7 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
 
 /// Returns the log lines before the last log line of the member that stopped the update, if it exited.
 pub fn last_log(view: &View<'_>) -> Option<String> {
-    let Process::Exited { last_words, .. } = &held_up_by(view)?.incarnation?.process else { return None };
+    let Process::Exited { last_words, .. } = &blocking_voter(view)?.incarnation?.process else { return None };
     let lines: Vec<_> = evidence::lines_before(last_words).into_iter().map(evidence::shorten).collect();
     (!lines.is_empty()).then(|| format!("preceding log lines: {}", lines.join(" | ")))
 }
@@ -95,26 +95,32 @@ fn unready_reason(member: &Incarnation, otherwise: &str) -> String {
 
 /// Returns whether any member differs from the spec.
 fn differing(view: &View<'_>) -> bool {
-    view.seats().any(|seat| seat.incarnation.is_some_and(|member| difference(view.world, member).is_some()))
+    view.listed_members()
+        .any(|seat| seat.incarnation.is_some_and(|member| difference(view.world, member).is_some()))
 }
 
 /// Returns the updated voter that holds up the rolling update by not serving clients. The last member of an
 /// update counts too, and is recognized by still being drained.
-fn held_up_by<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
+fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
     let others = differing(view);
     view.voters.iter().find(|seat| {
         let Some(member) = seat.incarnation.filter(|member| difference(view.world, member).is_none()) else {
             return false;
         };
         // These members are out of service for a reason other than the update.
-        if member.replace_requested || member.data_fault().is_some() || view.world.silence(member).is_some() {
+        if member.replace_requested
+            || member.data_loss_evidence().is_some()
+            || view.world.silence(member).is_some()
+        {
             return false;
         }
         match seat.healthy(view.world) {
             _ if view.world.findings.defragmenting.as_ref() == Some(&member.name) => false,
             true => others && member.closed.is_some(),
             false => {
-                others || (member.draining.is_some() && view.own_voters().count() <= view.world.wanted())
+                others
+                    || (member.draining.is_some()
+                        && view.managed_voters().count() <= view.world.desired_size())
             }
         }
     })

@@ -12,7 +12,7 @@ use super::{
     Reason, auth,
     fact::Fact,
     format_time, join, maintenance,
-    members::trouble,
+    members::problem,
 };
 use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, World,
@@ -98,7 +98,7 @@ pub(super) fn all(
 
 /// Returns the conditions for a cluster that could not be observed. Availability is unknown, because its
 /// members keep running.
-pub(super) fn blind(why: &str) -> Vec<Fact> {
+pub(super) fn unobserved(why: &str) -> Vec<Fact> {
     let fact = |kind, status| Fact {
         kind,
         status,
@@ -120,7 +120,7 @@ fn ready(
     decision: &Decision,
     [available, applied, degraded]: [&Fact; 3],
 ) -> Fact {
-    let wanted = view.world.wanted() + view.old().count();
+    let wanted = view.world.desired_size() + view.old().count();
     let members = format!("{} of {wanted} members are ready", status.ready_members);
     let counted = status.members.len() - view.unmanaged().count() + view.old().count();
     let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
@@ -219,10 +219,10 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     let formed = view.world.record.cluster_id.is_some();
     // If a member list is available, unlisted members are being added or removed and do not count as
     // unhealthy.
-    let nobody_listed = view.seats().next().is_none();
-    let listed = view.seats().filter(|_| formed).filter_map(|seat| trouble_in(view, seat));
+    let nobody_listed = view.listed_members().next().is_none();
+    let listed = view.listed_members().filter(|_| formed).filter_map(|seat| problem_of(view, seat));
     let others = view.unlisted().filter(|member| if formed { nobody_listed } else { !is_new(member, now) });
-    let troubles: Vec<_> = listed.chain(others.filter_map(|member| trouble(view.world, member))).collect();
+    let troubles: Vec<_> = listed.chain(others.filter_map(|member| problem(view.world, member))).collect();
     let unmanaged: Vec<_> =
         view.unmanaged().filter(|seat| seat.old.is_none()).map(ListedMember::unmanaged_message).collect();
     let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
@@ -237,11 +237,11 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
         None => match resize::shortage(view).filter(|_| formed) {
             Some((reason, why)) => Fact::new(Degraded, true, reason, why),
             None if lost.status.is_none() => Fact::unknown(Degraded, lost.reason, lost.message.clone()),
-            None if formed && view.own_voters().count() < view.world.wanted() => {
+            None if formed && view.managed_voters().count() < view.world.desired_size() => {
                 let message = format!(
                     "{} of {} voters exist, and all are healthy",
-                    view.own_voters().count(),
-                    view.world.wanted()
+                    view.managed_voters().count(),
+                    view.world.desired_size()
                 );
                 Fact::new(Degraded, false, Reason::AsExpected, message)
             }
@@ -251,7 +251,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
 }
 
 /// Describes the problem of a listed member, if it has one.
-fn trouble_in(view: &View<'_>, seat: &ListedMember<'_>) -> Option<String> {
+fn problem_of(view: &View<'_>, seat: &ListedMember<'_>) -> Option<String> {
     match seat.incarnation {
         None if seat.unmanaged && view.world.record.open_join().is_some() => {
             (!seat.serving(view.world)).then(|| format!("source member {} is not serving", seat.label()))
@@ -261,20 +261,20 @@ fn trouble_in(view: &View<'_>, seat: &ListedMember<'_>) -> Option<String> {
         Some(member) if view.world.findings.defragmenting.as_ref() == Some(&member.name) => None,
         // A learner may be slow to start, and counts as unhealthy only if it is crash looping.
         Some(member) if seat.listed.learner => {
-            member.keeps_ending().and_then(|_| trouble(view.world, member))
+            member.crash_loop_log().and_then(|_| problem(view.world, member))
         }
         Some(member) if seat.healthy(view.world) => {
             member.closed.as_ref().map(|why| format!("clients are not routed to {}: {why}", member.name))
         }
         Some(member) => {
-            Some(trouble(view.world, member).unwrap_or_else(|| format!("{} is not serving", member.name)))
+            Some(problem(view.world, member).unwrap_or_else(|| format!("{} is not serving", member.name)))
         }
     }
 }
 
 /// Returns the active alarms, each with the member that reports it.
 fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation)> {
-    let members = view.seats().filter_map(|seat| seat.incarnation);
+    let members = view.listed_members().filter_map(|seat| seat.incarnation);
     members.flat_map(|member| {
         member
             .report

@@ -10,7 +10,7 @@ pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
     let world = view.world;
     let serving = view.healthy().filter(|seat| !seat.unmanaged).count();
     let (reason, message) = match (world.record.join()?.phase, world.desired.join_request) {
-        (JoinPhase::Joining, None) if serving >= world.wanted() => (
+        (JoinPhase::Joining, None) if serving >= world.desired_size() => (
             Reason::BothServe,
             "source members and new members are serving; move the clients and run `quorate join finish`, or \
              roll back with `quorate join abandon`",
@@ -19,7 +19,7 @@ pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
         (JoinPhase::Joining, Some(JoinRequest::Finish)) => {
             (Reason::Finishing, "adding the remaining new members")
         }
-        (JoinPhase::Joining, Some(JoinRequest::Abandon)) if world.wanted() > 0 => (
+        (JoinPhase::Joining, Some(JoinRequest::Abandon)) if world.desired_size() > 0 => (
             Reason::NoWayBack,
             "cannot abandon the migration because no source member is left; run `quorate join finish`",
         ),

@@ -13,8 +13,9 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
     let world = view.world;
     let confirmed = matches!(world.membership, Membership::Known(_));
     let leader = view.leader().filter(|_| confirmed);
-    let seats = view.seats().map(|seat| listed(world, seat, confirmed, leader == Some(seat.listed.id)));
-    let without_list = world.record.cluster_id.is_some() && view.seats().next().is_none();
+    let seats =
+        view.listed_members().map(|seat| listed(world, seat, confirmed, leader == Some(seat.listed.id)));
+    let without_list = world.record.cluster_id.is_some() && view.listed_members().next().is_none();
     let others = view.unlisted().map(|member| match without_list && member.data.started {
         true => remembered(existing(world, member), previous),
         false => existing(world, member),
@@ -87,7 +88,7 @@ fn existing(world: &World, member: &Incarnation) -> MemberStatus {
         peer_url: member.peer_url.clone(),
         client_url: member.client_url.clone(),
         node: member.node.clone(),
-        message: trouble(world, member),
+        message: problem(world, member),
         ..reported(report)
     }
 }
@@ -105,8 +106,8 @@ fn reported(report: Option<&Report>) -> MemberStatus {
 }
 
 /// Describes why a member is not serving, if the cause is known.
-pub(super) fn trouble(world: &World, member: &Incarnation) -> Option<String> {
-    if let Some(why) = member.data_fault().or_else(|| world.unobserved(member)) {
+pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
+    if let Some(why) = member.data_loss_evidence().or_else(|| world.unobserved(member)) {
         return Some(format!("{}: {why}", member.name));
     }
     match &member.process {

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     optional::{OptionalPart, add_failures},
     typed::{ConditionType, Reason, Role},
-    unobserved::blind,
+    unobserved::unobserved,
 };
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Side, World, backups::VerifiedBackup,
@@ -261,7 +261,7 @@ pub fn describe(
             .filter_map(|member| member.version.clone())
             .min_by_key(|v| v.parse::<semver::Version>().ok()),
         size: count(members.len()),
-        ready: format!("{ready}/{}", world.wanted() + view.old().count()),
+        ready: format!("{ready}/{}", world.desired_size() + view.old().count()),
         ready_members: count(ready),
         updated_members: count(world.incarnations.iter().filter(|member| updated(world, member)).count()),
         leader: members
@@ -293,7 +293,7 @@ pub fn describe(
         .map(|fact| fact.into_condition(generation, previous, now))
         .collect();
     if status.reason(ConditionType::Available) == Some(Reason::Unreachable) {
-        status.ready = format!("?/{}", world.wanted());
+        status.ready = format!("?/{}", world.desired_size());
     }
     backups::add(&mut status, world, previous, now);
     status

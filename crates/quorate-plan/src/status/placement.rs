@@ -6,14 +6,14 @@ use crate::{Incarnation, hosts::Host, quorum::quorum, view::View};
 /// Returns the reason and message for the `AtRisk` condition. A cluster that has no other node or zone to use is
 /// not reported, and neither is one whose members are still being added or removed.
 pub(super) fn risk(view: &View<'_>) -> Option<(Reason, String)> {
-    if view.own_voters().count() != view.world.wanted() {
+    if view.managed_voters().count() != view.world.desired_size() {
         return None;
     }
-    let node = || Some((Reason::MembersShareNode, crowd(view, "node", |host| &host.name)?));
-    node().or_else(|| Some((Reason::MembersShareZone, crowd(view, "zone", |host| &host.zone)?)))
+    let node = || Some((Reason::MembersShareNode, concentration_risk(view, "node", |host| &host.name)?));
+    node().or_else(|| Some((Reason::MembersShareZone, concentration_risk(view, "zone", |host| &host.zone)?)))
 }
 
-fn crowd(view: &View<'_>, kind: &str, place: impl Fn(&Host) -> &str) -> Option<String> {
+fn concentration_risk(view: &View<'_>, kind: &str, place: impl Fn(&Host) -> &str) -> Option<String> {
     let (world, voters) = (view.world, view.voters.len());
     let places = || world.hosts.iter().map(&place).filter(|name| !name.is_empty());
     let members = |name: &str| -> Vec<&Incarnation> {

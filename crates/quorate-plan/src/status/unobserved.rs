@@ -6,7 +6,7 @@ use super::{ClusterStatus, conditions};
 
 /// Returns the status for a cluster that could not be observed: the previous status, with conditions that
 /// report the error `why`. No member counts as ready, because none is known to be.
-pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> ClusterStatus {
+pub fn unobserved(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> ClusterStatus {
     let mut status = previous.cloned().unwrap_or_default();
     status.operation = None;
     status.ready = status.ready.split_once('/').map(|(_, wanted)| format!("?/{wanted}")).unwrap_or_default();
@@ -16,7 +16,7 @@ pub fn blind(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> Clu
         member.message = Some("its state is unknown, because the cluster cannot be observed".into());
     }
     let generation = status.observed_generation;
-    for fact in conditions::blind(why) {
+    for fact in conditions::unobserved(why) {
         let condition = fact.into_condition(generation, previous, now);
         match status.conditions.iter_mut().find(|known| known.kind == condition.kind) {
             Some(known) => *known = condition,
@@ -50,7 +50,7 @@ mod tests {
             conditions: vec![healthy],
             ..ClusterStatus::default()
         };
-        let now = blind(Some(&last), "record.yaml is damaged", Timestamp::from_second(9).unwrap());
+        let now = unobserved(Some(&last), "record.yaml is damaged", Timestamp::from_second(9).unwrap());
         assert_eq!(now.leader, last.leader);
         let degraded = now.condition("Degraded").unwrap();
         assert_eq!((&*degraded.status, &*degraded.reason), ("True", "NotObserved"));

@@ -5,7 +5,7 @@ use crate::{World, advisories::warning, auth::AuthStore, server_only::restrict};
 
 /// Returns a cluster that wants `serverOnly` on etcd `version`. Each member is described by the version in its template,
 /// the version that it reports (`-` for none), and the words `open` (it has `serverOnly`) and `behind` (an older image).
-fn wanting(version: &str, members: [&str; 3]) -> World {
+fn server_only_on(version: &str, members: [&str; 3]) -> World {
     cluster(3, 3).with(|world| {
         world.desired.version = version.parse().unwrap();
         world.desired.server_only = true;
@@ -43,7 +43,7 @@ fn each_version_is_told_its_advisories_and_the_release_without_any() {
 #[test]
 fn a_cluster_is_at_risk_while_authentication_runs_on_an_affected_version() {
     let risk = |members, enabled| {
-        let mut world = wanting("3.6.16", members);
+        let mut world = server_only_on("3.6.16", members);
         world.desired.server_only = false;
         world.auth = Some(AuthStore { enabled, ..AuthStore::default() }.into());
         world.status().condition("AtRisk").map(|one| format!("{}: {}", one.reason, one.message))
@@ -80,7 +80,7 @@ fn no_member_is_newly_exposed() {
         ("its upgrade", "3.6.16", [open, "3.6.4 3.6.4 open", "3.6.4 3.6.4 open"], "on"),
         ("its upgrade is reverted", "3.6.4", [open, "3.6.4 3.6.4 open", "3.6.4 3.6.4 open"], "on"),
     ] {
-        let desired = wanting(version, members).with(restrict).desired;
+        let desired = server_only_on(version, members).with(restrict).desired;
         let found = match (desired.server_only, desired.not_applied.len(), desired.unfit.len()) {
             (true, 0, 0) => "on",
             (true, 1, 1) => "on, held",
@@ -90,6 +90,6 @@ fn no_member_is_newly_exposed() {
         };
         assert_eq!(found, expected, "{case}");
     }
-    assert_eq!(wanting("3.6.4", [open; 3]).with(restrict).answer(), "settled");
-    assert_eq!(wanting("3.6.4", ["3.6.4 3.6.4 open"; 3]).with(restrict).answer(), "settled");
+    assert_eq!(server_only_on("3.6.4", [open; 3]).with(restrict).decision_summary(), "settled");
+    assert_eq!(server_only_on("3.6.4", ["3.6.4 3.6.4 open"; 3]).with(restrict).decision_summary(), "settled");
 }

@@ -9,7 +9,7 @@ use crate::{
     auth_changes,
 };
 
-fn wanting(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
+fn with_users(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
     let users = users
         .iter()
         .map(|&(user, to, may)| (user.to_owned(), vec![Permission { from: "a".into(), to: to.into(), may }]));
@@ -30,7 +30,7 @@ fn settle(world: &mut World) -> String {
 fn enabled() -> World {
     let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
     store.apply(&AuthChange::UserAdd("peoples".into()));
-    let mut world = wanting(cluster(3, 3), &[("billing", "m", AccessLevel::Read)]);
+    let mut world = with_users(cluster(3, 3), &[("billing", "m", AccessLevel::Read)]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
     let first = "RoleAdd UserAdd UserGrantRole UserAdd UserGrantRole UserAdd UserGrantRole RoleAdd \
                  RoleGrantPermission UserAdd UserGrantRole AuthEnable";
@@ -56,8 +56,8 @@ fn members_are_restarted_only_when_a_user_loses_read_access() {
         ),
         (&[], "RoleAdd UserDelete RoleDelete RoleAdd RoleDelete", "Drain 2"),
     ] {
-        let mut world = wanting(enabled(), users);
-        assert_eq!((&*settle(&mut world), &*world.answer()), (calls, then), "{users:?}");
+        let mut world = with_users(enabled(), users);
+        assert_eq!((&*settle(&mut world), &*world.decision_summary()), (calls, then), "{users:?}");
     }
 }
 
@@ -66,17 +66,20 @@ fn revocation_does_not_wait_for_other_operations() {
     let revoked = "RoleAdd, UserDelete, RoleDelete";
     let kinds = |world: World| Vec::from_iter(world.decide().steps().iter().map(Step::kind)).join(", ");
     let defragments = |world: &mut World| world.findings.defragmenting = Some(name(2));
-    assert_eq!(kinds(wanting(enabled(), &[]).with(defragments)), revoked);
-    assert_eq!(kinds(wanting(enabled(), &[]).learner(4, true).change(4, |one| one.report = None)), revoked);
-    let mut world = wanting(enabled(), &[]).unplaced();
+    assert_eq!(kinds(with_users(enabled(), &[]).with(defragments)), revoked);
+    assert_eq!(
+        kinds(with_users(enabled(), &[]).learner(4, true).change(4, |one| one.report = None)),
+        revoked
+    );
+    let mut world = with_users(enabled(), &[]).unplaced();
     settle(&mut world);
-    assert_eq!(world.answer(), "Drain 2");
+    assert_eq!(world.decision_summary(), "Drain 2");
 }
 
 #[test]
 fn unknown_and_unmanaged_state_is_left_unchanged() {
     let mut taken =
-        wanting(enabled(), &[("billing", "m", AccessLevel::Read), ("peoples", "m", AccessLevel::Read)]);
+        with_users(enabled(), &[("billing", "m", AccessLevel::Read), ("peoples", "m", AccessLevel::Read)]);
     assert_eq!((&*settle(&mut taken), &*taken.condition("AuthReady").reason), ("", "NameTaken"));
     check([
         ("no list of users", enabled().with(|world| world.desired.users = None), "settled"),
@@ -100,7 +103,7 @@ fn users_are_recreated_for_a_password_and_the_operator_never_locks_itself_out() 
 fn an_unmanaged_user_named_client_does_not_become_root() {
     let mut store = AuthStore { operator: "operator".into(), ..AuthStore::default() };
     store.apply(&AuthChange::UserAdd("client".into()));
-    let mut world = wanting(cluster(3, 3), &[]);
+    let mut world = with_users(cluster(3, 3), &[]);
     (world.auth, world.desired.auth) = (Some(store.into()), Some(true));
     assert!(settle(&mut world).ends_with("AuthEnable"));
     assert!(world.auth.unwrap().users["client"].is_empty());
@@ -108,7 +111,7 @@ fn an_unmanaged_user_named_client_does_not_become_root() {
 
 /// Returns the world with this mark added to the permissions of `billing`.
 fn with_mark(world: World, mark: Option<Permission>) -> World {
-    wanting(world, &[("billing", "m", AccessLevel::Read)])
+    with_users(world, &[("billing", "m", AccessLevel::Read)])
         .with(|world| world.desired.users.as_mut().unwrap().get_mut("billing").unwrap().extend(mark.clone()))
 }
 
@@ -126,7 +129,7 @@ fn a_password_mark_changes_only_while_its_user_does_not_exist() {
         let with_password = planned.contains(&AuthChange::UserAddWithPassword("billing".into()));
         assert_eq!(with_password, mark.is_some() && !calls.is_empty());
         assert_eq!(Vec::from_iter(planned.iter().map(AuthChange::name)).join(" "), calls);
-        assert_eq!((&*settle(&mut world), &*world.answer()), (calls, "settled"), "{mark:?}");
+        assert_eq!((&*settle(&mut world), &*world.decision_summary()), (calls, "settled"), "{mark:?}");
     }
 }
 

@@ -4,10 +4,10 @@ use super::builder::*;
 use crate::{Admission, ClusterState, Data, Incarnation, Process, Record, Report, Step, World};
 
 /// Returns `count` reserved members, of which the first `told` are admitted.
-fn places(count: u64, told: u64) -> World {
+fn reserved_members(count: u64, told: u64) -> World {
     none(3).with(|world| {
         world.record.serial = count;
-        world.incarnations = (1..=count).map(place).collect();
+        world.incarnations = (1..=count).map(reserved_member).collect();
         for one in world.incarnations.iter_mut().take(told as usize) {
             one.admission = Some(admission(ClusterState::New, 1..=3));
         }
@@ -16,7 +16,7 @@ fn places(count: u64, told: u64) -> World {
 
 /// Returns three running initial members, of which those in `ready` are ready.
 fn running(ready: &[u64], seconds: i64) -> World {
-    places(3, 3).with(|world| {
+    reserved_members(3, 3).with(|world| {
         for (one, serial) in world.incarnations.iter_mut().zip(1..) {
             one.process = Process::Running { since: ago(seconds) };
             one.data = Data { started: true, present: true };
@@ -29,17 +29,21 @@ fn running(ready: &[u64], seconds: i64) -> World {
 fn step_by_step() {
     check([
         ("nothing", none(3), "Reserve 1, Reserve 2, Reserve 3"),
-        ("a crash after the first place", places(1, 0), "Reserve 2, Reserve 3"),
-        ("a serial without a place", places(1, 0).with(|w| w.record.serial = 2), "Reserve 3, Reserve 4"),
-        ("all places", places(3, 0), "Admit 1, Admit 2, Admit 3"),
-        ("a crash after the first was told", places(3, 1), "Admit 2, Admit 3"),
-        ("all told", places(3, 3), "Start 1, Start 2, Start 3"),
+        ("a crash after the first place", reserved_members(1, 0), "Reserve 2, Reserve 3"),
+        (
+            "a serial without a place",
+            reserved_members(1, 0).with(|w| w.record.serial = 2),
+            "Reserve 3, Reserve 4",
+        ),
+        ("all places", reserved_members(3, 0), "Admit 1, Admit 2, Admit 3"),
+        ("a crash after the first was told", reserved_members(3, 1), "Admit 2, Admit 3"),
+        ("all told", reserved_members(3, 3), "Start 1, Start 2, Start 3"),
         ("all start", running(&[], 5), "wait"),
         ("two are ready", running(&[1, 2], 5), "wait"),
         ("all are ready", running(&[1, 2, 3], 5), "RecordFormed"),
         ("recorded", cluster(3, 3), "settled"),
-        ("fewer are wanted", places(5, 0), "Discard 4, Discard 5"),
-        ("a place too many beside those told", places(4, 3), "Discard 4"),
+        ("fewer are wanted", reserved_members(5, 0), "Discard 4, Discard 5"),
+        ("a place too many beside those told", reserved_members(4, 3), "Discard 4"),
     ]);
 }
 
@@ -57,7 +61,7 @@ fn a_failed_attempt_is_discarded_entirely() {
             running(&[1, 2, 3], 5).with(newer),
             "RecordFormed",
         ),
-        ("edited before anybody was told", places(3, 0).with(newer), all),
+        ("edited before anybody was told", reserved_members(3, 0).with(newer), all),
         ("one is gone", running(&[], 5).with(|w| drop(w.incarnations.remove(1))), "Discard 1, Discard 3"),
         (
             "a member that can't start is no failed attempt",
@@ -90,7 +94,7 @@ fn members_of_two_clusters_are_no_cluster() {
     let world = running(&[1, 2, 3], 5).change(3, |one| {
         one.report = Some(Report { cluster_id: crate::ClusterId(9), ..report(3, Some(3)) });
     });
-    assert_eq!(world.answer(), "wait");
+    assert_eq!(world.decision_summary(), "wait");
 }
 
 #[test]
@@ -121,7 +125,7 @@ fn a_lost_record_stops_everything() {
 
 #[test]
 fn each_attempt_has_its_own_token_and_one_list() {
-    let steps = places(3, 0).decide();
+    let steps = reserved_members(3, 0).decide();
     let admissions: Vec<_> = steps
         .steps()
         .iter()
@@ -133,9 +137,9 @@ fn each_attempt_has_its_own_token_and_one_list() {
     assert!(admissions.iter().all(|one| *one == admissions[0] && one.state == ClusterState::New));
     assert_eq!(admissions[0].initial_cluster.len(), 3);
     assert!(admissions[0].token.starts_with("demo-uid-"), "{}", admissions[0].token);
-    let later = places(3, 0).with(|world| {
+    let later = reserved_members(3, 0).with(|world| {
         world.record.serial = 6;
-        world.incarnations = (4..=6).map(place).collect();
+        world.incarnations = (4..=6).map(reserved_member).collect();
     });
     let decision = later.decide();
     let Step::Admit { admission, .. } = &decision.steps()[0] else { panic!("{later:?}") };

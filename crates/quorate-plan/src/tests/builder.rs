@@ -104,7 +104,7 @@ impl World {
             let (mut listed, mut one) = learner(serial);
             if !told {
                 listed.name = String::new();
-                one = Incarnation { created: ago(10), ..place(serial) };
+                one = Incarnation { created: ago(10), ..reserved_member(serial) };
             }
             world.list().push(listed);
             world.incarnations.push(one);
@@ -116,7 +116,7 @@ impl World {
     pub fn unplaced(self) -> Self {
         self.with(|world| {
             let process = Process::Blocked { why: "no node fits".into(), at: ago(10) };
-            world.incarnations.push(Incarnation { supervised: true, process, ..place(4) });
+            world.incarnations.push(Incarnation { supervised: true, process, ..reserved_member(4) });
             (world.desired.size, world.record.serial) = (none(5).desired.size, 4);
         })
     }
@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Summarizes the decision as its steps with their members' serials, or as `wait` or `settled`.
-    pub fn answer(&self) -> String {
+    pub fn decision_summary(&self) -> String {
         let decision = self.decide();
         let serial = |member: &str| (0..20).find(|n| name(*n).0 == member).map(|n| n.to_string());
         let short = |step: &Step| match step {
@@ -158,11 +158,11 @@ impl World {
     }
 }
 
-/// Checks that each `World` in the table produces the expected [`World::answer`].
+/// Checks that each `World` in the table produces the expected [`World::decision_summary`].
 #[track_caller]
 pub fn check(table: impl IntoIterator<Item = (&'static str, World, &'static str)>) {
     for (case, world, expected) in table {
         let decision = world.decide();
-        assert_eq!(world.answer(), expected, "{case}: {decision:?}");
+        assert_eq!(world.decision_summary(), expected, "{case}: {decision:?}");
     }
 }

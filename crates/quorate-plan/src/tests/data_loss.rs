@@ -88,9 +88,9 @@ fn data_loss_on_a_majority_needs_an_administrator() {
 #[test]
 fn intact_members_are_started_even_after_a_majority_lost_its_data() {
     let world = cluster(3, 3).emptied(2).emptied(3).dead(1).led_by(2);
-    assert_eq!(world.answer(), "Start 1", "a third copy, while the others still serve");
+    assert_eq!(world.decision_summary(), "Start 1", "a third copy, while the others still serve");
     let world = cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).dead(1).no_quorum();
-    assert_eq!(world.answer(), "Start 1", "never the emptied ones");
+    assert_eq!(world.decision_summary(), "Start 1", "never the emptied ones");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn nothing_is_removed_or_wiped_without_a_confirmed_list() {
         cluster(3, 3).change(1, |one| one.replace_requested = true).no_quorum(),
         cluster(3, 3).learner(4, true).emptied(4).no_quorum(),
     ] {
-        assert_eq!(world.answer(), "wait", "{world:?}");
+        assert_eq!(world.decision_summary(), "wait", "{world:?}");
     }
 }
 
@@ -128,7 +128,7 @@ fn the_seat_is_found_by_id_before_name_and_by_url_before_it_started() {
         one.admission = Some(Admission { id: Some(MemberId(3)), ..one.admission.clone().unwrap() });
     };
     let renamed = cluster(3, 3).change(3, told).with(|world| world.list()[2].name = "else".into());
-    assert_eq!(renamed.answer(), "settled");
+    assert_eq!(renamed.decision_summary(), "settled");
 }
 
 #[test]

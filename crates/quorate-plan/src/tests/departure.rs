@@ -3,11 +3,11 @@
 use super::builder::*;
 use crate::{Draining, EtcdOptions, Incarnation, MemberId, MissingRole, Process, Step, World};
 
-fn asked_to_restart(one: &mut Incarnation) {
+fn request_restart(one: &mut Incarnation) {
     one.restart_requested = Some(ago(1));
 }
 
-fn asked_to_replace(one: &mut Incarnation) {
+fn request_replacement(one: &mut Incarnation) {
     one.replace_requested = true;
 }
 
@@ -19,7 +19,7 @@ fn rolled(world: World) -> World {
 }
 
 /// Makes a member's process start `seconds` ago.
-fn young(world: World, serial: u64, seconds: i64) -> World {
+fn started_ago(world: World, serial: u64, seconds: i64) -> World {
     world.change(serial, |one| one.process = Process::Running { since: ago(seconds) })
 }
 
@@ -33,7 +33,7 @@ fn on_two_nodes(world: World) -> World {
 }
 
 /// Returns a cluster that is scaling in from seven to three members, with four members drained.
-fn three_told() -> World {
+fn four_drained() -> World {
     cluster(7, 3).drained(7).drained(6).drained(5).drained(3)
 }
 
@@ -67,7 +67,7 @@ fn the_victim_of_a_shrink() {
         ),
         ("unhealthy before told: the other stays", cluster(4, 3).drained(2).exited(4, 5, 1, ""), "Undrain 2"),
         ("unhealthy before told: both go", cluster(5, 3).drained(2).exited(4, 5, 1, ""), "Remove 4"),
-        ("three told and one unhealthy: the last stays", three_told().exited(1, 5, 1, ""), "Undrain 3"),
+        ("three told and one unhealthy: the last stays", four_drained().exited(1, 5, 1, ""), "Undrain 3"),
         ("unhealthy and not running: no draining", cluster(5, 3).exited(4, 5, 1, ""), "Remove 4"),
         ("removed, and still there", cluster(5, 3).unlisted(5), "Discard 5"),
         (
@@ -87,8 +87,8 @@ fn no_planned_removal_happens_before_the_first_comparison() {
         ("fewer are wanted", unknown(cluster(5, 3).drained(5)), "wait"),
         ("one of them is down", unknown(cluster(5, 3).exited(4, 5, 1, "")), "wait"),
         ("lost data", unknown(cluster(3, 3).dead(3).emptied(3)), "Remove 3"),
-        ("a request", unknown(cluster(3, 3).change(2, asked_to_replace).drained(2)), "Remove 2"),
-        ("a restart", unknown(cluster(3, 3).change(2, asked_to_restart).drained(2)), "Stop 2"),
+        ("a request", unknown(cluster(3, 3).change(2, request_replacement).drained(2)), "Remove 2"),
+        ("a restart", unknown(cluster(3, 3).change(2, request_restart).drained(2)), "Stop 2"),
     ]);
 }
 
@@ -101,8 +101,8 @@ fn leadership_moves_first_to_the_oldest_healthy() {
             cluster(5, 5).emptied(5).led_by(5).drained(5).change(1, |one| one.report = None),
             "MoveLeader 2",
         ),
-        ("a restart, too", cluster(3, 3).change(1, asked_to_restart).drained(1), "MoveLeader 2"),
-        ("moved", cluster(3, 3).led_by(2).change(1, asked_to_restart).drained(1), "Stop 1"),
+        ("a restart, too", cluster(3, 3).change(1, request_restart).drained(1), "MoveLeader 2"),
+        ("moved", cluster(3, 3).led_by(2).change(1, request_restart).drained(1), "Stop 1"),
     ]);
     let decision = cluster(5, 3).led_by(5).drained(5).decide();
     let [Step::MoveLeader { from, to, .. }] = decision.steps() else { panic!("{decision:?}") };
@@ -122,19 +122,19 @@ fn an_unknown_leader_may_be_the_one_that_goes() {
         one.report = Some(crate::Report { ready: false, ..report(5, None) });
         one.replace_requested = false;
     });
-    assert_eq!(cut_off.emptied(4).answer(), "MoveLeader 1");
+    assert_eq!(cut_off.emptied(4).decision_summary(), "MoveLeader 1");
 }
 
 #[test]
 fn a_restart_is_a_stop_and_a_start() {
     check([
-        ("asked", cluster(3, 3).change(2, asked_to_restart), "Drain 2"),
-        ("told", cluster(3, 3).change(2, asked_to_restart).drained(2), "Stop 2"),
-        ("stopped", cluster(3, 3).change(2, asked_to_restart).drained(2).exited(2, 0, 0, ""), "Start 2"),
-        ("back", young(cluster(3, 3).change(2, asked_to_restart).drained(2), 2, 0), "Undrain 2"),
-        ("the next waits for clients", young(cluster(3, 3).change(3, asked_to_restart), 2, 2), "wait"),
-        ("the next", young(cluster(3, 3).change(3, asked_to_restart), 2, 3), "Drain 3"),
-        ("asked before it started", young(cluster(3, 3).change(2, asked_to_restart), 2, 0), "settled"),
+        ("asked", cluster(3, 3).change(2, request_restart), "Drain 2"),
+        ("told", cluster(3, 3).change(2, request_restart).drained(2), "Stop 2"),
+        ("stopped", cluster(3, 3).change(2, request_restart).drained(2).exited(2, 0, 0, ""), "Start 2"),
+        ("back", started_ago(cluster(3, 3).change(2, request_restart).drained(2), 2, 0), "Undrain 2"),
+        ("the next waits for clients", started_ago(cluster(3, 3).change(3, request_restart), 2, 2), "wait"),
+        ("the next", started_ago(cluster(3, 3).change(3, request_restart), 2, 3), "Drain 3"),
+        ("asked before it started", started_ago(cluster(3, 3).change(2, request_restart), 2, 0), "settled"),
     ]);
 }
 
@@ -142,7 +142,8 @@ fn a_restart_is_a_stop_and_a_start() {
 fn the_pause_counts_for_every_other_member() {
     // The member to take down may have restarted together with the others.
     let all = |seconds| {
-        (1..=3).fold(cluster(3, 3).change(1, asked_to_replace).led_by(2), |w, n| young(w, n, seconds))
+        (1..=3)
+            .fold(cluster(3, 3).change(1, request_replacement).led_by(2), |w, n| started_ago(w, n, seconds))
     };
     check([("all came back together", all(1), "wait"), ("later", all(3), "Drain 1")]);
 }
@@ -150,12 +151,16 @@ fn the_pause_counts_for_every_other_member() {
 #[test]
 fn a_replacement_on_request_is_a_remove_and_an_add() {
     check([
-        ("asked", cluster(3, 3).change(2, asked_to_replace), "Drain 2"),
-        ("told", cluster(3, 3).change(2, asked_to_replace).drained(2), "Remove 2"),
-        ("removed", cluster(3, 3).change(2, asked_to_replace).drained(2).unlisted(2), "Discard 2"),
-        ("asked, and down", cluster(3, 3).change(2, asked_to_replace).exited(2, 5, 1, ""), "Remove 2"),
-        ("one at a time", cluster(3, 3).change(2, asked_to_replace).change(3, asked_to_replace), "Drain 2"),
-        ("another is down", cluster(3, 3).change(2, asked_to_replace).exited(3, 5, 1, ""), "wait"),
+        ("asked", cluster(3, 3).change(2, request_replacement), "Drain 2"),
+        ("told", cluster(3, 3).change(2, request_replacement).drained(2), "Remove 2"),
+        ("removed", cluster(3, 3).change(2, request_replacement).drained(2).unlisted(2), "Discard 2"),
+        ("asked, and down", cluster(3, 3).change(2, request_replacement).exited(2, 5, 1, ""), "Remove 2"),
+        (
+            "one at a time",
+            cluster(3, 3).change(2, request_replacement).change(3, request_replacement),
+            "Drain 2",
+        ),
+        ("another is down", cluster(3, 3).change(2, request_replacement).exited(3, 5, 1, ""), "wait"),
         ("changed its mind", cluster(3, 3).drained(2), "Undrain 2"),
     ]);
 }
@@ -165,7 +170,10 @@ fn a_missing_voter_comes_before_a_healthy_one_goes() {
     let two = |change: fn(&mut Incarnation)| {
         cluster(3, 3).change(3, change).with(|world| drop(world.incarnations.remove(0))).unlisted(1).led_by(2)
     };
-    check([("replace", two(asked_to_replace), "Reserve 4"), ("restart", two(asked_to_restart), "Reserve 4")]);
+    check([
+        ("replace", two(request_replacement), "Reserve 4"),
+        ("restart", two(request_restart), "Reserve 4"),
+    ]);
 }
 
 #[test]
@@ -205,10 +213,10 @@ fn operations_that_need_the_root_role_are_not_started() {
         ("clients were told already: they come back", forbidden(cluster(5, 3).drained(5)), "Undrain 5"),
         ("lost data", forbidden(cluster(3, 3).emptied(3)), "wait"),
         ("a member that ended is started", forbidden(cluster(3, 3).dead(2)), "Start 2"),
-        ("a restart", forbidden(cluster(3, 3).change(2, asked_to_restart)), "Drain 2"),
+        ("a restart", forbidden(cluster(3, 3).change(2, request_restart)), "Drain 2"),
         (
             "the leader hands over as it ends",
-            forbidden(cluster(3, 3).change(1, asked_to_restart).drained(1)),
+            forbidden(cluster(3, 3).change(1, request_restart).drained(1)),
             "Stop 1",
         ),
     ]);

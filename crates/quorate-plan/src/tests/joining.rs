@@ -11,7 +11,7 @@ fn lagging(world: World, applied: u64) -> World {
 fn reserved(seconds: i64) -> World {
     cluster(3, 5)
         .with(|world| {
-            world.incarnations.push(place(4));
+            world.incarnations.push(reserved_member(4));
             world.record.serial = 4;
         })
         .change(4, |one| one.created = ago(seconds))
@@ -65,7 +65,7 @@ fn a_learner_gets_the_current_member_list_and_its_id() {
         stopped(one);
         one.admission.as_mut().unwrap().initial_cluster.pop();
     });
-    assert_eq!(stale.answer(), "Admit 4", "the membership changed before it ever started");
+    assert_eq!(stale.decision_summary(), "Admit 4", "the membership changed before it ever started");
 }
 
 /// Returns a cluster with an 8 GB database and a learner that is `seconds` old.
@@ -111,7 +111,7 @@ fn a_stale_reservation_is_discarded() {
 #[test]
 fn one_name_per_attempt() {
     let world = cluster(3, 5).with(|world| world.record.serial = 9);
-    assert_eq!(world.answer(), "Reserve 10", "serials 4 to 9 were given out before");
+    assert_eq!(world.decision_summary(), "Reserve 10", "serials 4 to 9 were given out before");
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn nothing_joins_or_leaves_while_members_differ() {
 }
 
 /// Simulates a manual `etcdctl member add`.
-fn by_hand(world: World, learner: bool) -> World {
+fn with_unmanaged_member(world: World, learner: bool) -> World {
     let listed = Listed {
         id: MemberId(99),
         name: String::new(),
@@ -145,12 +145,16 @@ fn by_hand(world: World, learner: bool) -> World {
 fn a_manually_added_member_is_left_unchanged() {
     for learner in [false, true] {
         check([
-            ("all else is as wanted", by_hand(cluster(3, 3), learner), "settled"),
-            ("fewer are wanted", by_hand(cluster(5, 3), learner), "Drain 5, Drain 4"),
-            ("one has lost its data", by_hand(cluster(5, 5).dead(3).emptied(3), learner), "Remove 3"),
-            ("one has ended", by_hand(cluster(3, 3).dead(2), learner), "Start 2"),
+            ("all else is as wanted", with_unmanaged_member(cluster(3, 3), learner), "settled"),
+            ("fewer are wanted", with_unmanaged_member(cluster(5, 3), learner), "Drain 5, Drain 4"),
+            (
+                "one has lost its data",
+                with_unmanaged_member(cluster(5, 5).dead(3).emptied(3), learner),
+                "Remove 3",
+            ),
+            ("one has ended", with_unmanaged_member(cluster(3, 3).dead(2), learner), "Start 2"),
         ]);
-        let world = by_hand(cluster(3, 3), learner);
+        let world = with_unmanaged_member(cluster(3, 3), learner);
         let (status, degraded) = (world.status(), world.condition("Degraded"));
         assert!(status.is("Ready") && status.is("Available"), "{status:?}");
         assert_eq!((&*degraded.status, &*degraded.reason), ("True", "AddedByHand"));
@@ -161,19 +165,19 @@ fn a_manually_added_member_is_left_unchanged() {
         }
     }
     let url = "http://10.0.0.9:2380";
-    let own = by_hand(cluster(3, 5), true).with(|world| world.record.newest = vec![url.into()]);
+    let own = with_unmanaged_member(cluster(3, 5), true).with(|world| world.record.newest = vec![url.into()]);
     check([("it was made here, and its place is gone", own, "Remove")]);
     check([
-        ("another voter can join", by_hand(cluster(3, 5), false), "Reserve 4"),
-        ("a learner is in the way", by_hand(cluster(3, 5), true), "wait"),
+        ("another voter can join", with_unmanaged_member(cluster(3, 5), false), "Reserve 4"),
+        ("a learner is in the way", with_unmanaged_member(cluster(3, 5), true), "wait"),
         (
             "of four voters three have to stay",
-            by_hand(cluster(3, 3).change(2, |one| one.replace_requested = true), false),
+            with_unmanaged_member(cluster(3, 3).change(2, |one| one.replace_requested = true), false),
             "wait",
         ),
     ]);
-    by_hand(cluster(3, 5), true).waits_for("etcd already has a learner: member 63");
-    let decision = by_hand(cluster(3, 5).learner(4, false), false).decide();
+    with_unmanaged_member(cluster(3, 5), true).waits_for("etcd already has a learner: member 63");
+    let decision = with_unmanaged_member(cluster(3, 5).learner(4, false), false).decide();
     let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
     let told = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
     assert_eq!(told.name, "63", "etcd requires a name for every entry");

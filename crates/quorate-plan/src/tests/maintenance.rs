@@ -152,9 +152,12 @@ fn a_copy_of_the_leader_makes_no_majority() {
     ]);
     let agreed = |voters: u64| {
         let voters = (1..=voters).map(MemberId).collect();
-        comparison::agreed(&sized(1, 1).with(|world| world.divergence.as_mut().unwrap().voters = voters))
+        comparison::last_match(&sized(1, 1).with(|world| world.divergence.as_mut().unwrap().voters = voters))
     };
-    assert_eq!([agreed(3), agreed(2), comparison::agreed(&hashed(&[7, 8, 7]))], [Some(ago(1)), None, None]);
+    assert_eq!(
+        [agreed(3), agreed(2), comparison::last_match(&hashed(&[7, 8, 7]))],
+        [Some(ago(1)), None, None]
+    );
 }
 
 #[test]

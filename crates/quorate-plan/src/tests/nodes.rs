@@ -23,12 +23,12 @@ fn silent(world: World, serial: u64) -> World {
     })
 }
 
-fn unheard(world: World, serial: u64) -> World {
+fn unresponsive(world: World, serial: u64) -> World {
     world.change(serial, |one| (one.report, one.supervisor_responded) = (None, false))
 }
 
 fn off(world: World, serial: u64) -> World {
-    unheard(silent(world, serial), serial)
+    unresponsive(silent(world, serial), serial)
 }
 
 fn verdict(world: &World, kind: &str) -> String {
@@ -44,7 +44,7 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
         ("exited", nodes().dead(2), Presence::Down),
         ("only the guard responds", nodes().change(2, |one| one.report = None), Presence::Running),
         ("only the kubelet is silent", silent(nodes(), 2), Presence::Running),
-        ("not noticed yet", unheard(nodes(), 2), Presence::Unobserved),
+        ("not noticed yet", unresponsive(nodes(), 2), Presence::Unobserved),
         ("last seen running", off(nodes(), 2), Presence::Unobserved),
         ("last seen stopped", off(nodes().dead(2), 2), Presence::Unobserved),
     ] {
@@ -76,7 +76,7 @@ fn a_silent_majority_is_a_lost_quorum_on_every_platform() {
 
 #[test]
 fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
-    let world = (1..=3).fold(on_nodes(cluster(3, 3), "abc"), unheard).with(|world| {
+    let world = (1..=3).fold(on_nodes(cluster(3, 3), "abc"), unresponsive).with(|world| {
         world.membership = Membership::Unknown { why: "no member responds".into(), hearsay: Vec::new() };
     });
     let all_silent = (1..=3).fold(world.clone(), silent);
@@ -122,7 +122,7 @@ fn nothing_is_restarted_while_a_node_is_silent() {
     silent(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
     let replaced =
         off(on_nodes(cluster(3, 3), "abc"), 2).change(2, |one| one.replace_requested = true).drained(2);
-    assert_eq!(replaced.answer(), "Remove 2");
+    assert_eq!(replaced.decision_summary(), "Remove 2");
     assert_eq!(verdict(&replaced, "SpecApplied"), "True Applied", "this is no rolling update");
 }
 

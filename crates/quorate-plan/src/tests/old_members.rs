@@ -36,7 +36,7 @@ fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) ->
     })
 }
 
-fn away(world: World, old: usize) -> World {
+fn source_member_down(world: World, old: usize) -> World {
     world.with(|world| world.old[old - 1].report = None)
 }
 
@@ -44,7 +44,7 @@ fn away(world: World, old: usize) -> World {
 fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
     check([
         ("the first", joined(3, 0, Joining, None), "Reserve 4"),
-        ("an old one is away", away(joined(3, 1, Joining, None), 2), "wait"),
+        ("an old one is away", source_member_down(joined(3, 1, Joining, None), 2), "wait"),
         ("one less than they are", joined(3, 2, Joining, None), "settled"),
         ("an old one was removed by hand", joined(4, 3, Joining, None).unlisted(2), "Drain 7"),
         ("a single one is no quorum anyway", joined(1, 2, Joining, None), "Reserve 4"),
@@ -56,7 +56,11 @@ fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
         ("the leader", joined(1, 3, Retiring, None), "MoveLeader 2"),
         ("the end", joined(0, 3, Retiring, None), "ReleaseClaim, RecordJoin"),
         ("back", joined(3, 2, Joining, Some(Abandon)), "Drain 5"),
-        ("not at the cost of the quorum", away(joined(3, 1, Joining, Some(Abandon)), 2), "wait"),
+        (
+            "not at the cost of the quorum",
+            source_member_down(joined(3, 1, Joining, Some(Abandon)), 2),
+            "wait",
+        ),
         ("back to one", joined(1, 1, Joining, Some(Abandon)).drained(2), "Remove 2"),
         ("nobody to go back to", joined(0, 3, Joining, Some(Abandon)), "settled"),
         ("the other end", joined(3, 0, Joining, Some(Abandon)), "ReleaseClaim, RecordJoin, UserDelete"),
@@ -64,7 +68,7 @@ fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
     assert_eq!(joined(0, 3, Joining, Some(Abandon)).condition("Joined").reason, "NoWayBack");
     let first = |world: World| world.decide().steps()[0].member().to_owned();
     assert_eq!(first(joined(3, 3, Retiring, None)), "old2");
-    assert_eq!(first(away(joined(3, 3, Retiring, None), 3)), "old3");
+    assert_eq!(first(source_member_down(joined(3, 3, Retiring, None), 3)), "old3");
     joined(3, 0, Joining, None).no_quorum().waits_for("may still be serving their clients");
 }
 

@@ -33,7 +33,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("bootstrap", |w, _| unformed(w)),
     ("join-abandoned", |w, _| migrating(w, JoinPhase::Abandoned, JoinRequest::Abandon)),
     ("sleep", |w, _| w.with(|w| w.desired.asleep = true)),
-    ("replace-data", |w, _| replacing::asked(w, None)),
+    ("replace-data", |w, _| replacing::with_data_request(w, None)),
     ("recreate-without-quorum", |w, n| w.no_quorum().exited(n, 3, 100, "killed").change(n, outdated)),
     ("start-without-quorum", |w, n| w.no_quorum().dead(n)),
     ("wait-for-quorum", |w, _| w.no_quorum()),
@@ -189,7 +189,7 @@ fn rule(name: &str) -> &'static Rule {
 }
 
 /// Returns what a rule decides if it is evaluated directly after the decision `before`.
-fn alone(name: &str, world: &World, before: &Decision) -> Option<Decision> {
+fn evaluate_after(name: &str, world: &World, before: &Decision) -> Option<Decision> {
     rule(name).evaluate(world, view_of(world, second(NOW)).as_ref(), second(NOW), before)
 }
 
@@ -220,7 +220,7 @@ fn of_two_competing_rules_the_earlier_wins() {
             let world = other(one(healthy(), 2), serial);
             let mut applying = PRECEDENCE
                 .iter()
-                .filter_map(|(name, _)| Some((*name, alone(name, &world, &Decision::Settled)?)));
+                .filter_map(|(name, _)| Some((*name, evaluate_after(name, &world, &Decision::Settled)?)));
             let Some((first, expected)) = applying.next() else { continue };
             let rivals: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
             let won = winner(&world);
@@ -257,6 +257,6 @@ fn a_member_is_undrained_after_its_operation_is_blocked() {
     let world = fragmented(healthy(), 2).drained(2);
     assert_eq!(winner(&world), "defragment");
     // If `undrain` came first, it would see a defragmentation that still needs the member to be drained.
-    assert_eq!(alone("undrain", &world, &world.decide()), None);
+    assert_eq!(evaluate_after("undrain", &world, &world.decide()), None);
     assert_eq!(winner(&world.with(|world| world.missing_role = Some(MissingRole { user: None }))), "undrain");
 }

@@ -11,7 +11,7 @@ fn supervised(mut world: World) -> World {
     world
 }
 
-fn hasty(world: &mut World) {
+fn use_kubernetes_policy(world: &mut World) {
     world.policy = Policy::kubernetes();
 }
 
@@ -22,10 +22,10 @@ fn blocked(one: &mut Incarnation) {
 
 /// Returns three admitted initial members. The guards of those in `waiting` are ready to start etcd, and the
 /// other Pods are unschedulable.
-fn founders(waiting: &[u64]) -> World {
+fn initial_members(waiting: &[u64]) -> World {
     supervised(none(3).with(|world| {
         world.record.serial = 3;
-        world.incarnations = (1..=3).map(place).collect();
+        world.incarnations = (1..=3).map(reserved_member).collect();
         for (one, serial) in world.incarnations.iter_mut().zip(1..) {
             one.admission = Some(admission(ClusterState::New, 1..=3));
             if !waiting.contains(&serial) {
@@ -56,7 +56,7 @@ fn initial_members_are_reserved_with_their_bootstrap_configuration() {
 #[test]
 fn reducing_the_size_discards_a_blocked_bootstrap() {
     let five = |size: i64, change: fn(&mut Incarnation)| {
-        founders(&[]).with(|world| {
+        initial_members(&[]).with(|world| {
             world.desired.size = none(size).desired.size;
             world.record.serial = 5;
             let more =
@@ -75,8 +75,8 @@ fn reducing_the_size_discards_a_blocked_bootstrap() {
 }
 
 /// Returns the first `count` of three initial members. The others were never created.
-fn founders_made(count: usize) -> World {
-    founders(&[1]).with(|world| {
+fn partial_initial_members(count: usize) -> World {
+    initial_members(&[1]).with(|world| {
         world.incarnations.truncate(count);
         world.record.serial = count as u64;
     })
@@ -84,33 +84,37 @@ fn founders_made(count: usize) -> World {
 
 #[test]
 fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
-    let world = founders_made(2);
+    let world = partial_initial_members(2);
     let decision = world.decide();
     let [Step::Reserve { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
     assert_eq!(*admission, world.incarnations[0].admission);
     let newer = |w: &mut World| w.desired.version = "3.6.17".parse().unwrap();
     let ran = |w: &mut World| w.incarnations[0].data = Data { started: true, present: true };
     check([
-        ("one ran before", founders_made(2).with(ran), "Discard 1, Discard 2"),
-        ("the version was edited", founders_made(2).with(newer), "Discard 1, Discard 2"),
+        ("one ran before", partial_initial_members(2).with(ran), "Discard 1, Discard 2"),
+        ("the version was edited", partial_initial_members(2).with(newer), "Discard 1, Discard 2"),
     ]);
 }
 
 #[test]
 fn the_first_start_waits_for_the_places() {
     check([
-        ("no Pod has an address", founders(&[]), "wait"),
-        ("one has", founders(&[2]), "Start 2"),
-        ("all have", founders(&[1, 2, 3]), "Start 1, Start 2, Start 3"),
-        ("a crash before the last was made", founders_made(2), "Reserve 3"),
-        ("a crash after the first was made", founders_made(1), "Reserve 2, Reserve 3"),
-        ("made and lost", founders(&[1]).with(|w| drop(w.incarnations.remove(2))), "Discard 1, Discard 2"),
+        ("no Pod has an address", initial_members(&[]), "wait"),
+        ("one has", initial_members(&[2]), "Start 2"),
+        ("all have", initial_members(&[1, 2, 3]), "Start 1, Start 2, Start 3"),
+        ("a crash before the last was made", partial_initial_members(2), "Reserve 3"),
+        ("a crash after the first was made", partial_initial_members(1), "Reserve 2, Reserve 3"),
+        (
+            "made and lost",
+            initial_members(&[1]).with(|w| drop(w.incarnations.remove(2))),
+            "Discard 1, Discard 2",
+        ),
         (
             "on volumes of a class that was corrected",
-            founders(&[]).change(2, |one| one.misplaced = Some("spec.storage".into())),
+            initial_members(&[]).change(2, |one| one.misplaced = Some("spec.storage".into())),
             "Discard 1, Discard 2, Discard 3",
         ),
-        ("made anew once the image was corrected", founders(&[]).change(2, outdated), "Renew 2"),
+        ("made anew once the image was corrected", initial_members(&[]).change(2, outdated), "Renew 2"),
     ]);
 }
 
@@ -132,7 +136,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
             supervised(cluster(3, 3))
                 .change(2, blocked)
                 .emptied(2)
-                .with(hasty)
+                .with(use_kubernetes_policy)
                 .change(2, |one| one.lost_since = Some(ago(1))),
             "wait",
         ),
@@ -141,7 +145,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
             supervised(cluster(3, 3))
                 .change(2, blocked)
                 .emptied(2)
-                .with(hasty)
+                .with(use_kubernetes_policy)
                 .change(2, |one| one.lost_since = Some(ago(9))),
             "Remove 2",
         ),
@@ -152,7 +156,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
 fn a_member_is_added_to_etcd_once_it_is_provisioned() {
     let place_of = |ready: bool, age: i64| {
         supervised(cluster(3, 5).with(|world| {
-            world.incarnations.push(Incarnation { created: ago(age), ..place(4) });
+            world.incarnations.push(Incarnation { created: ago(age), ..reserved_member(4) });
             world.record.serial = 4;
             if !ready {
                 blocked(world.incarnations.last_mut().unwrap());
@@ -178,7 +182,7 @@ fn a_member_is_added_to_etcd_once_it_is_provisioned() {
 fn a_blocked_reservation_is_discarded_once_the_spec_is_fixed() {
     let stuck = |change: fn(&mut Incarnation)| {
         supervised(cluster(2, 3).with(|world| {
-            world.incarnations.push(place(3));
+            world.incarnations.push(reserved_member(3));
             world.record.serial = 3;
         }))
         .change(3, blocked)
@@ -192,7 +196,7 @@ fn a_blocked_reservation_is_discarded_once_the_spec_is_fixed() {
 }
 
 /// Returns the volumes of members 11 to 10 + `count`, left behind by a deleted cluster with the same name.
-fn left(count: u64, adopt: bool) -> World {
+fn orphaned_volumes(count: u64, adopt: bool) -> World {
     supervised(none(3)).with(|world| {
         world.orphaned_volumes = (11..11 + count).map(name).collect();
         world.desired.adopt = adopt;
@@ -200,7 +204,7 @@ fn left(count: u64, adopt: bool) -> World {
     })
 }
 
-fn taken_up(serials: &[u64], ready: &[u64]) -> World {
+fn adopted(serials: &[u64], ready: &[u64]) -> World {
     supervised(none(3)).with(|world| {
         world.desired.adopt = true;
         world.record = Record { serial: 13, ..Record::default() };
@@ -212,7 +216,7 @@ fn taken_up(serials: &[u64], ready: &[u64]) -> World {
                 process: Process::Running { since: ago(5) },
                 report: ready.contains(serial).then(|| report(*serial, Some(11))),
                 supervised: true,
-                ..place(*serial)
+                ..reserved_member(*serial)
             })
             .collect();
     })
@@ -221,30 +225,29 @@ fn taken_up(serials: &[u64], ready: &[u64]) -> World {
 #[test]
 fn volumes_of_a_previous_cluster_are_never_ignored() {
     check([
-        ("nobody said to take them up", left(3, false), "wait"),
-        ("somebody did", left(3, true), "TakeUp 11, TakeUp 12, TakeUp 13"),
+        ("nobody said to take them up", orphaned_volumes(3, false), "wait"),
+        ("somebody did", orphaned_volumes(3, true), "TakeUp 11, TakeUp 12, TakeUp 13"),
         (
             "a crash after the first",
-            left(2, true).with(|w| w.incarnations = taken_up(&[13], &[]).incarnations),
+            orphaned_volumes(2, true).with(|w| w.incarnations = adopted(&[13], &[]).incarnations),
             "TakeUp 11, TakeUp 12",
         ),
         (
             "a crash before the volume of the last was taken up",
-            left(1, true).with(|w| w.incarnations = taken_up(&[11, 12, 13], &[]).incarnations),
+            orphaned_volumes(1, true).with(|w| w.incarnations = adopted(&[11, 12, 13], &[]).incarnations),
             "TakeUp 11",
         ),
-        ("taken up", taken_up(&[11, 12, 13], &[]), "wait"),
-        ("one serves", taken_up(&[11, 12, 13], &[11]), "wait"),
-        ("a quorum serves", taken_up(&[11, 12, 13], &[11, 12]), "RecordFormed"),
+        ("taken up", adopted(&[11, 12, 13], &[]), "wait"),
+        ("one serves", adopted(&[11, 12, 13], &[11]), "wait"),
+        ("a quorum serves", adopted(&[11, 12, 13], &[11, 12]), "RecordFormed"),
         (
             "they name different clusters",
-            taken_up(&[11, 12, 13], &[11, 12])
-                .change(12, |one| one.report.as_mut().unwrap().cluster_id.0 = 7),
+            adopted(&[11, 12, 13], &[11, 12]).change(12, |one| one.report.as_mut().unwrap().cluster_id.0 = 7),
             "wait",
         ),
     ]);
-    left(3, false).waits_for("set spec.bootstrap.adopt to true");
-    let late = left(3, true).with(|world| world.incarnations = founders(&[]).incarnations);
+    orphaned_volumes(3, false).waits_for("set spec.bootstrap.adopt to true");
+    let late = orphaned_volumes(3, true).with(|world| world.incarnations = initial_members(&[]).incarnations);
     late.waits_for(&format!("new members ({}, ", name(1)));
     late.waits_for("delete the EtcdMembers and PVCs of the new members");
 }
@@ -252,7 +255,7 @@ fn volumes_of_a_previous_cluster_are_never_ignored() {
 #[test]
 fn a_single_leftover_volume_becomes_a_single_member_cluster() {
     for (count, expected) in [(1, true), (2, false), (3, false)] {
-        for step in left(count, true).decide().steps() {
+        for step in orphaned_volumes(count, true).decide().steps() {
             assert!(matches!(step, Step::Adopt { alone, .. } if *alone == expected), "{count}: {step:?}");
         }
     }
@@ -260,7 +263,7 @@ fn a_single_leftover_volume_becomes_a_single_member_cluster() {
 
 #[test]
 fn an_interrupted_adoption_of_a_single_volume_is_resumed() {
-    let interrupted = left(1, true).with(|w| w.incarnations = taken_up(&[11], &[]).incarnations);
+    let interrupted = orphaned_volumes(1, true).with(|w| w.incarnations = adopted(&[11], &[]).incarnations);
     let decision = interrupted.decide();
     assert!(matches!(decision.steps(), [Step::Adopt { alone: true, .. }]), "{decision:?}");
 }
@@ -269,7 +272,7 @@ fn an_interrupted_adoption_of_a_single_volume_is_resumed() {
 fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
     let blocked = |seconds| Process::Blocked { why: "ErrImagePull".into(), at: ago(seconds) };
     let stuck = |change: fn(&mut World)| {
-        let world = taken_up(&[11, 12, 13], &[11]);
+        let world = adopted(&[11, 12, 13], &[11]);
         let world = [12, 13]
             .into_iter()
             .fold(world, |world, serial| world.change(serial, |one| one.process = blocked(60)));
@@ -305,7 +308,7 @@ fn clients_are_sent_to_voters_that_stay() {
     assert_eq!(names(&cluster(3, 3).drained(2)), Some(vec![name(1), name(3)]));
     assert_eq!(names(&cluster(3, 5).learner(4, true)), Some(vec![name(1), name(2), name(3)]));
     assert_eq!(names(&cluster(3, 3).no_quorum()), None);
-    assert_eq!(names(&founders(&[1, 2, 3])), None);
+    assert_eq!(names(&initial_members(&[1, 2, 3])), None);
 }
 
 #[test]
@@ -313,7 +316,7 @@ fn unreachable_initial_members_are_not_discarded() {
     // The kubelet reports the Pods as running, but their guards do not respond.
     let unreached = || {
         let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(900) };
-        (1..=3).fold(founders(&[]), |world, serial| world.change(serial, running)).with(|world| {
+        (1..=3).fold(initial_members(&[]), |world, serial| world.change(serial, running)).with(|world| {
             let why = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
             world.silent = (1..=3).map(|serial| (name(serial), why.clone())).collect();
         })

@@ -16,7 +16,7 @@ use crate::{
     transport::{AuthorityId, Channel, Listen},
 };
 
-fn a_process() -> impl Strategy<Value = Process> {
+fn arb_process() -> impl Strategy<Value = Process> {
     prop_oneof![
         1 => Just(Process::NotStarted),
         6 => (0..500i64).prop_map(|seconds| Process::Running { since: ago(seconds) }),
@@ -29,7 +29,7 @@ fn a_process() -> impl Strategy<Value = Process> {
     ]
 }
 
-fn a_report(serial: u64) -> impl Strategy<Value = Report> {
+fn arb_report(serial: u64) -> impl Strategy<Value = Report> {
     (option::of(1..9u64), 1..4u64, 0..3000u64, prop::bool::weighted(0.8)).prop_map(
         move |(leader, term, applied_index, ready)| Report {
             term,
@@ -40,14 +40,14 @@ fn a_report(serial: u64) -> impl Strategy<Value = Report> {
     )
 }
 
-fn a_trust() -> impl Strategy<Value = BTreeSet<AuthorityId>> {
+fn arb_trust() -> impl Strategy<Value = BTreeSet<AuthorityId>> {
     prop::collection::btree_set(prop::sample::select(vec![id("a"), id("b"), id("c")]), 0..3)
 }
 
-fn a_transport() -> impl Strategy<Value = Transport> {
+fn arb_transport() -> impl Strategy<Value = Transport> {
     let channel = || {
         let listen = prop::sample::select(vec![Listen::Plain, Listen::Both, Listen::Tls]);
-        (listen, a_trust()).prop_map(|(listen, trust)| Channel { listen, trust })
+        (listen, arb_trust()).prop_map(|(listen, trust)| Channel { listen, trust })
     };
     (channel(), channel()).prop_map(|(peer, client)| Transport { peer, client })
 }
@@ -70,14 +70,14 @@ fn certificates() -> impl Strategy<Value = Certificates> {
 
 type TlsState = (Source, Certificates);
 
-fn secrecy() -> impl Strategy<Value = (TlsState, TlsState, Option<i64>)> {
+fn arb_tls_state() -> impl Strategy<Value = (TlsState, TlsState, Option<i64>)> {
     let side = || (prop::sample::select(vec![Source::None, Source::Managed, Source::Given]), certificates());
     (side(), side(), option::weighted(0.3, -9..900i64))
 }
 
-fn an_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
-    (bare_incarnation(serial), option::weighted(0.7, a_transport())).prop_map(|(mut one, transport)| {
-        dress(&mut one, &transport.unwrap_or_default());
+fn arb_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
+    (bare_incarnation(serial), option::weighted(0.7, arb_transport())).prop_map(|(mut one, transport)| {
+        set_transport(&mut one, &transport.unwrap_or_default());
         one
     })
 }
@@ -87,7 +87,7 @@ fn bare_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
     let requests =
         (option::weighted(0.2, 0..9i64), option::weighted(0.2, 0..9i64), prop::bool::weighted(0.2));
     let data = (prop::bool::weighted(0.9), prop::bool::weighted(0.9));
-    (a_process(), option::weighted(0.8, a_report(serial)), told, requests, data, 0..1000i64).prop_map(
+    (arb_process(), option::weighted(0.8, arb_report(serial)), told, requests, data, 0..1000i64).prop_map(
         move |(process, report, told, (draining, restart, replace_requested), (started, present), age)| {
             Incarnation {
                 process,
@@ -101,13 +101,13 @@ fn bare_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
                 replace_requested,
                 data: Data { started, present },
                 created: ago(age),
-                ..place(serial)
+                ..reserved_member(serial)
             }
         },
     )
 }
 
-fn a_listed(serial: u64) -> impl Strategy<Value = Listed> {
+fn arb_listed(serial: u64) -> impl Strategy<Value = Listed> {
     let chances = (prop::bool::weighted(0.1), prop::bool::weighted(0.1), prop::bool::weighted(0.4));
     chances.prop_map(move |(learner, unnamed, https)| {
         let known = listed(serial);
@@ -118,7 +118,7 @@ fn a_listed(serial: u64) -> impl Strategy<Value = Listed> {
 }
 
 /// Gives an unstarted entry the peer URL that its member listens on, because only that URL identifies it.
-fn known_by(listed: Listed, one: Option<&Incarnation>) -> Listed {
+fn with_peer_url(listed: Listed, one: Option<&Incarnation>) -> Listed {
     match one {
         Some(one) if listed.name.is_empty() => Listed { peer_urls: vec![one.peer_url.clone()], ..listed },
         _ => listed,
@@ -126,12 +126,12 @@ fn known_by(listed: Listed, one: Option<&Incarnation>) -> Listed {
 }
 
 /// Generates up to eight members, each in etcd's member list, on the platform, in both or in neither.
-fn a_world() -> impl Strategy<Value = World> {
+fn arb_world() -> impl Strategy<Value = World> {
     let seats: Vec<_> = (1..9u64)
         .map(|serial| {
             let pair =
-                (option::weighted(0.6, a_listed(serial)), option::weighted(0.6, an_incarnation(serial)));
-            pair.prop_map(|(listed, one)| (listed.map(|listed| known_by(listed, one.as_ref())), one))
+                (option::weighted(0.6, arb_listed(serial)), option::weighted(0.6, arb_incarnation(serial)));
+            pair.prop_map(|(listed, one)| (listed.map(|listed| with_peer_url(listed, one.as_ref())), one))
         })
         .collect();
     let record = (prop::bool::weighted(0.9), 0..20u64);
@@ -142,7 +142,7 @@ fn a_world() -> impl Strategy<Value = World> {
         compared(Outcome::Unclear(String::new())),
         compared(Outcome::Differ(Vec::new())),
     ]);
-    let all = (seats, shape, prop::bool::weighted(0.05), secrecy(), divergence);
+    let all = (seats, shape, prop::bool::weighted(0.05), arb_tls_state(), divergence);
     all.prop_map(|(seats, shape, paused, secrecy, divergence)| {
         let (size, (formed, serial), known) = shape;
         let (peer, client, rotate) = secrecy;
@@ -175,7 +175,7 @@ fn healthy(world: &World, listed: &Listed) -> bool {
     let sits = |one: &&Incarnation| one.name == name(listed.id.0);
     world.incarnations.iter().find(sits).is_some_and(|one| {
         let ready = |report: &Report| report.ready && report.cluster_id == ClusterId(0xc1);
-        one.running() && one.report.as_ref().is_some_and(ready) && one.data_fault().is_none()
+        one.running() && one.report.as_ref().is_some_and(ready) && one.data_loss_evidence().is_none()
     })
 }
 
@@ -183,7 +183,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 4000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_world_gets_a_safe_answer(world in a_world()) {
+    fn any_world_gets_a_safe_answer(world in arb_world()) {
         let decision = decide(&world, second(NOW));
         let words = describe(&world, &decision, Some(1), None, second(NOW));
         prop_assert_eq!(words.conditions.len(), 8);
@@ -230,11 +230,11 @@ proptest! {
             let one = world.incarnations.iter().find(|one| one.name.0 == step.member());
             if let (Some(gone), Step::Remove { .. }) = (gone, step) {
                 let agreed = !matches!(world.divergence.as_ref().map(|last| &last.outcome), None | Some(Outcome::Differ(_)));
-                let pressing = one.is_none_or(|one| one.replace_requested || one.data_fault().is_some());
+                let pressing = one.is_none_or(|one| one.replace_requested || one.data_loss_evidence().is_some());
                 prop_assert!(agreed || pressing, "{gone:?} is removed although it may hold the correct data");
             }
             match step {
-                Step::Start { .. } => prop_assert!(one.is_some_and(|one| one.data_fault().is_none() && one.admission.is_some())),
+                Step::Start { .. } => prop_assert!(one.is_some_and(|one| one.data_loss_evidence().is_none() && one.admission.is_some())),
                 Step::Discard { .. } => prop_assert!(
                     !formed || (!known.is_empty() || matches!(world.membership, Membership::Known(_)))
                         && one.is_some_and(|one| listed_of(&world, one).is_none())

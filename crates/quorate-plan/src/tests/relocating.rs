@@ -3,15 +3,17 @@
 use super::builder::*;
 use crate::{Decision, Draining, EtcdOptions, Incarnation, OperationKind, Process, Step, World};
 
-const WHY: &str = "its volume has 1Gi, 2Gi is wanted";
+const REASON: &str = "its volume has 1Gi, 2Gi is wanted";
 
 /// Returns a cluster in which the members in `serials` have the wrong volumes and are due for replacement.
 fn misplaced(count: u64, size: i64, serials: &[u64]) -> World {
     let world = cluster(count, size).with(|world| world.desired.replaces_misplaced = true);
-    serials.iter().fold(world, |world, serial| world.change(*serial, |one| one.misplaced = Some(WHY.into())))
+    serials
+        .iter()
+        .fold(world, |world, serial| world.change(*serial, |one| one.misplaced = Some(REASON.into())))
 }
 
-fn kept(world: World) -> World {
+fn without_replacement(world: World) -> World {
     world.with(|world| world.desired.replaces_misplaced = false)
 }
 
@@ -49,7 +51,7 @@ fn followers_first_the_leader_last_and_one_at_a_time() {
     let decision = all().decide();
     let operation = decision.operation().unwrap();
     assert_eq!((operation.kind, operation.member.clone()), (OperationKind::Replace, Some(name(2))));
-    let words = format!("replacing {} because {WHY} (0 of 3 members have the desired storage)", name(2));
+    let words = format!("replacing {} because {REASON} (0 of 3 members have the desired storage)", name(2));
     assert!(decision.reason().contains(&words), "{}", decision.reason());
 }
 
@@ -62,8 +64,8 @@ fn repairs_and_other_changes_come_first() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
     let edited = all().with(|world| world.desired.options.snapshot_count = Some(5));
     check([
-        ("the spec leaves them there", kept(all()), "settled"),
-        ("and those that were told already may be used", kept(all()).drained(2), "Undrain 2"),
+        ("the spec leaves them there", without_replacement(all()), "settled"),
+        ("and those that were told already may be used", without_replacement(all()).drained(2), "Undrain 2"),
         ("a member that is down is started", all().dead(3), "Start 3"),
         ("one that is not ready is waited for", all().change(3, unready), "wait"),
         ("one that ended once is started", all().exited(3, 1, 0, "killed"), "Start 3"),
@@ -71,7 +73,11 @@ fn repairs_and_other_changes_come_first() {
         ("nor while the data differ", all().exited(3, 5, 0, "no space").with(differ), "wait"),
         ("nobody does while the data differ", all().with(differ), "wait"),
         ("nor before they were compared", all().drained(2).with(|w| w.divergence = None), "wait"),
-        ("the others keep theirs", kept(all()).exited(3, 5, 0, "no space left on device"), "wait"),
+        (
+            "the others keep theirs",
+            without_replacement(all()).exited(3, 5, 0, "no space left on device"),
+            "wait",
+        ),
         ("not without a quorum", all().exited(3, 5, 0, "no space").change(2, unready), "wait"),
         ("lost data", all().emptied(3), "Drain 3"),
         ("a missing voter", misplaced(2, 3, &[1, 2]), "Reserve 3"),
@@ -108,7 +114,7 @@ fn a_member_that_a_bad_spec_reached_keeps_its_data() {
 fn shrinking_takes_those_that_would_be_replaced_anyway() {
     check([
         ("not the youngest", misplaced(5, 3, &[2]), "Drain 2, Drain 5"),
-        ("which go nowhere otherwise", kept(misplaced(5, 3, &[2])), "Drain 5, Drain 4"),
+        ("which go nowhere otherwise", without_replacement(misplaced(5, 3, &[2])), "Drain 5, Drain 4"),
     ]);
 }
 
@@ -116,8 +122,8 @@ fn shrinking_takes_those_that_would_be_replaced_anyway() {
 fn a_reservation_with_outdated_storage_is_discarded() {
     let reserved = |wrong: bool| {
         misplaced(2, 3, &[]).with(|world| {
-            let misplaced = wrong.then(|| WHY.to_owned());
-            world.incarnations.push(Incarnation { created: ago(1), misplaced, ..place(3) });
+            let misplaced = wrong.then(|| REASON.to_owned());
+            world.incarnations.push(Incarnation { created: ago(1), misplaced, ..reserved_member(3) });
             world.record.serial = 3;
         })
     };
@@ -132,11 +138,11 @@ fn the_status_says_what_is_left_and_what_to_do() {
         message.starts_with("1 of 3 members have the desired storage; still to be replaced: "),
         "{message}"
     );
-    assert!(message.contains(&format!("{}: {WHY}", name(2))), "{message}");
-    let left = kept(misplaced(3, 3, &[2, 3]));
+    assert!(message.contains(&format!("{}: {REASON}", name(2))), "{message}");
+    let left = without_replacement(misplaced(3, 3, &[2, 3]));
     let (reason, message) = applied(&left);
     assert_eq!(reason, "NotApplied");
-    for words in [WHY, &name(3).0, "set spec.storage.resizePolicy to Replace"] {
+    for words in [REASON, &name(3).0, "set spec.storage.resizePolicy to Replace"] {
         assert!(message.contains(words), "{words}: {message}");
     }
     let status = left.status();

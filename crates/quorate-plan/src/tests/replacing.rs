@@ -14,11 +14,11 @@ fn next(serves: bool) -> Option<Incarnation> {
         data: Data { started: serves, present: serves },
         report: serves.then(|| Report { cluster_id: ClusterId(9), ..report(4, Some(4)) }),
         supervised: true,
-        ..place(4)
+        ..reserved_member(4)
     })
 }
 
-pub fn asked(world: World, member: Option<Incarnation>) -> World {
+pub fn with_data_request(world: World, member: Option<Incarnation>) -> World {
     world.with(|world| {
         world.on_kubernetes("demo-peers.ns.svc");
         world.desired.restores = true;
@@ -26,7 +26,7 @@ pub fn asked(world: World, member: Option<Incarnation>) -> World {
     })
 }
 
-fn gone(world: &mut World) {
+fn remove_all_members(world: &mut World) {
     world.incarnations.clear();
 }
 
@@ -56,7 +56,7 @@ fn a_recovery_is_refused_while_a_quorum_has_its_data() {
         ("no data is left", majority_lost().change(3, wiped), "no member has data"),
     ] {
         for member in [None, next(false), next(true)] {
-            let world = asked(world.clone(), member).with(volume);
+            let world = with_data_request(world.clone(), member).with(volume);
             let refusal = restore::refusal(&world).unwrap_or_else(|| panic!("{case}"));
             assert!(refusal.to_string().contains(expected), "{case}: {refusal}");
             let decision = crate::decide(&world, ago(0));
@@ -64,14 +64,14 @@ fn a_recovery_is_refused_while_a_quorum_has_its_data() {
             assert!(!decision.steps().iter().any(replaces), "{case}: {decision:?}");
         }
     }
-    assert_eq!(restore::refusal(&asked(majority_lost(), None).with(volume)), None);
-    assert_eq!(restore::refusal(&asked(cluster(3, 3), None)), None, "a restore needs no outage");
+    assert_eq!(restore::refusal(&with_data_request(majority_lost(), None).with(volume)), None);
+    assert_eq!(restore::refusal(&with_data_request(cluster(3, 3), None)), None, "a restore needs no outage");
 }
 
 #[test]
 fn a_restore_runs_while_the_cluster_is_asleep() {
     let asleep = |member| {
-        asked(cluster(3, 3).no_quorum().dead(1).dead(2).dead(3), member)
+        with_data_request(cluster(3, 3).no_quorum().dead(1).dead(2).dead(3), member)
             .with(|world| world.desired.asleep = true)
     };
     check([
@@ -83,9 +83,10 @@ fn a_restore_runs_while_the_cluster_is_asleep() {
 
 #[test]
 fn the_status_names_the_way_back_once_the_previous_members_are_gone() {
-    let failing = asked(cluster(3, 3), next(false)).no_quorum().with(gone).with(|world| {
-        world.orphaned_volumes = vec![MemberName("demo-old".into())];
-    });
+    let failing =
+        with_data_request(cluster(3, 3), next(false)).no_quorum().with(remove_all_members).with(|world| {
+            world.orphaned_volumes = vec![MemberName("demo-old".into())];
+        });
     let canceled = |serves| {
         failing.clone().with(|world| {
             world.successor = None;
@@ -102,23 +103,35 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
     let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
     let emptied = next(true).map(|one| Incarnation { data: Data { started: true, present: false }, ..one });
     check([
-        ("it is made first", asked(cluster(3, 3), None), "Reserve 4"),
-        ("the others serve meanwhile", asked(cluster(3, 3), next(false)), "wait"),
-        ("and are looked after", asked(cluster(3, 3).dead(2), next(false)), "Start 2"),
-        ("they go once it serves", asked(cluster(3, 3), next(true)), "Discard 1, Discard 2, Discard 3"),
-        ("the last of them", asked(cluster(1, 3), next(true)), "Discard 1"),
-        ("it is the cluster then", asked(cluster(3, 3), next(true)).no_quorum().with(gone), "RecordFormed"),
-        ("it is made otherwise", asked(cluster(3, 3), misplaced), "Discard 4"),
-        ("it lost the data", asked(cluster(3, 3), emptied), "Discard 4"),
-        ("without a quorum, too", asked(cluster(3, 3).no_quorum(), None), "Reserve 4"),
+        ("it is made first", with_data_request(cluster(3, 3), None), "Reserve 4"),
+        ("the others serve meanwhile", with_data_request(cluster(3, 3), next(false)), "wait"),
+        ("and are looked after", with_data_request(cluster(3, 3).dead(2), next(false)), "Start 2"),
+        (
+            "they go once it serves",
+            with_data_request(cluster(3, 3), next(true)),
+            "Discard 1, Discard 2, Discard 3",
+        ),
+        ("the last of them", with_data_request(cluster(1, 3), next(true)), "Discard 1"),
+        (
+            "it is the cluster then",
+            with_data_request(cluster(3, 3), next(true)).no_quorum().with(remove_all_members),
+            "RecordFormed",
+        ),
+        ("it is made otherwise", with_data_request(cluster(3, 3), misplaced), "Discard 4"),
+        ("it lost the data", with_data_request(cluster(3, 3), emptied), "Discard 4"),
+        ("without a quorum, too", with_data_request(cluster(3, 3).no_quorum(), None), "Reserve 4"),
         (
             "one of them has the data",
-            asked(majority_lost(), next(false)).with(volume),
+            with_data_request(majority_lost(), next(false)).with(volume),
             "Discard 3, Discard 1, Discard 2",
         ),
-        ("their volumes are free", asked(cluster(3, 3), next(false)).no_quorum().with(gone), "wait"),
+        (
+            "their volumes are free",
+            with_data_request(cluster(3, 3), next(false)).no_quorum().with(remove_all_members),
+            "wait",
+        ),
     ]);
-    asked(cluster(3, 3), next(false)).waits_for("to load the restored data");
+    with_data_request(cluster(3, 3), next(false)).waits_for("to load the restored data");
 }
 
 #[test]
@@ -140,7 +153,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
                 blocker: blocker.clone(),
                 ..member
             });
-            let reason = asked(world, member).status().operation.unwrap().reason;
+            let reason = with_data_request(world, member).status().operation.unwrap().reason;
             assert!(reason.ends_with(&expected), "{reason}");
         }
     }

@@ -252,13 +252,13 @@ fn versions(from: &str, to: &str) -> World {
         world.desired.version = version(to);
         for one in &mut world.incarnations {
             one.version = version(from);
-            one.report = one.report.take().map(|report| told(report, minor));
+            one.report = one.report.take().map(|report| with_cluster_version(report, minor));
         }
     })
 }
 
 /// Returns the report of a member whose cluster version is `cluster`.
-fn told(report: Report, cluster: Minor) -> Report {
+fn with_cluster_version(report: Report, cluster: Minor) -> Report {
     let storage = (cluster != V3_5).then_some(cluster);
     Report { cluster_version: Some(cluster), storage, raft_snapshots: Some(1), ..report }
 }
@@ -267,7 +267,7 @@ fn reports(world: World, change: impl Fn(&mut Report)) -> World {
     world.with(|world| world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()).for_each(change))
 }
 
-fn kept(to: Minor, seconds: i64) -> impl FnOnce(&mut World) {
+fn with_saved_snapshot(to: Minor, seconds: i64) -> impl FnOnce(&mut World) {
     move |world| world.snapshots = vec![Snapshot { to, state: SnapshotState::Taken { at: ago(seconds) } }]
 }
 
@@ -276,7 +276,7 @@ fn state(to: Minor, state: SnapshotState) -> impl FnOnce(&mut World) {
 }
 
 /// Adds a snapshot in the state `newer`, and a month-old snapshot on another member.
-fn also(newer: SnapshotState) -> impl FnOnce(&mut World) {
+fn with_snapshots(newer: SnapshotState) -> impl FnOnce(&mut World) {
     move |world| {
         let old = SnapshotState::Taken { at: ago(30 * 24 * 3600) };
         world.snapshots = [old, newer].map(|state| Snapshot { to: V3_6, state }).into();
@@ -292,21 +292,25 @@ fn a_snapshot_comes_before_a_minor_version() {
         ("it takes its time", up().with(state(V3_6, SnapshotState::Running)), "wait"),
         ("it failed", up().with(state(V3_6, failed(5))), "wait"),
         ("it is tried again", up().with(state(V3_6, failed(60))), "Snapshot 2"),
-        ("one of last month", up().with(kept(V3_6, 30 * 24 * 3600)), "Snapshot 2"),
-        ("one of last month beside one that is being taken", up().with(also(SnapshotState::Running)), "wait"),
-        ("one of last month beside one that failed", up().with(also(failed(5))), "wait"),
+        ("one of last month", up().with(with_saved_snapshot(V3_6, 30 * 24 * 3600)), "Snapshot 2"),
+        (
+            "one of last month beside one that is being taken",
+            up().with(with_snapshots(SnapshotState::Running)),
+            "wait",
+        ),
+        ("one of last month beside one that failed", up().with(with_snapshots(failed(5))), "wait"),
         (
             "one of last month beside one that is kept",
-            up().with(also(SnapshotState::Taken { at: ago(9) })),
+            up().with(with_snapshots(SnapshotState::Taken { at: ago(9) })),
             "Drain 2",
         ),
         (
             "one from before a member was started: of an earlier change",
-            up().with(kept(V3_6, 900)),
+            up().with(with_saved_snapshot(V3_6, 900)),
             "Snapshot 2",
         ),
-        ("one for another version", up().with(kept(V3_7, 9)), "Snapshot 2"),
-        ("kept", up().with(kept(V3_6, 9)), "Drain 2"),
+        ("one for another version", up().with(with_saved_snapshot(V3_7, 9)), "Snapshot 2"),
+        ("kept", up().with(with_saved_snapshot(V3_6, 9)), "Drain 2"),
         ("not for a patch release", versions("3.6.16", "3.6.17"), "Drain 2"),
         ("not for the second member", up().change(2, |one| one.version = version("3.6.16")), "Drain 3"),
         ("one is down: it stays as it is", up().dead(3), "Start 3"),
@@ -351,10 +355,11 @@ fn a_snapshot_that_lacks_room_waits_for_volumes_that_are_replaced() {
 
 #[test]
 fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
-    let up = || versions("3.6.16", "3.7.3").with(kept(V3_7, 9));
+    let up = || versions("3.6.16", "3.7.3").with(with_saved_snapshot(V3_7, 9));
     let none = |world: World| reports(world, |report| report.raft_snapshots = Some(0));
     let enabled = |world: World| reports(world, |report| report.downgrade = Some(V3_5));
-    let lowered = |world: World| reports(enabled(world), |report| *report = told(report.clone(), V3_5));
+    let lowered =
+        |world: World| reports(enabled(world), |report| *report = with_cluster_version(report.clone(), V3_5));
     check([
         ("not told yet", reports(up(), |report| report.raft_snapshots = None), "wait"),
         ("none", none(up()), "EnableDowngrade"),
@@ -373,7 +378,7 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
         ("one was restarted since: anew", none(lowered(up())), "CancelDowngrade"),
         (
             "taken back, not followed yet",
-            reports(up(), |report| *report = told(report.clone(), V3_5)),
+            reports(up(), |report| *report = with_cluster_version(report.clone(), V3_5)),
             "wait",
         ),
         ("all have one, and all is as before", up(), "Drain 2"),
@@ -398,11 +403,11 @@ fn a_failing_member_is_fixed_without_changing_its_minor_version() {
 
 #[test]
 fn down_by_etcds_own_downgrade() {
-    let down = || versions("3.6.16", "3.5.35").with(kept(V3_5, 9));
+    let down = || versions("3.6.16", "3.5.35").with(with_saved_snapshot(V3_5, 9));
     let enabled = |world: World| reports(world, |report| report.downgrade = Some(V3_5));
     let lowered = |world: World| {
         reports(enabled(world), |report| {
-            *report = Report { downgrade: Some(V3_5), ..told(report.clone(), V3_5) }
+            *report = Report { downgrade: Some(V3_5), ..with_cluster_version(report.clone(), V3_5) }
         })
     };
     check([
@@ -454,7 +459,7 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
         ("3.7.3", "3.5.35", "go through 3.6 first"),
     ] {
         let world = versions(from, to);
-        assert_eq!(world.answer(), "settled", "{from} → {to}");
+        assert_eq!(world.decision_summary(), "settled", "{from} → {to}");
         let applied = world.condition("SpecApplied");
         assert!(applied.status == "False" && applied.message.contains(words), "{}", applied.message);
         let other = world.with(|world| world.desired.options = options(2)).drained(2);
@@ -464,5 +469,5 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
     }
     // One member on the intermediate version does not make the change valid.
     let mixed = versions("3.5.35", "3.7.3").change(2, |one| one.version = version("3.6.16"));
-    assert_eq!(mixed.answer(), "settled");
+    assert_eq!(mixed.decision_summary(), "settled");
 }

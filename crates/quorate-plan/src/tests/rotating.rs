@@ -16,12 +16,12 @@ fn peers() -> World {
     })
 }
 
-fn asked(world: &mut World) {
+fn request_rotation(world: &mut World) {
     world.desired.rotate = Some(ago(10));
 }
 
 /// Adds a second CA that was created `seconds` ago.
-fn second_made(seconds: i64) -> World {
+fn with_second_ca(seconds: i64) -> World {
     peers().with(|world| world.certificates.peer.authorities.push(authority("9f3c", seconds)))
 }
 
@@ -35,7 +35,7 @@ fn all_trust(world: World) -> World {
 
 /// Makes the second CA the issuer of all certificates, which were issued `seconds` ago.
 fn used(seconds: i64) -> World {
-    all_trust(second_made(100)).with(|world| {
+    all_trust(with_second_ca(100)).with(|world| {
         world.certificates.peer.issuer = Some(id("9f3c"));
         world.certificates.peer.leaves = (1..=3).map(|n| leaf(&name(n).0, "9f3c", seconds)).collect();
     })
@@ -50,7 +50,7 @@ fn step_by_step() {
     let moment = std::time::Duration::from_millis(900);
     check([
         ("nothing is asked for", peers(), "settled"),
-        ("asked for", peers().with(asked), "AddAuthority"),
+        ("asked for", peers().with(request_rotation), "AddAuthority"),
         ("in the future", peers().with(|w| w.desired.rotate = Some(ago(-60))), "settled"),
         (
             "one was made in the same second",
@@ -83,14 +83,14 @@ fn step_by_step() {
             peers().with(|w| w.certificates.peer.authorities[0].until = second(NOW + 501)),
             "settled",
         ),
-        ("members come to trust both", second_made(1), "Drain 2"),
-        ("the next", second_made(1).change(2, trusting), "Drain 3"),
-        ("asked for once more meanwhile", second_made(20).with(asked), "Drain 2"),
-        ("all trust both, clients fetch it", all_trust(second_made(4)), "wait"),
-        ("it signs", all_trust(second_made(5)), "UseAuthority"),
+        ("members come to trust both", with_second_ca(1), "Drain 2"),
+        ("the next", with_second_ca(1).change(2, trusting), "Drain 3"),
+        ("asked for once more meanwhile", with_second_ca(20).with(request_rotation), "Drain 2"),
+        ("all trust both, clients fetch it", all_trust(with_second_ca(4)), "wait"),
+        ("it signs", all_trust(with_second_ca(5)), "UseAuthority"),
         (
             "one has not been made anew by its platform",
-            all_trust(second_made(5)).change(3, outdated),
+            all_trust(with_second_ca(5)).change(3, outdated),
             "Drain 3",
         ),
         (
@@ -109,11 +109,15 @@ fn step_by_step() {
             }),
             "settled",
         ),
-        ("not while paused", all_trust(second_made(5)).with(|w| w.desired.paused = true), "wait"),
-        ("others look after it", peers().with(asked).with(|w| w.desired.tls.peer = Source::Given), "settled"),
+        ("not while paused", all_trust(with_second_ca(5)).with(|w| w.desired.paused = true), "wait"),
+        (
+            "others look after it",
+            peers().with(request_rotation).with(|w| w.desired.tls.peer = Source::Given),
+            "settled",
+        ),
     ]);
-    assert_eq!(second_made(1).drained(2).recipe().transport.peer.trust, [id("1a2b"), id("9f3c")].into());
-    assert_eq!(dropped().drained(2).recipe().transport.peer.trust, [id("9f3c")].into());
+    assert_eq!(with_second_ca(1).drained(2).template().transport.peer.trust, [id("1a2b"), id("9f3c")].into());
+    assert_eq!(dropped().drained(2).template().transport.peer.trust, [id("9f3c")].into());
 }
 
 #[test]
@@ -138,7 +142,7 @@ fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
 #[test]
 fn the_status_says_which_step_it_is_and_how_far() {
     for (world, step, words) in [
-        (second_made(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer CA 9f3c"),
+        (with_second_ca(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer CA 9f3c"),
         (
             used(9).with(|w| w.certificates.peer.leaves[1].issuer = id("1a2b")),
             "Reissue",
@@ -202,7 +206,7 @@ fn initial_members_are_created_with_tls() {
     let placed = |listen| {
         ready().with(|world| {
             world.record.serial = 3;
-            world.incarnations = (1..=3).map(place).collect();
+            world.incarnations = (1..=3).map(reserved_member).collect();
             world.incarnations.iter_mut().for_each(|one| listens(one, listen, &["1a2b"]));
         })
     };
@@ -254,7 +258,7 @@ fn an_adopted_cluster_listens_on_both_peer_schemes() {
     };
     left(false).waits_for("volumes of a previous cluster");
     let unmade = left(true).with(|world| world.certificates = Default::default());
-    assert_eq!(unmade.answer(), "AddAuthority, AddAuthority");
+    assert_eq!(unmade.decision_summary(), "AddAuthority, AddAuthority");
     let decision = left(true).decide();
     let Step::Adopt { transport, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
     assert_eq!((transport.peer.listen, transport.client.listen), (Both, Tls));
@@ -266,19 +270,19 @@ fn an_adopted_cluster_listens_on_both_peer_schemes() {
             listens(one, Both, &["1a2b"]);
         }
     });
-    assert_eq!(back.answer(), "RecordFormed");
+    assert_eq!(back.decision_summary(), "RecordFormed");
 }
 
 #[test]
 fn both_sides_are_rotated_without_a_stop() {
-    let mut world = cluster(3, 3).secured().with(asked);
+    let mut world = cluster(3, 3).secured().with(request_rotation);
     world.policy.settle = std::time::Duration::ZERO;
     world.policy.drain = std::time::Duration::ZERO;
     world.policy.spread = std::time::Duration::ZERO;
     for _ in 0..200 {
         let decision = world.decide();
         match &decision {
-            Decision::Act { .. } => world.carry_out(&decision),
+            Decision::Act { .. } => world.apply_decision(&decision),
             Decision::Settled => break,
             Decision::Wait { .. } => panic!("{decision:?}"),
         }

@@ -11,19 +11,23 @@ use crate::{
 };
 
 /// Returns three plaintext members with a spec that enables TLS.
-fn wanted() -> World {
+fn tls_requested() -> World {
     cluster(3, 3).managed()
 }
 
 #[test]
 fn plain_text_to_tls_in_three_rounds() {
-    let both = || wanted().all(Both);
+    let both = || tls_requested().all(Both);
     check([
-        ("no authority is there", wanted().with(|w| w.certificates = Default::default()), "AddAuthority"),
-        ("the first member listens in both ways", wanted(), "Drain 2"),
-        ("told", wanted().drained(2), "Renew 2"),
-        ("the second", wanted().one(2, Both), "Drain 3"),
-        ("the leader", wanted().one(2, Both).one(3, Both), "Drain 1"),
+        (
+            "no authority is there",
+            tls_requested().with(|w| w.certificates = Default::default()),
+            "AddAuthority",
+        ),
+        ("the first member listens in both ways", tls_requested(), "Drain 2"),
+        ("told", tls_requested().drained(2), "Renew 2"),
+        ("the second", tls_requested().one(2, Both), "Drain 3"),
+        ("the leader", tls_requested().one(2, Both).one(3, Both), "Drain 1"),
         ("all listen in both ways", both(), "UpdatePeerUrl 1"),
         ("the list was read back", both().https([1]), "UpdatePeerUrl 2"),
         ("one is not healthy", both().https([1]).change(3, |one| one.report = None), "wait"),
@@ -35,19 +39,19 @@ fn plain_text_to_tls_in_three_rounds() {
         ("the members differ", both().with(differ), "wait"),
     ]);
     let listen = |world: World| {
-        let transport = world.drained(2).recipe().transport;
+        let transport = world.drained(2).template().transport;
         (transport.peer.listen, transport.client.listen)
     };
-    assert_eq!(listen(wanted()), (Both, Both));
+    assert_eq!(listen(tls_requested()), (Both, Both));
     assert_eq!(listen(both().https(1..=3)), (Tls, Tls));
     assert_eq!(listen(both().https(1..=3).with(|w| w.desired.client_plaintext = true)), (Tls, Both));
 }
 
 #[test]
 fn reverting_the_spec_reverses_the_switch_from_any_stage() {
-    let both = || wanted().all(Both);
+    let both = || tls_requested().all(Both);
     check([
-        ("in the first round", wanted().one(2, Both).disabled(), "Drain 2"),
+        ("in the first round", tls_requested().one(2, Both).disabled(), "Drain 2"),
         ("between the rounds", both().https([1]).disabled(), "UpdatePeerUrl 1"),
         ("before any URL", both().disabled(), "Drain 2"),
         ("in the last round", both().https(1..=3).one(2, Tls).disabled(), "Drain 2"),
@@ -56,7 +60,7 @@ fn reverting_the_spec_reverses_the_switch_from_any_stage() {
         ("done", cluster(3, 3).managed().disabled(), "settled"),
         ("from the end", cluster(3, 3).secured().disabled(), "Drain 2"),
     ]);
-    let back = cluster(3, 3).secured().disabled().drained(2).recipe().transport;
+    let back = cluster(3, 3).secured().disabled().drained(2).template().transport;
     assert_eq!((back.peer.listen, back.client.listen), (Both, Both));
     assert_eq!(back.peer.trust, [id("1a2b")].into(), "it goes on to trust whom the others trust");
 }
@@ -71,10 +75,10 @@ fn the_client_side_alone_needs_no_url_of_peers() {
             one.transport.client = crate::transport::Channel { listen, trust };
         })
     };
-    let all = |listen| (1..=3).fold(only(wanted()), |world, n| client(world, n, listen));
+    let all = |listen| (1..=3).fold(only(tls_requested()), |world, n| client(world, n, listen));
     check([
-        ("first round", only(wanted()), "Drain 2"),
-        ("the second of it", client(only(wanted()), 2, Both), "Drain 3"),
+        ("first round", only(tls_requested()), "Drain 2"),
+        ("the second of it", client(only(tls_requested()), 2, Both), "Drain 3"),
         ("last round", all(Both), "Drain 2"),
         ("the second of it", client(all(Both), 2, Tls), "Drain 3"),
         ("done", all(Tls), "settled"),
@@ -85,7 +89,7 @@ fn the_client_side_alone_needs_no_url_of_peers() {
 
 /// Asserts that every member listens on each scheme in the member list, and that clients can reach all
 /// members on one scheme.
-fn holds(world: &World) {
+fn assert_reachable(world: &World) {
     let Membership::Known(list) = &world.membership else { panic!("{world:?}") };
     for url in list.iter().flat_map(|one| &one.peer_urls) {
         for one in &world.incarnations {
@@ -120,7 +124,7 @@ fn walk(mut world: World, edits: &[usize]) -> usize {
         }
         let decision = world.decide();
         match &decision {
-            Decision::Act { .. } => world.carry_out(&decision),
+            Decision::Act { .. } => world.apply_decision(&decision),
             Decision::Settled if edit.is_none() => {
                 let listen = if world.desired.tls.peer == Source::None { Plain } else { Tls };
                 for one in &world.incarnations {
@@ -133,20 +137,20 @@ fn walk(mut world: World, edits: &[usize]) -> usize {
             Decision::Settled => {}
             Decision::Wait { .. } => panic!("{decision:?}"),
         }
-        holds(&world);
+        assert_reachable(&world);
     }
     panic!("{edits:?} never ends: {world:?}");
 }
 
 #[test]
 fn the_cluster_converges_whenever_the_spec_changes() {
-    let there = walk(wanted(), &[]);
+    let there = walk(tls_requested(), &[]);
     let back = walk(cluster(3, 3).secured(), &[0]);
     assert_eq!(there, back, "the way back is as long");
     for first in 0..=there {
-        walk(wanted(), &[first]);
+        walk(tls_requested(), &[first]);
         for second in 0..=back {
-            walk(wanted(), &[first, second]);
+            walk(tls_requested(), &[first, second]);
             walk(cluster(3, 3).secured(), &[first, second]);
         }
     }
@@ -157,24 +161,29 @@ fn a_member_that_joins_in_the_middle_talks_to_all() {
     let five = |world: World| world.with(|w| w.desired.size = crate::ClusterSize::new(5).unwrap());
     let table = [
         ("plain text", five(cluster(3, 3)), Plain, Scheme::Http),
-        ("nobody was changed yet", five(wanted()), Both, Scheme::Http),
-        ("first round", five(wanted().one(2, Both)), Both, Scheme::Http),
-        ("all listen in both ways", five(wanted().all(Both)), Both, Scheme::Https),
-        ("last round", five(wanted().all(Both).https(1..=3).one(2, Tls)), Both, Scheme::Https),
+        ("nobody was changed yet", five(tls_requested()), Both, Scheme::Http),
+        ("first round", five(tls_requested().one(2, Both)), Both, Scheme::Http),
+        ("all listen in both ways", five(tls_requested().all(Both)), Both, Scheme::Https),
+        ("last round", five(tls_requested().all(Both).https(1..=3).one(2, Tls)), Both, Scheme::Https),
         ("under TLS", five(cluster(3, 3).secured()), Tls, Scheme::Https),
         ("on the way back", five(cluster(3, 3).secured().disabled()), Both, Scheme::Https),
-        ("further back", five(wanted().all(Both).disabled()), Both, Scheme::Http),
-        ("with one in plain text", five(wanted().all(Both).disabled().one(2, Plain)), Both, Scheme::Http),
+        ("further back", five(tls_requested().all(Both).disabled()), Both, Scheme::Http),
+        (
+            "with one in plain text",
+            five(tls_requested().all(Both).disabled().one(2, Plain)),
+            Both,
+            Scheme::Http,
+        ),
     ];
     for (case, world, listen, scheme) in table {
-        let transport = world.recipe().transport;
+        let transport = world.template().transport;
         assert_eq!((transport.peer.listen, transport.client.listen), (listen, listen), "{case}");
         let trusts = transport.peer.trust == [id("1a2b")].into();
         assert_eq!(trusts, listen != Plain, "{case}: {:?}", transport.peer.trust);
         let placed = world.clone().with(|world| {
-            let mut one = place(4);
+            let mut one = reserved_member(4);
             one.created = ago(1);
-            dress(&mut one, &transport);
+            set_transport(&mut one, &transport);
             world.incarnations.push(one);
         });
         let decision = placed.decide();
@@ -184,7 +193,7 @@ fn a_member_that_joins_in_the_middle_talks_to_all() {
         assert_eq!(*told, peer_url(4, scheme), "{case}");
         let turned = placed.change(4, |one| listens(one, if listen == Tls { Plain } else { Tls }, &[]));
         assert_eq!(
-            turned.answer(),
+            turned.decision_summary(),
             "Discard 4",
             "{case}: it was made for another cluster than this is by now"
         );
@@ -193,9 +202,9 @@ fn a_member_that_joins_in_the_middle_talks_to_all() {
 
 #[test]
 fn a_learner_gets_the_peer_urls_of_the_member_list() {
-    let world = wanted().all(Both).https([2]).with(|world| {
+    let world = tls_requested().all(Both).https([2]).with(|world| {
         world.desired.size = crate::ClusterSize::new(5).unwrap();
-        world.incarnations.push(crate::Incarnation { created: ago(1), ..place(4) });
+        world.incarnations.push(crate::Incarnation { created: ago(1), ..reserved_member(4) });
         let listed = Listed { learner: true, name: String::new(), ..listed(4) };
         world.list().push(Listed { peer_urls: vec![peer_url(4, Scheme::Https)], ..listed });
     });
@@ -210,10 +219,10 @@ fn a_learner_gets_the_peer_urls_of_the_member_list() {
 #[test]
 fn the_status_says_what_is_left_between_two_rounds() {
     let applied = |world: World| world.condition("SpecApplied");
-    let rolling = applied(wanted().one(2, Both));
+    let rolling = applied(tls_requested().one(2, Both));
     assert!(rolling.message.contains("1 of 3 members updated"), "{}", rolling.message);
     assert!(rolling.message.contains("(peer TLS: plain → both)"), "{}", rolling.message);
-    let between = applied(wanted().all(Both).https([1]));
+    let between = applied(tls_requested().all(Both).https([1]));
     assert_eq!((&*between.status, &*between.reason), ("False", "RollingOut"));
     assert_eq!(between.message, "2 of 3 peer URLs in the member list still have to be switched to https");
     assert_eq!(applied(cluster(3, 3).secured()).status, "True");
@@ -240,8 +249,8 @@ fn missing_certificates_are_reported_and_restart_no_member() {
     let other = |world: &mut World| world.certificates.peer.leaves[0].issuer = id("9f3c");
     check([
         ("under TLS", missing(secured()), "settled"),
-        ("in the first round", missing(wanted().one(2, Both)).with(client_done), "settled"),
-        ("between the rounds", missing(wanted().all(Both)).with(client_done), "settled"),
+        ("in the first round", missing(tls_requested().one(2, Both)).with(client_done), "settled"),
+        ("between the rounds", missing(tls_requested().all(Both)).with(client_done), "settled"),
         ("given by others", given(secured()), "settled"),
         ("signed by somebody else", secured().with(other), "settled"),
         ("one joins all the same", missing(cluster(3, 5).secured()), "Reserve 4"),
@@ -260,7 +269,7 @@ fn missing_certificates_are_reported_and_restart_no_member() {
         assert_eq!((&*ready.status, &*ready.reason), ("False", reason), "{}", ready.message);
         assert!(ready.message.contains(words), "{}", ready.message);
         assert_eq!(world.condition("SpecApplied").reason, "CertificatesNotReady");
-        assert_eq!(world.answer(), "settled", "{reason}");
+        assert_eq!(world.decision_summary(), "settled", "{reason}");
     }
 }
 

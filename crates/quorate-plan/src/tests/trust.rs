@@ -32,11 +32,11 @@ pub fn listens(one: &mut Incarnation, listen: Listen, trust: &[&str]) {
     let trust =
         if listen == Listen::Plain { Default::default() } else { trust.iter().map(|one| id(one)).collect() };
     let channel = Channel { listen, trust };
-    dress(one, &Transport { peer: channel.clone(), client: channel });
+    set_transport(one, &Transport { peer: channel.clone(), client: channel });
 }
 
 /// Sets a member's transport and the matching peer URLs.
-pub fn dress(one: &mut Incarnation, transport: &Transport) {
+pub fn set_transport(one: &mut Incarnation, transport: &Transport) {
     let serial = (0..20).find(|n| name(*n) == one.name).unwrap();
     let of = |scheme| peer_url(serial, scheme);
     (one.peer_url, one.second_peer_url) = match transport.peer.listen {
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Returns the member template in the next step.
-    pub fn recipe(&self) -> MemberTemplate {
+    pub fn template(&self) -> MemberTemplate {
         match self.decide().steps() {
             [Step::Recreate { recipe, .. } | Step::Reserve { recipe, .. }, ..] => (**recipe).clone(),
             other => panic!("{other:?}"),
@@ -113,13 +113,13 @@ impl World {
     }
 
     /// Applies a decision instantly and without failures.
-    pub fn carry_out(&mut self, decision: &Decision) {
+    pub fn apply_decision(&mut self, decision: &Decision) {
         for step in decision.steps() {
             let one = self.incarnations.iter_mut().find(|one| one.name.0 == step.member());
             match (step, one) {
                 (Step::Drain { .. }, Some(one)) => one.draining = Some(Draining::seen(ago(10))),
                 (Step::Undrain { .. }, Some(one)) => one.draining = None,
-                (Step::Recreate { recipe, .. }, Some(one)) => dress(one, &recipe.transport),
+                (Step::Recreate { recipe, .. }, Some(one)) => set_transport(one, &recipe.transport),
                 (Step::MoveLeader { to, .. }, _) => {
                     for report in self.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
                         report.leader = Some(*to);

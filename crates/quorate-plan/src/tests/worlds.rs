@@ -58,7 +58,7 @@ pub fn report(serial: u64, leader: Option<u64>) -> Report {
 }
 
 /// Returns a member that is reserved but not admitted.
-pub fn place(serial: u64) -> Incarnation {
+pub fn reserved_member(serial: u64) -> Incarnation {
     let recipe = MemberTemplate {
         version: version(),
         options: EtcdOptions::default(),
@@ -85,7 +85,7 @@ pub fn member(serial: u64, leader: u64) -> Incarnation {
         process: Process::Running { since: ago(500) },
         data: Data { started: true, present: true },
         report: Some(report(serial, Some(leader))),
-        ..place(serial)
+        ..reserved_member(serial)
     }
 }
 

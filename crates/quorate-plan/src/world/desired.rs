@@ -70,7 +70,7 @@ pub struct Desired {
 
 impl Desired {
     /// Returns the template of a member that matches the spec and has this transport.
-    pub fn recipe(&self, transport: Transport) -> MemberTemplate {
+    pub fn template(&self, transport: Transport) -> MemberTemplate {
         MemberTemplate::new(self.version, self.options.clone(), transport, self.server_only)
     }
 

@@ -246,7 +246,7 @@ impl Incarnation {
     }
 
     /// Returns the member's template.
-    pub fn recipe(&self) -> MemberTemplate {
+    pub fn template(&self) -> MemberTemplate {
         MemberTemplate::new(self.version, self.options.clone(), self.transport.clone(), self.server_only)
     }
 
@@ -257,12 +257,12 @@ impl Incarnation {
 
     /// Returns the last log lines if the member is crash looping, which means at least two consecutive exits.
     /// A single exit is often harmless.
-    pub fn keeps_ending(&self) -> Option<&str> {
+    pub fn crash_loop_log(&self) -> Option<&str> {
         self.process.crash_loop_log()
     }
 
     /// Returns the evidence that the member's data is lost or corrupt, if there is any.
-    pub fn data_fault(&self) -> Option<String> {
+    pub fn data_loss_evidence(&self) -> Option<String> {
         let Data { started, present } = self.data;
         let settled = match self.process {
             // A process that is not responding yet may not have created its files yet.
@@ -277,7 +277,7 @@ impl Incarnation {
                 _ => "its data directory is empty although it was started before".into(),
             });
         }
-        evidence::of_corruption(self.keeps_ending()?)
+        evidence::of_corruption(self.crash_loop_log()?)
     }
 
     /// Returns whether the member was created on a previous cluster's volume.

@@ -5,7 +5,9 @@
 
 use quorate_plan::{
     Scheme, Side, Transport,
-    certificates::{Authority, BACKDATED, DesiredLeaf, LeafFacts, Source, StoredCertificate, leaf_due, made},
+    certificates::{
+        Authority, BACKDATED, DesiredLeaf, LeafFacts, Source, StoredCertificate, issued_at, leaf_due,
+    },
     transport::{AuthorityId, Listen},
 };
 
@@ -39,12 +41,12 @@ fn dials(etcd: &Etcd, from: &SimMember, to: &SimMember, holds: &impl Fn(&SimMemb
 
 /// Returns whether two processes can exchange messages, given their schemes, trusted CAs and certificate
 /// expiry.
-pub fn talk(etcd: &Etcd, one: &SimMember, other: &SimMember) -> bool {
-    talk_while(etcd, one, other, |place| place.ends.leaf.min(place.ends.authority) > etcd.now)
+pub fn can_connect(etcd: &Etcd, one: &SimMember, other: &SimMember) -> bool {
+    can_connect_if(etcd, one, other, |place| place.expiry.leaf.min(place.expiry.authority) > etcd.now)
 }
 
-/// Like [`talk`], with a custom check for whether a member's certificate is still valid.
-pub fn talk_while(
+/// Like [`can_connect`], with a custom check for whether a member's certificate is still valid.
+pub fn can_connect_if(
     etcd: &Etcd,
     one: &SimMember,
     other: &SimMember,
@@ -79,8 +81,8 @@ impl SimMember {
 impl Model {
     /// Reissues the certificates that are due. While faults are active, some are randomly delayed.
     pub fn renew_leaves(&mut self) {
-        for index in 0..self.places.len() {
-            let late = self.places[index].ends.leaf < self.now + 10_000;
+        for index in 0..self.members.len() {
+            let late = self.members[index].expiry.leaf < self.now + 10_000;
             if self.renews && (!self.faulty || late || self.rng.per_mille(600)) {
                 self.renew_leaf(index);
             }
@@ -100,19 +102,19 @@ impl Model {
     /// Reissues the certificates of one member, if they are due.
     pub fn renew_leaf(&mut self, index: usize) {
         for side in Side::ALL {
-            if self.places[index].transport.get(side).listen == Listen::Plain {
+            if self.members[index].transport.get(side).listen == Listen::Plain {
                 continue;
             }
-            let kept = self.places[index]
+            let kept = self.members[index]
                 .leaf
                 .get(side)
                 .clone()
                 .map_or(StoredCertificate::Missing, StoredCertificate::Leaf);
             if let Some(leaf) = self.due(side, &kept) {
-                *self.places[index].leaf.get_mut(side) = Some(leaf);
-                self.note_ends(index);
+                *self.members[index].leaf.get_mut(side) = Some(leaf);
+                self.record_expiry(index);
                 if kept != StoredCertificate::Missing {
-                    self.cover.hit("certificate made anew");
+                    self.coverage.hit("certificate made anew");
                 }
             }
         }
@@ -139,18 +141,18 @@ impl Model {
     pub fn lacks_certificates(&self, transport: &Transport, index: usize) -> bool {
         Side::ALL.into_iter().any(|side| {
             transport.get(side).listen != Listen::Plain
-                && (self.places[index].leaf.get(side).is_none()
+                && (self.members[index].leaf.get(side).is_none()
                     || self.certificates.get(side).problem.is_some())
         })
     }
 
     /// Returns the certificates as the planner observes them.
-    pub fn shown_certificates(&self) -> quorate_plan::Sides<quorate_plan::certificates::Certificates> {
+    pub fn observed_certificates(&self) -> quorate_plan::Sides<quorate_plan::certificates::Certificates> {
         let mut shown = self.certificates.clone();
         for side in Side::ALL {
             let of = |place: &SimMember| Some(place.leaf.get(side).as_ref()?.leaf(&place.name.0));
             let client = self.client_leaf.get(side).iter().map(|leaf| leaf.leaf("client"));
-            shown.get_mut(side).leaves = self.places.iter().filter_map(of).chain(client).collect();
+            shown.get_mut(side).leaves = self.members.iter().filter_map(of).chain(client).collect();
         }
         shown
     }
@@ -164,27 +166,27 @@ impl Model {
         if newest.is_some() && newest != certificates.issuer {
             return Ok(());
         }
-        let since = made(now.checked_sub(BACKDATED).unwrap());
+        let since = issued_at(now.checked_sub(BACKDATED).unwrap());
         certificates.authorities.push(Authority { id: id.clone(), since, until });
         certificates.issuer.get_or_insert(id);
-        self.cover.hit("authority made");
+        self.coverage.hit("authority made");
         self.lost("authority: answer lost")
     }
 
     pub fn use_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
         self.certificates.get_mut(side).issuer = Some(id.clone());
-        self.cover.hit("authority signs");
+        self.coverage.hit("authority signs");
         self.lost("authority: answer lost")
     }
 
     pub fn drop_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
         self.certificates.get_mut(side).authorities.retain(|one| one.id != *id);
-        self.cover.hit("authority dropped");
+        self.coverage.hit("authority dropped");
         self.lost("authority: answer lost")
     }
 
     /// Ends the certificate faults: no CA becomes due for rotation, and no certificate is missing.
-    pub fn calm_certificates(&mut self) {
+    pub fn clear_certificate_faults(&mut self) {
         let far = at(self.now).checked_add(self.policy.authority_life * 1000).unwrap();
         self.policy.authority_life *= 1000;
         self.desired.client_plaintext = false;
@@ -193,14 +195,14 @@ impl Model {
             certificates.problem = None;
             certificates.authorities.iter_mut().for_each(|one| one.until = far);
         }
-        for index in 0..self.places.len() {
-            self.note_ends(index);
+        for index in 0..self.members.len() {
+            self.record_expiry(index);
         }
     }
 
     pub fn lost(&mut self, what: &'static str) -> StepResult {
         if self.faulty && self.rng.per_mille(50) {
-            self.cover.hit(what);
+            self.coverage.hit(what);
             return Err("the response was lost");
         }
         Ok(())

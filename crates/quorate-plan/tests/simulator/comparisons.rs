@@ -15,17 +15,17 @@ use crate::model::{Model, at, id_of};
 #[derive(Default)]
 pub struct Comparisons {
     /// The member whose data differs.
-    odd: Option<u32>,
+    divergent: Option<u32>,
     /// The last result that the operator knows.
     pub known: Option<Divergence>,
     /// The comparison in progress, with the time at which it finishes.
     running: Option<(i64, Divergence)>,
     /// Whether the divergence was reported, and no later comparison could have cleared it.
-    told: bool,
+    reported: bool,
 }
 
 impl Comparisons {
-    pub fn end_operator(&mut self) {
+    pub fn stop_operator(&mut self) {
         self.known = None;
         self.running = None;
     }
@@ -34,16 +34,16 @@ impl Comparisons {
 impl Model {
     /// Makes a member's data diverge, or ends the existing divergence.
     pub fn differ(&mut self, index: usize) {
-        let uid = self.places[index].uid;
-        self.comparisons.odd = self.comparisons.odd.is_none().then_some(uid);
-        self.comparisons.told = false;
-        let name = self.places[index].name.clone();
+        let uid = self.members[index].uid;
+        self.comparisons.divergent = self.comparisons.divergent.is_none().then_some(uid);
+        self.comparisons.reported = false;
+        let name = self.members[index].name.clone();
         self.trace_event(|| format!("fault: the data of {name} diverges, or the divergence ends"));
     }
 
     /// Ends the divergence. The operator finds out with the next comparison.
     pub fn agree(&mut self) {
-        self.comparisons.odd = None;
+        self.comparisons.divergent = None;
     }
 
     /// Collects a finished comparison and starts the next when it is due, as the reconciler does alongside
@@ -55,9 +55,9 @@ impl Model {
             let differ = matches!(found.outcome, Outcome::Differ(_));
             let silent = matches!(found.outcome, Outcome::Unclear(_));
             let same = last.as_ref().is_some_and(|last| last.voters == found.voters);
-            self.comparisons.told = differ || self.comparisons.told && silent && same;
+            self.comparisons.reported = differ || self.comparisons.reported && silent && same;
             if differ {
-                self.cover.hit("divergence");
+                self.coverage.hit("divergence");
             }
             self.comparisons.known = Some(found.after(last.as_ref()));
         }
@@ -66,7 +66,9 @@ impl Model {
         }
         let Some(question) = due(world, at(now)) else { return };
         let all = question.members.len() == question.voters;
-        let odd = self.odd().is_some_and(|uid| question.members.iter().any(|(_, id)| *id == id_of(uid)));
+        let odd = self
+            .divergent_voter()
+            .is_some_and(|uid| question.members.iter().any(|(_, id)| *id == id_of(uid)));
         let outcome = match odd && question.members.len() > 1 {
             _ if self.faulty && self.rng.per_mille(150) => Outcome::Unclear("they compacted".into()),
             true => Outcome::Differ(Vec::new()),
@@ -78,14 +80,15 @@ impl Model {
     }
 
     /// Returns the voter whose data differs.
-    fn odd(&self) -> Option<u32> {
+    fn divergent_voter(&self) -> Option<u32> {
         let etcd = self.etcd.as_ref()?;
-        let holds = |uid: &u32| etcd.voter(*uid) && self.place(*uid).is_some_and(|place| !place.lost());
-        self.comparisons.odd.filter(holds)
+        let holds =
+            |uid: &u32| etcd.voter(*uid) && self.member_by_uid(*uid).is_some_and(|place| !place.lost());
+        self.comparisons.divergent.filter(holds)
     }
 
     /// Returns whether the operator is expected to know that the voters' data differs.
     pub fn known_to_differ(&self) -> bool {
-        self.comparisons.told && self.odd().is_some()
+        self.comparisons.reported && self.divergent_voter().is_some()
     }
 }

@@ -17,9 +17,9 @@ use crate::{
 pub type StepResult = Result<(), &'static str>;
 
 impl Model {
-    pub fn carry_out(&mut self, step: &Step) -> Result<StepResult, Violation> {
+    pub fn execute(&mut self, step: &Step) -> Result<StepResult, Violation> {
         if self.faulty && self.rng.per_mille(8) {
-            self.cover.hit("platform call failed");
+            self.coverage.hit("platform call failed");
             return Ok(Err("the call failed and had no effect"));
         }
         let now = self.now;
@@ -27,55 +27,55 @@ impl Model {
             Step::Reserve { name, serial, recipe, .. } => {
                 self.record.serial = *serial;
                 if self.faulty && self.rng.per_mille(20) {
-                    self.cover.hit("serial given out, place not made");
+                    self.coverage.hit("serial given out, place not made");
                     return Ok(Err("the operator exited after recording the serial"));
                 }
-                self.cover.hit("reserve");
+                self.coverage.hit("reserve");
                 self.reserve(name, recipe);
                 Ok(Ok(()))
             }
             Step::RecordFormed { cluster_id } => {
                 self.record.cluster_id = Some(*cluster_id);
                 self.formed = Some(*cluster_id);
-                self.cover.hit("bootstrap");
+                self.coverage.hit("bootstrap");
                 Ok(Ok(()))
             }
             Step::Discard { name } => {
-                self.cover.hit("discard");
+                self.coverage.hit("discard");
                 if self.record.cluster_id.is_none() {
-                    self.cover.hit("bootstrap started over");
+                    self.coverage.hit("bootstrap started over");
                 }
-                self.places.retain(|place| place.name != *name);
+                self.members.retain(|place| place.name != *name);
                 Ok(Ok(()))
             }
             Step::Adopt { name, .. } => panic!("cannot adopt {name}: the model has no leftover volumes"),
             Step::Admit { name, admission } => {
-                self.cover.hit("admit");
+                self.coverage.hit("admit");
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
-                self.places[index].admission = Some(admission.clone());
+                self.members[index].admission = Some(admission.clone());
                 if self.supervised {
-                    self.places[index].created = now;
+                    self.members[index].created = now;
                 }
                 let formed = self.etcd.as_ref().is_some_and(|etcd| etcd.token == admission.token);
                 if admission.state == ClusterState::New && !formed {
-                    self.etcd = Some(Etcd::of(admission, &self.places, now));
+                    self.etcd = Some(Etcd::of(admission, &self.members, now));
                 }
                 Ok(Ok(()))
             }
             Step::Start { name, .. } => Ok(self.start(name)),
             Step::Stop { name } => {
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
-                self.cover.hit("restart on request");
-                self.places[index].end(now, 0, "");
-                self.places[index].pod = self.make_pod(false);
+                self.coverage.hit("restart on request");
+                self.members[index].stop_process(now, 0, "");
+                self.members[index].pod = self.create_pod(false);
                 Ok(Ok(()))
             }
             Step::Recreate { name, recipe } => {
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
-                let (from, to) = (self.places[index].version, recipe.version);
-                let pod = self.make_pod(false);
-                let place = &mut self.places[index];
-                place.end(now, 0, "");
+                let (from, to) = (self.members[index].version, recipe.version);
+                let pod = self.create_pod(false);
+                let place = &mut self.members[index];
+                place.stop_process(now, 0, "");
                 place.pod = pod;
                 if self.supervised && !place.started {
                     place.process = State::NotStarted;
@@ -85,7 +85,7 @@ impl Model {
                 place.options = recipe.options.clone();
                 place.transport = recipe.transport.clone();
                 place.draining = place.draining.or(Some(now));
-                self.cover.hit(match (from.minor().cmp(&to.minor()), from != to, moves) {
+                self.coverage.hit(match (from.minor().cmp(&to.minor()), from != to, moves) {
                     (Ordering::Less, ..) => "roll: minor up",
                     (Ordering::Greater, ..) => "roll: minor down",
                     (_, true, _) => "roll: version",
@@ -108,11 +108,11 @@ impl Model {
                 panic!("{step:?}: the model has no maintenance, users or migrations")
             }
             Step::Drain { name } => {
-                self.cover.hit("drain");
+                self.coverage.hit("drain");
                 Ok(self.set_draining(name, Some(now)))
             }
             Step::Undrain { name } => {
-                self.cover.hit("undrain");
+                self.coverage.hit("undrain");
                 Ok(self.set_draining(name, None))
             }
             Step::AddAuthority { side } => Ok(self.add_authority(*side)),
@@ -123,7 +123,7 @@ impl Model {
                 self.change(change, "update of a peer URL", "update of a peer URL: answer lost")
             }
             Step::AddLearner { peer_url, .. } => {
-                let Some(place) = self.places.iter().find(|place| place.is_at(peer_url)) else {
+                let Some(place) = self.members.iter().find(|place| place.is_at(peer_url)) else {
                     return Ok(Err("no such place"));
                 };
                 let change = Change::Add { uid: place.uid, url: peer_url.clone() };
@@ -140,8 +140,8 @@ impl Model {
         self.next_uid += 1;
         self.names.insert(name.clone());
         let node = self.schedule();
-        let pod = self.make_pod(true);
-        self.places.push(SimMember {
+        let pod = self.create_pod(true);
+        self.members.push(SimMember {
             uid,
             name: name.clone(),
             created: self.now,
@@ -151,7 +151,7 @@ impl Model {
             transport: recipe.transport.clone(),
             started_with: Transport::default(),
             leaf: Sides::default(),
-            ends: Expiry::default(),
+            expiry: Expiry::default(),
             node,
             pod,
             admission: None,
@@ -167,7 +167,7 @@ impl Model {
             amnesia: false,
             joined: false,
             boot_at: 0,
-            ended: 0,
+            exits: 0,
             served: false,
             linked: 0,
             group: 0,
@@ -176,7 +176,7 @@ impl Model {
             commit: 0,
             form: VersionState::default(),
             healthy_at: 0,
-            said: None,
+            last_report: None,
         });
     }
 
@@ -186,10 +186,10 @@ impl Model {
 
     /// Starts a member's process, for either the operator or the platform.
     pub fn begin(&mut self, index: usize) -> StepResult {
-        if self.machines.is_off(&self.places[index]) {
+        if self.machines.is_off(&self.members[index]) {
             return Err("its machine is off");
         }
-        if self.unready(&self.places[index]).is_some() {
+        if self.unready(&self.members[index]).is_some() {
             return Err("its Pod is not ready");
         }
         if self.faulty && self.rng.per_mille(5) {
@@ -199,14 +199,14 @@ impl Model {
         let (now, guard) = (self.now, self.guard);
         let boot_at = now + self.rng.between(50, 500);
         self.renew_leaf(index);
-        let lacks = self.lacks_certificates(&self.places[index].transport, index);
-        let place = &mut self.places[index];
+        let lacks = self.lacks_certificates(&self.members[index].transport, index);
+        let place = &mut self.members[index];
         if place.admission.is_none() || place.running() {
             return Err("it may not start");
         }
         if lacks {
             place.process = State::Blocked { at: now };
-            self.cover.hit("start: refused, no certificate");
+            self.coverage.hit("start: refused, no certificate");
             return Err("its certificate is missing");
         }
         if place.blocked {
@@ -216,7 +216,7 @@ impl Model {
         if place.started && !place.has_data {
             if guard {
                 place.exit(now, "its data directory is empty, so it is not started");
-                self.cover.hit("start: refused, folder emptied");
+                self.coverage.hit("start: refused, folder emptied");
                 return Err("its data directory is empty");
             }
             place.amnesia = true;
@@ -226,14 +226,14 @@ impl Model {
         place.started_with = place.transport.clone();
         place.process = State::Running { since: now };
         place.boot_at = boot_at;
-        self.cover.hit("start");
+        self.coverage.hit("start");
         Ok(())
     }
 
     fn set_draining(&mut self, name: &MemberName, since: Option<i64>) -> StepResult {
         let Some(index) = self.index(name) else { return Err("no such member") };
         let now = self.now;
-        let place = &mut self.places[index];
+        let place = &mut self.members[index];
         place.draining = since;
         if since.is_none() {
             place.returned = Some(now);
@@ -265,7 +265,7 @@ impl Model {
         lost: &'static str,
     ) -> StepResult {
         // A leader that has just lost its quorum still accepts requests.
-        let known = etcd.leader.and_then(|leader| self.place(leader)).filter(|leader| leader.joined);
+        let known = etcd.leader.and_then(|leader| self.member_by_uid(leader)).filter(|leader| leader.joined);
         let Some(leader) = known else { return Err("request timed out") };
         let uid = leader.uid;
         if let Change::Remove(id) = &change
@@ -273,9 +273,9 @@ impl Model {
         {
             return Ok(());
         }
-        if let Some(refusal) = etcd.refuses(&change, leader, &self.places, self.now) {
+        if let Some(refusal) = etcd.refuses(&change, leader, &self.members, self.now) {
             if refusal == "unhealthy cluster" && matches!(change, Change::Add { .. }) {
-                self.cover.hit("add: refused, unhealthy cluster");
+                self.coverage.hit("add: refused, unhealthy cluster");
             }
             return Err(refusal);
         }
@@ -283,7 +283,7 @@ impl Model {
             return Err("request timed out");
         }
         let index = {
-            let Some(leader) = self.places.iter_mut().find(|place| place.uid == uid) else {
+            let Some(leader) = self.members.iter_mut().find(|place| place.uid == uid) else {
                 return Err("nobody answers");
             };
             leader.log.append(etcd.term, 1);
@@ -294,7 +294,7 @@ impl Model {
             // The leader is partitioned with the entry in its log. The entry commits after the partition
             // heals, or never.
             let now = self.now;
-            for place in self.places.iter_mut().filter(|place| place.uid == uid) {
+            for place in self.members.iter_mut().filter(|place| place.uid == uid) {
                 place.group = 7;
                 place.linked = now;
             }
@@ -303,12 +303,12 @@ impl Model {
         }
         self.replicate(etcd, 200);
         if etcd.pending.is_some() {
-            self.cover.hit("call: commits late");
+            self.coverage.hit("call: commits late");
             return Err("request timed out");
         }
-        self.cover.hit(done);
+        self.coverage.hit(done);
         if self.faulty && self.rng.per_mille(80) {
-            self.cover.hit(lost);
+            self.coverage.hit(lost);
             return Err("request timed out");
         }
         Ok(())
@@ -316,20 +316,20 @@ impl Model {
 
     fn move_leader(&mut self, from: u64, to: u64) -> Result<StepResult, Violation> {
         let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
-        let leader = etcd.leading(&self.places).filter(|leader| id_of(leader.uid).0 == from);
+        let leader = etcd.active_leader(&self.members).filter(|leader| id_of(leader.uid).0 == from);
         let reached = leader.and_then(|leader| {
             let target = |place: &&SimMember| place.joined && id_of(place.uid).0 == to;
-            let target = self.places.iter().find(target).filter(|place| etcd.linked(leader, place))?;
+            let target = self.members.iter().find(target).filter(|place| etcd.linked(leader, place))?;
             Some((target.uid, leader.log.clone()))
         });
         let stuck = self.faulty && self.rng.per_mille(50);
         let target = reached.filter(|_| !stuck).and_then(|(uid, log)| {
-            let place = self.places.iter_mut().find(|place| place.uid == uid)?;
+            let place = self.members.iter_mut().find(|place| place.uid == uid)?;
             place.log.follow(&log, u64::MAX / 2);
             Some(uid)
         });
         let result = match target.filter(|target| etcd.voter(*target)) {
-            Some(target) => self.make_leader(&mut etcd, target).map(|()| true),
+            Some(target) => self.set_leader(&mut etcd, target).map(|()| true),
             None => Ok(false),
         };
         if result.is_ok() && target.is_some() {
@@ -337,10 +337,10 @@ impl Model {
         }
         self.etcd = Some(etcd);
         if result? {
-            self.cover.hit("leader moved");
+            self.coverage.hit("leader moved");
             return Ok(Ok(()));
         }
-        self.cover.hit("leader move: no answer");
+        self.coverage.hit("leader move: no answer");
         self.pass_time(2000)?;
         Ok(Err("no answer within 2 s"))
     }

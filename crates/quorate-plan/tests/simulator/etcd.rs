@@ -12,14 +12,14 @@
 use quorate_plan::{ClusterId, ClusterState, MemberId, Report, quorum, version::Minor};
 
 use crate::{
-    certificates::talk,
+    certificates::can_connect,
     invariants::Violation,
     model::{Model, SimMember, id_of, is_bad},
     versions::{OLD_ENTRIES, Versions},
 };
 
 /// The peer URL of a manually added member.
-pub const BY_HAND: &str = "http://10.0.0.9:2380";
+pub const UNMANAGED_PEER_URL: &str = "http://10.0.0.9:2380";
 
 pub struct Entry {
     pub id: MemberId,
@@ -118,7 +118,7 @@ impl Etcd {
     }
 
     /// Returns the leader, if it has a quorum.
-    pub fn leading<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
+    pub fn active_leader<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
         let leader = places.iter().find(|place| Some(place.uid) == self.leader && place.joined)?;
         let reached = self.up(places).filter(|place| self.linked(leader, place)).count();
         (reached >= quorum(self.voters())).then_some(leader)
@@ -126,7 +126,7 @@ impl Etcd {
 
     /// Returns the leader, if it can serve linearizable reads.
     pub fn serving<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
-        self.leading(places).filter(|leader| leader.commit >= self.term_start)
+        self.active_leader(places).filter(|leader| leader.commit >= self.term_start)
     }
 
     /// Returns the result of a voter's `/readyz` check.
@@ -148,7 +148,7 @@ impl Etcd {
     /// another attempt would report another cluster.
     pub fn reports(&self, places: &[SimMember]) -> Vec<Option<Report>> {
         // Find the leader only once. Finding it for each member would dominate the cost of a pass.
-        let leader = self.leading(places);
+        let leader = self.active_leader(places);
         let listed = |place: &&SimMember| self.entry(place.uid).is_some();
         places
             .iter()
@@ -184,7 +184,7 @@ impl Etcd {
 
     /// Returns whether two processes can exchange messages.
     pub fn linked(&self, one: &SimMember, other: &SimMember) -> bool {
-        one.group == other.group && talk(self, one, other)
+        one.group == other.group && can_connect(self, one, other)
     }
 
     fn apply(&mut self, change: Change) {
@@ -224,7 +224,7 @@ impl Model {
             self.boot();
             self.keep_snapshots();
             if let Some(mut etcd) = self.etcd.take() {
-                let result = self.turn(&mut etcd, slice);
+                let result = self.tick_etcd(&mut etcd, slice);
                 self.etcd = Some(etcd);
                 result?;
             }
@@ -235,18 +235,18 @@ impl Model {
     /// Lets newly started processes open their data, or discover the cluster from their peers.
     fn boot(&mut self) {
         let now = self.now;
-        for index in 0..self.places.len() {
-            let place = &self.places[index];
+        for index in 0..self.members.len() {
+            let place = &self.members[index];
             if !place.running() || place.joined || now < place.boot_at {
                 continue;
             }
             if is_bad(&place.options) {
-                self.places[index].exit(now, "flag provided but not defined: -no-such-flag");
-                self.cover.hit("roll: ended for a bad flag");
+                self.members[index].exit(now, "flag provided but not defined: -no-such-flag");
+                self.coverage.hit("roll: ended for a bad flag");
                 continue;
             }
             if place.corrupt {
-                self.places[index].exit(now, "wal: crc mismatch");
+                self.members[index].exit(now, "wal: crc mismatch");
                 continue;
             }
             if !place.has_data && !place.amnesia {
@@ -256,20 +256,20 @@ impl Model {
                     ClusterState::Existing => self.confirmed_by_a_peer(index, &admission.initial_cluster),
                 });
                 if !fits {
-                    self.places[index].exit(now, "discovery failed: error validating peerURLs");
+                    self.members[index].exit(now, "discovery failed: error validating peerURLs");
                     continue;
                 }
             }
-            if let Some(log_line) = self.unfit(&self.places[index]) {
-                self.places[index].exit(now, log_line);
-                self.cover.hit(if log_line == OLD_ENTRIES {
+            if let Some(log_line) = self.startup_error(&self.members[index]) {
+                self.members[index].exit(now, log_line);
+                self.coverage.hit(if log_line == OLD_ENTRIES {
                     "start: old raft entries"
                 } else {
                     "start: refused, version"
                 });
                 continue;
             }
-            let place = &mut self.places[index];
+            let place = &mut self.members[index];
             place.form.begin(place.version.minor());
             place.has_data = true;
             place.joined = true;
@@ -279,35 +279,35 @@ impl Model {
 
     /// Returns whether a reachable peer has the member list that this member was configured with.
     fn confirmed_by_a_peer(&self, index: usize, told: &[quorate_plan::Peer]) -> bool {
-        let place = &self.places[index];
+        let place = &self.members[index];
         let Some(etcd) = &self.etcd else { return false };
         let peer =
             |other: &SimMember| other.joined && etcd.linked(place, other) && etcd.entry(other.uid).is_some();
         told.len() == etcd.entries.len()
             && etcd.entries.iter().all(|entry| told.iter().any(|peer| peer.url == entry.url))
-            && self.places.iter().any(peer)
+            && self.members.iter().any(peer)
     }
 
-    fn turn(&mut self, etcd: &mut Etcd, slice: i64) -> Result<(), Violation> {
-        self.end_removed(etcd);
+    fn tick_etcd(&mut self, etcd: &mut Etcd, slice: i64) -> Result<(), Violation> {
+        self.stop_removed(etcd);
         self.lead(etcd)?;
         self.write(etcd);
         self.replicate(etcd, slice);
         self.follow_versions(etcd);
         self.record_health(etcd);
-        self.note_hindrances(etcd);
+        self.record_blocked_renewals(etcd);
         Ok(())
     }
 
     /// Makes removed members exit once they learn of their removal. Their exit code does not show the cause.
-    fn end_removed(&mut self, etcd: &Etcd) {
-        let Some(group) = etcd.leading(&self.places).map(|leader| leader.group) else { return };
+    fn stop_removed(&mut self, etcd: &Etcd) {
+        let Some(group) = etcd.active_leader(&self.members).map(|leader| leader.group) else { return };
         let now = self.now;
-        for index in 0..self.places.len() {
-            let place = &mut self.places[index];
+        for index in 0..self.members.len() {
+            let place = &mut self.members[index];
             if place.joined && place.group == group && etcd.entry(place.uid).is_none() {
                 place.exit(now, "the member has been permanently removed from the cluster");
-                self.cover.hit("removed member ended by itself");
+                self.coverage.hit("removed member ended by itself");
             }
         }
     }
@@ -315,8 +315,8 @@ impl Model {
     fn lead(&mut self, etcd: &mut Etcd) -> Result<(), Violation> {
         if let Some(leader) = etcd.leader {
             let there =
-                etcd.voter(leader) && self.places.iter().any(|place| place.uid == leader && place.joined);
-            if there && etcd.leading(&self.places).is_some() {
+                etcd.voter(leader) && self.members.iter().any(|place| place.uid == leader && place.joined);
+            if there && etcd.active_leader(&self.members).is_some() {
                 etcd.quorum_lost = None;
                 return Ok(());
             }
@@ -328,7 +328,7 @@ impl Model {
             etcd.leader = None;
             etcd.elect_at = self.now + self.rng.between(100, 2500);
             if there {
-                self.cover.hit("quorum lost");
+                self.coverage.hit("quorum lost");
             }
         }
         if self.now < etcd.elect_at {
@@ -336,8 +336,8 @@ impl Model {
         }
         let needed = quorum(etcd.voters());
         let mut fit = Vec::new();
-        for candidate in etcd.up(&self.places) {
-            let peers = || etcd.up(&self.places).filter(|peer| etcd.linked(peer, candidate));
+        for candidate in etcd.up(&self.members) {
+            let peers = || etcd.up(&self.members).filter(|peer| etcd.linked(peer, candidate));
             if peers().filter(|peer| peer.log.rank() <= candidate.log.rank()).count() >= needed {
                 fit.push(candidate.uid);
             }
@@ -346,17 +346,17 @@ impl Model {
             return Ok(());
         }
         let elected = fit[self.rng.below(fit.len())];
-        self.make_leader(etcd, elected)
+        self.set_leader(etcd, elected)
     }
 
-    pub fn make_leader(&mut self, etcd: &mut Etcd, elected: u32) -> Result<(), Violation> {
+    pub fn set_leader(&mut self, etcd: &mut Etcd, elected: u32) -> Result<(), Violation> {
         let now = self.now;
         etcd.term += 1;
         etcd.leader = Some(elected);
         etcd.leader_since = now;
         etcd.quorum_lost = None;
-        self.cover.hit("election");
-        let Some(leader) = self.places.iter_mut().find(|place| place.uid == elected) else { return Ok(()) };
+        self.coverage.hit("election");
+        let Some(leader) = self.members.iter_mut().find(|place| place.uid == elected) else { return Ok(()) };
         let held = leader.log.len();
         leader.log.append(etcd.term, 1);
         etcd.term_start = leader.log.len();
@@ -364,7 +364,7 @@ impl Model {
         let kept = |pending: &Pending| leader.log.term_at(pending.index) == Some(pending.term);
         if etcd.pending.as_ref().is_some_and(|pending| !kept(pending)) {
             etcd.pending = None;
-            self.cover.hit("call: never commits");
+            self.coverage.hit("call: never commits");
         }
         self.trace_event(|| format!("etcd: {name} leads in term {} with {held} entries", etcd.term));
         if held < etcd.acked {
@@ -379,8 +379,8 @@ impl Model {
     fn write(&mut self, etcd: &Etcd) {
         let most = if self.quiet { 10 } else { 900 };
         let entries = if self.formed.is_some() { self.rng.below(most) as u64 } else { 1 };
-        let Some(leader) = etcd.leading(&self.places).map(|leader| leader.uid) else { return };
-        if let Some(place) = self.places.iter_mut().find(|place| place.uid == leader) {
+        let Some(leader) = etcd.active_leader(&self.members).map(|leader| leader.uid) else { return };
+        if let Some(place) = self.members.iter_mut().find(|place| place.uid == leader) {
             place.log.append(etcd.term, entries);
         }
     }
@@ -388,16 +388,16 @@ impl Model {
     /// Replicates the leader's log to the reachable members, and commits and applies the entries that a
     /// quorum has.
     pub fn replicate(&mut self, etcd: &mut Etcd, slice: i64) {
-        let Some(at) = self.places.iter().position(|place| Some(place.uid) == etcd.leader && place.joined)
+        let Some(at) = self.members.iter().position(|place| Some(place.uid) == etcd.leader && place.joined)
         else {
             return;
         };
-        let leader = &self.places[at];
+        let leader = &self.members[at];
         let reached: Vec<bool> =
-            self.places.iter().map(|place| place.joined && etcd.linked(leader, place)).collect();
+            self.members.iter().map(|place| place.joined && etcd.linked(leader, place)).collect();
         let (log, form, applied) = (leader.log.clone(), leader.form.clone(), leader.commit);
         let mut matched = Vec::new();
-        for (index, place) in self.places.iter_mut().enumerate() {
+        for (index, place) in self.members.iter_mut().enumerate() {
             if !reached[index] || !place.joined {
                 continue;
             }
@@ -410,7 +410,7 @@ impl Model {
                     continue;
                 }
                 if place.form.receive(place.log.len(), &form, applied) {
-                    self.cover.hit("raft snapshot: received");
+                    self.coverage.hit("raft snapshot: received");
                 }
                 let rate = if place.slow { 2 } else { 40 };
                 place.log.follow(&log, (slice * rate) as u64);
@@ -429,7 +429,7 @@ impl Model {
             return;
         }
         for (place, _) in
-            self.places.iter_mut().zip(reached).filter(|(place, reached)| *reached && place.joined)
+            self.members.iter_mut().zip(reached).filter(|(place, reached)| *reached && place.joined)
         {
             if etcd.entry(place.uid).is_some() {
                 place.commit = place.commit.max(commit.min(place.log.len()));
@@ -438,7 +438,7 @@ impl Model {
         }
         if self.formed.is_some() && commit > etcd.acked {
             etcd.acked = commit;
-            self.cover.hit("write acknowledged");
+            self.coverage.hit("write acknowledged");
         }
         if let Some(pending) = etcd.pending.take_if(|pending| pending.index <= commit) {
             self.trace_event(|| format!("etcd: committed {:?}", pending.change));
@@ -453,10 +453,10 @@ impl Model {
     /// Records when each member was last healthy, because the operator acts on a slightly stale observation.
     pub fn record_health(&mut self, etcd: &Etcd) {
         // Find the leader only once. This function dominates the run time of a seed.
-        let leader = etcd.serving(&self.places);
+        let leader = etcd.serving(&self.members);
         let ready = |place: &SimMember| leader.is_some_and(|leader| etcd.follows(place, leader));
-        let healthy: Vec<bool> = self.places.iter().map(|place| !place.lost() && ready(place)).collect();
-        for (place, healthy) in self.places.iter_mut().zip(healthy) {
+        let healthy: Vec<bool> = self.members.iter().map(|place| !place.lost() && ready(place)).collect();
+        for (place, healthy) in self.members.iter_mut().zip(healthy) {
             if healthy {
                 place.healthy_at = self.now;
             }

@@ -33,44 +33,44 @@ impl RenewalBlocked {
     /// Returns whether a member's peer certificate is valid, or expired only because of an injected fault.
     pub fn excuses(self, place: &SimMember, now: i64) -> bool {
         let excused = |end: i64, last: i64, free: i64| end > now || last + free > end;
-        excused(place.ends.leaf, self.leaves, FREE.leaves)
-            && excused(place.ends.authority, self.authorities, FREE.authorities)
+        excused(place.expiry.leaf, self.leaves, FREE.leaves)
+            && excused(place.expiry.authority, self.authorities, FREE.authorities)
     }
 }
 
 impl Model {
     /// Returns whether a rolling update is blocked by something other than an unhealthy member.
-    fn held(&self, etcd: &Etcd) -> bool {
+    fn is_rollout_blocked(&self, etcd: &Etcd) -> bool {
         let differ = |known: &Divergence| matches!(known.outcome, Outcome::Differ(_));
         self.comparisons.known.as_ref().is_some_and(differ) || self.waits_for_pods(etcd)
     }
 
-    pub fn note_ends(&mut self, index: usize) {
-        let Some(leaf) = &self.places[index].leaf.peer else { return };
+    pub fn record_expiry(&mut self, index: usize) {
+        let Some(leaf) = &self.members[index].leaf.peer else { return };
         let signer = self.certificates.peer.authorities.iter().find(|one| one.id == leaf.issuer);
         let authority = signer.map_or(0, |one| one.until.as_millisecond());
-        self.places[index].ends = Expiry { leaf: leaf.not_after.as_millisecond(), authority };
+        self.members[index].expiry = Expiry { leaf: leaf.not_after.as_millisecond(), authority };
     }
 
     /// Records whether renewals are currently blocked. A CA lasts years in production but only seconds here,
     /// so anything that delays a rolling update counts as blocking its rotation.
-    pub fn note_hindrances(&mut self, etcd: &Etcd) {
+    pub fn record_blocked_renewals(&mut self, etcd: &Etcd) {
         let now = self.now;
         let peer = &self.certificates.peer;
-        if peer.problem.is_some() || now < self.away_until {
-            self.hindered = RenewalBlocked { leaves: now, authorities: now };
+        if peer.problem.is_some() || now < self.down_until {
+            self.renewal_blocked = RenewalBlocked { leaves: now, authorities: now };
         }
         let ill = |place: &SimMember| etcd.entry(place.uid).is_some() && place.healthy_at < now;
         let shows =
             |place: &SimMember| place.leaf.peer.is_some() && place.transport.peer.listen != Listen::Plain;
-        let ended = |place: &SimMember| shows(place) && place.ends.leaf.min(place.ends.authority) <= now;
+        let ended = |place: &SimMember| shows(place) && place.expiry.leaf.min(place.expiry.authority) <= now;
         if self.desired.paused
             || self.desired.tls.peer != Source::Managed
-            || self.held(etcd)
+            || self.is_rollout_blocked(etcd)
             || peer.authorities.len() > 1
-            || self.places.iter().any(ill) && !self.places.iter().any(ended)
+            || self.members.iter().any(ill) && !self.members.iter().any(ended)
         {
-            self.hindered.authorities = now;
+            self.renewal_blocked.authorities = now;
         }
     }
 }

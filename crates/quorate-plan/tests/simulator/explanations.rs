@@ -133,7 +133,7 @@ const INVARIANTS: &[(&str, &str)] = &[
          down or on a silent machine",
     ),
     (
-        crate::waits::ENDS,
+        crate::waits::WAITS_TERMINATE,
         "a wait that lasts two minutes names a command, the spec or an obstacle to starting a member, and running \
          the named commands leads to a settled cluster or to a recovery",
     ),
@@ -141,13 +141,13 @@ const INVARIANTS: &[(&str, &str)] = &[
 ];
 
 /// Returns the explanation of an invariant.
-pub fn meaning(invariant: &str) -> Option<&'static str> {
+pub fn explanation(invariant: &str) -> Option<&'static str> {
     INVARIANTS.iter().find(|one| one.0 == invariant).map(|one| one.1)
 }
 
 #[test]
 fn every_invariant_that_a_mutation_breaks_is_explained() {
     for (mutation, invariant, _) in crate::mutations::TABLE {
-        assert!(meaning(invariant).is_some(), "{mutation:?}: {invariant} is not explained");
+        assert!(explanation(invariant).is_some(), "{mutation:?}: {invariant} is not explained");
     }
 }

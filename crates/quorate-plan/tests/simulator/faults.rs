@@ -6,7 +6,7 @@ use quorate_plan::{
 };
 
 use crate::{
-    etcd::{BY_HAND, Entry, Etcd},
+    etcd::{Entry, Etcd, UNMANAGED_PEER_URL},
     invariants,
     model::{
         Model, SimMember, State, at, bad_options, edited_version, good_options, id_of, random_size,
@@ -18,12 +18,12 @@ use crate::{
 impl Model {
     /// Injects one random fault, edit or request.
     pub fn fault(&mut self) {
-        self.hindered.authorities = self.now;
+        self.renewal_blocked.authorities = self.now;
         let chosen = self.rng.below(if self.supervised { 130 } else { 122 });
-        let Some(index) = (!self.places.is_empty()).then(|| self.rng.below(self.places.len())) else {
+        let Some(index) = (!self.members.is_empty()).then(|| self.rng.below(self.members.len())) else {
             return;
         };
-        let name = self.places[index].name.clone();
+        let name = self.members[index].name.clone();
         match chosen {
             0..24 => self.kill(index),
             24..36 => self.empty(index),
@@ -34,8 +34,8 @@ impl Model {
             40..44 => self.damage(index),
             44..56 => self.partition(),
             56..64 => {
-                self.cover.hit("fault: start blocked");
-                self.places[index].blocked ^= true;
+                self.coverage.hit("fault: start blocked");
+                self.members[index].blocked ^= true;
                 self.kill(index);
                 self.trace_event(|| format!("fault: the port of {name} is taken or freed"));
             }
@@ -43,7 +43,7 @@ impl Model {
                 // Many members fail at once, as in a machine failure. Half of the time they also lose their
                 // data.
                 let emptied = self.rng.per_mille(500);
-                for index in 0..self.places.len() {
+                for index in 0..self.members.len() {
                     if self.rng.per_mille(700) {
                         self.kill(index);
                     }
@@ -56,7 +56,7 @@ impl Model {
             68..69 => self.vanish(index),
             69..74 => {
                 self.desired.size = random_size(&mut self.rng);
-                self.cover.hit("spec: size");
+                self.coverage.hit("spec: size");
                 let size = self.desired.size;
                 self.trace_event(|| format!("edit: size {size}"));
             }
@@ -67,37 +67,37 @@ impl Model {
                 let bad = self.rng.per_mille(300);
                 let number = self.rng.below(3) as i64;
                 self.desired.options = if bad { bad_options() } else { good_options(number) };
-                self.cover.hit(if bad { "spec: bad options" } else { "spec: options" });
+                self.coverage.hit(if bad { "spec: bad options" } else { "spec: options" });
                 self.trace_event(|| format!("edit: {} options", if bad { "bad" } else { "good" }));
             }
             79..82 => {
                 let everyone = self.rng.per_mille(400);
-                for (at, place) in self.places.iter_mut().enumerate() {
+                for (at, place) in self.members.iter_mut().enumerate() {
                     if everyone || at == index {
                         place.restart_requested = Some(self.now);
                     }
                 }
-                self.cover.hit("request: restart");
+                self.coverage.hit("request: restart");
                 self.trace_event(|| format!("edit: restart {name}"));
             }
             82..88 => {
                 let everyone = self.rng.per_mille(200);
-                for (at, place) in self.places.iter_mut().enumerate() {
+                for (at, place) in self.members.iter_mut().enumerate() {
                     place.replace_requested |= everyone || at == index;
                 }
-                self.cover.hit("request: replace");
+                self.coverage.hit("request: replace");
                 self.trace_event(|| format!("edit: replace {name}"));
             }
             88..90 => {
                 self.differ(index);
             }
             90..93 => {
-                self.places[index].slow ^= true;
+                self.members[index].slow ^= true;
             }
             93..95 => {
                 self.storage += 1;
                 self.desired.replaces_misplaced = self.rng.per_mille(700);
-                self.cover.hit("spec: storage");
+                self.coverage.hit("spec: storage");
                 self.trace_event(|| "edit: storage".into());
             }
             95..103 => {
@@ -105,53 +105,53 @@ impl Model {
                 let source = random_source(&mut self.rng);
                 *self.desired.tls.get_mut(side) = source;
                 self.desired.client_plaintext = self.rng.per_mille(200);
-                self.cover.hit("spec: TLS");
+                self.coverage.hit("spec: TLS");
                 self.trace_event(|| format!("edit: {side} TLS {source:?}"));
             }
             103..110 => {
                 self.desired.rotate = Some(at(self.now));
-                self.cover.hit("request: rotation");
+                self.coverage.hit("request: rotation");
                 self.trace_event(|| "edit: rotate".into());
             }
             110..113 => {
                 let side = if self.rng.per_mille(500) { Side::Peer } else { Side::Client };
                 let problem = &mut self.certificates.get_mut(side).problem;
                 *problem = problem.is_none().then(|| "a Secret is missing".to_owned());
-                self.cover.hit("fault: certificates missing");
+                self.coverage.hit("fault: certificates missing");
                 self.trace_event(|| format!("fault: the {side} certificates go missing or come back"));
             }
             113..117 => self.edit_version(),
-            117..119 => self.add_by_hand(),
+            117..119 => self.add_unmanaged_learner(),
             122..125 => self.edit_template(),
             125..128 => self.break_sidecar(index),
             128 => self.damage_record(),
             129 => self.cut_off(),
             _ => {
-                self.end_operator();
+                self.stop_operator();
                 let down = self.rng.between(1000, 20_000);
-                self.away_until = self.now + down;
+                self.down_until = self.now + down;
                 self.trace_event(|| format!("fault: no operator for {down} ms"));
             }
         }
         if self.desired.paused {
-            self.cover.hit("spec: paused");
+            self.coverage.hit("spec: paused");
         }
     }
 
     /// Adds a learner manually, without starting it.
-    fn add_by_hand(&mut self) {
+    fn add_unmanaged_learner(&mut self) {
         let (uid, formed) = (self.next_uid, self.formed.is_some());
-        let free = |etcd: &&mut Etcd| formed && etcd.learners() == 0 && etcd.serving(&self.places).is_some();
+        let free = |etcd: &&mut Etcd| formed && etcd.learners() == 0 && etcd.serving(&self.members).is_some();
         let Some(etcd) = self.etcd.as_mut().filter(free) else { return };
         self.next_uid += 1;
         etcd.entries.push(Entry {
             id: id_of(uid),
             uid,
-            url: BY_HAND.into(),
+            url: UNMANAGED_PEER_URL.into(),
             name: String::new(),
             learner: true,
         });
-        self.cover.hit("fault: learner added by hand");
+        self.coverage.hit("fault: learner added by hand");
         self.trace_event(|| "fault: a learner is added manually".into());
     }
 
@@ -164,15 +164,15 @@ impl Model {
         let to =
             if back { self.oldest().unwrap_or(self.desired.version) } else { edited_version(&mut self.rng) };
         self.desired.version = to;
-        self.cover.hit(if self.refused().is_some() { "spec: version, refused" } else { "spec: version" });
+        self.coverage.hit(if self.refused().is_some() { "spec: version, refused" } else { "spec: version" });
         self.trace_event(|| format!("edit: version {to}"));
     }
 
     /// Reverts the spec, as an administrator would, if 3.7 crashes on 3.5 entries that were written after the
     /// raft snapshots.
-    pub fn put_back(&mut self) {
+    pub fn revert_spec(&mut self) {
         let ended = |place: &SimMember| matches!(place.process, State::Exited { log_line: OLD_ENTRIES, .. });
-        if self.desired.version.minor() == Minor::V3_7 && self.places.iter().any(ended) {
+        if self.desired.version.minor() == Minor::V3_7 && self.members.iter().any(ended) {
             self.desired.version = version("3.6.16");
             self.trace_event(|| "edit: version 3.6.16, since 3.7 does not start".into());
         }
@@ -180,95 +180,95 @@ impl Model {
 
     /// Returns the oldest version among the members.
     fn oldest(&self) -> Option<EtcdVersion> {
-        self.places.iter().filter(|place| place.admission.is_some()).map(|place| place.version).min()
+        self.members.iter().filter(|place| place.admission.is_some()).map(|place| place.version).min()
     }
 
     /// Returns why the members cannot move to the version in the spec.
     fn refused(&self) -> Option<TransitionError> {
-        let admitted = self.places.iter().filter(|place| place.admission.is_some());
+        let admitted = self.members.iter().filter(|place| place.admission.is_some());
         admitted.map(|place| place.version).find_map(|from| transition(from, self.desired.version).err())
     }
 
     fn kill(&mut self, index: usize) {
         let now = self.now;
-        let place = &mut self.places[index];
+        let place = &mut self.members[index];
         if !place.running() {
             return;
         }
         if place.started && !place.has_data && !place.joined {
-            self.cover.hit("fault: kill between mark and data");
+            self.coverage.hit("fault: kill between mark and data");
         }
         place.exit(now, "signal: killed");
         let name = place.name.clone();
-        self.cover.hit("fault: kill");
+        self.coverage.hit("fault: kill");
         self.trace_event(|| format!("fault: {name} is killed"));
     }
 
     /// Empties a member's data directory. Most seeds keep the data of a majority intact.
     pub fn empty(&mut self, index: usize) {
-        if !self.places[index].has_data || self.spares(index) {
+        if !self.members[index].has_data || self.must_keep_data(index) {
             return;
         }
-        let place = &mut self.places[index];
+        let place = &mut self.members[index];
         place.has_data = false;
         let running = place.running();
         if !running {
             place.forget();
         }
         let name = place.name.clone();
-        self.cover.hit(if running { "fault: emptied, running" } else { "fault: emptied, stopped" });
+        self.coverage.hit(if running { "fault: emptied, running" } else { "fault: emptied, stopped" });
         self.trace_event(|| format!("fault: the data directory of {name} is emptied"));
     }
 
     fn damage(&mut self, index: usize) {
-        if !self.places[index].has_data || self.spares(index) {
+        if !self.members[index].has_data || self.must_keep_data(index) {
             return;
         }
         self.kill(index);
-        self.places[index].corrupt = true;
-        self.cover.hit("fault: damaged data");
-        let name = self.places[index].name.clone();
+        self.members[index].corrupt = true;
+        self.coverage.hit("fault: damaged data");
+        let name = self.members[index].name.clone();
         self.trace_event(|| format!("fault: the files of {name} are damaged"));
     }
 
     /// Deletes a member entirely, as after a disk failure or the manual deletion of its directory.
     fn vanish(&mut self, index: usize) {
-        if self.spares(index) {
+        if self.must_keep_data(index) {
             return;
         }
-        let gone = self.places.remove(index);
-        self.cover.hit("fault: nothing left of a member");
+        let gone = self.members.remove(index);
+        self.coverage.hit("fault: nothing left of a member");
         self.trace_event(|| format!("fault: {} is deleted", gone.name));
     }
 
     /// Returns whether this member's data must be spared so that a majority keeps its data.
-    fn spares(&mut self, index: usize) -> bool {
+    fn must_keep_data(&mut self, index: usize) -> bool {
         if self.may_lose_majority {
             return false;
         }
-        let before = std::mem::replace(&mut self.places[index].corrupt, true);
+        let before = std::mem::replace(&mut self.members[index].corrupt, true);
         let too_much = invariants::majority_lost(self);
-        self.places[index].corrupt = before;
+        self.members[index].corrupt = before;
         too_much
     }
 
     fn partition(&mut self) {
         let now = self.now;
-        let alone = self.rng.per_mille(600).then(|| self.rng.below(self.places.len()));
-        for index in 0..self.places.len() {
+        let alone = self.rng.per_mille(600).then(|| self.rng.below(self.members.len()));
+        for index in 0..self.members.len() {
             let away = alone.map_or_else(|| self.rng.per_mille(500), |alone| alone == index);
             let group = if away { 1 + self.rng.below(2) as u8 } else { 0 };
             self.join(index, group, now);
         }
         self.heal_at = Some(now + self.rng.between(500, 15_000));
-        self.cover.hit("fault: partition");
+        self.coverage.hit("fault: partition");
         let groups: Vec<_> =
-            self.places.iter().map(|place| format!("{}:{}", place.name, place.group)).collect();
+            self.members.iter().map(|place| format!("{}:{}", place.name, place.group)).collect();
         self.trace_event(|| format!("fault: partition {}", groups.join(" ")));
     }
 
     fn join(&mut self, index: usize, group: u8, now: i64) {
-        let place = &mut self.places[index];
+        let place = &mut self.members[index];
         if place.group != group {
             place.group = group;
             place.linked = now;
@@ -283,7 +283,7 @@ impl Model {
         }
         if self.heal_at.is_some_and(|when| when <= self.now) {
             self.heal_at = None;
-            for index in 0..self.places.len() {
+            for index in 0..self.members.len() {
                 self.join(index, 0, self.now);
             }
             self.trace_event(|| "the partition ends".into());
@@ -291,16 +291,16 @@ impl Model {
     }
 
     /// Stops injecting faults. Lost data stays lost, and everything else is repaired.
-    pub fn calm(&mut self) {
+    pub fn clear_faults(&mut self) {
         self.faulty = false;
         self.desired.paused = false;
         self.cut_off_until = 0;
         if let Some(etcd) = &mut self.etcd {
-            etcd.entries.retain(|entry| entry.url != BY_HAND);
+            etcd.entries.retain(|entry| entry.url != UNMANAGED_PEER_URL);
         }
         self.agree();
         self.fix_pods();
-        self.calm_certificates();
+        self.clear_certificate_faults();
         // An administrator who sees a snapshot fail for lack of space has the volumes replaced.
         self.desired.replaces_misplaced |= self.full;
         if self.desired.options == bad_options() {
@@ -310,11 +310,11 @@ impl Model {
         let begun = self.etcd.as_ref().is_some_and(|etcd| etcd.versions.downgrade.is_some());
         if self.refused().is_some() || (begun && self.rng.per_mille(500)) {
             self.desired.version = self.oldest().unwrap_or(self.desired.version);
-            self.cover.hit("spec: version put back");
+            self.coverage.hit("spec: version put back");
         }
         self.heal_at = Some(self.now);
         self.heal();
-        for place in &mut self.places {
+        for place in &mut self.members {
             place.blocked = false;
             place.slow = false;
         }

@@ -7,9 +7,9 @@ use quorate_plan::{
 };
 
 use crate::{
-    etcd::BY_HAND,
+    etcd::UNMANAGED_PEER_URL,
     minors,
-    model::{Model, SimMember, State, go_together, is_bad},
+    model::{Model, SimMember, State, are_compatible, is_bad},
     trust,
 };
 
@@ -25,7 +25,11 @@ impl Violation {
     }
 }
 
-pub fn hold(holds: bool, invariant: &'static str, detail: impl FnOnce() -> String) -> Result<(), Violation> {
+pub fn require(
+    holds: bool,
+    invariant: &'static str,
+    detail: impl FnOnce() -> String,
+) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(Violation::new(invariant, detail())) }
 }
 
@@ -40,7 +44,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
         Step::Recreate { .. } => formed,
         _ => false,
     };
-    hold(steps.iter().filter(disrupts).count() <= 1, "one disruptive step", all)?;
+    require(steps.iter().filter(disrupts).count() <= 1, "one disruptive step", all)?;
     let changes = |step: &&Step| {
         matches!(
             step,
@@ -52,15 +56,15 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
         )
     };
     let changes = steps.iter().filter(changes).count();
-    hold(changes <= 1, "one membership change", all)?;
-    hold(!world.desired.paused || steps.is_empty(), "paused", all)?;
+    require(changes <= 1, "one membership change", all)?;
+    require(!world.desired.paused || steps.is_empty(), "paused", all)?;
     let says_so = |one: &Incarnation| {
         !one.supervised || one.report.is_some() || world.silent.get(&one.name) == Some(&ProbeError::NoLeader)
     };
     let given_up = decision.reason().contains("did not form within");
-    hold(!given_up || world.incarnations.iter().any(says_so), "no cluster is given up unheard", all)?;
+    require(!given_up || world.incarnations.iter().any(says_so), "no cluster is given up unheard", all)?;
     let confirmed = matches!(world.membership, Membership::Known(_));
-    hold(confirmed || changes == 0, "unconfirmed list", all)?;
+    require(confirmed || changes == 0, "unconfirmed list", all)?;
     if let Membership::Known(list) = &world.membership {
         let voters: Vec<_> = list.iter().filter(|one| !one.learner).collect();
         let lost = voters.iter().filter(|one| lost(world, one)).count();
@@ -72,7 +76,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
             Step::Remove { id, .. } => voters.iter().any(|one| one.id == *id),
             _ => false,
         };
-        hold(
+        require(
             voters.len() - lost >= quorum(voters.len()) || !steps.iter().any(takes),
             "hands off when a majority's data is lost",
             all,
@@ -83,7 +87,7 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
 
 fn lost(world: &World, listed: &Listed) -> bool {
     let place = world.incarnations.iter().find(|one| one.is_at(&listed.peer_urls));
-    place.is_none_or(|one| one.data_fault().is_some())
+    place.is_none_or(|one| one.data_loss_evidence().is_some())
 }
 
 /// Checks a step just before it is executed. `from` is when the observation began.
@@ -94,60 +98,60 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
         Membership::Known(list) => list,
         Membership::Unknown { .. } => &[],
     };
-    let by_hand = |one: &Listed| one.peer_urls.iter().any(|url| url == BY_HAND);
+    let by_hand = |one: &Listed| one.peer_urls.iter().any(|url| url == UNMANAGED_PEER_URL);
     let open = list.iter().any(|one| one.learner && !by_hand(one));
     match step {
-        Step::Reserve { name, .. } => hold(!model.names.contains(name), "names are never used again", all),
+        Step::Reserve { name, .. } => require(!model.names.contains(name), "names are never used again", all),
         Step::Admit { admission: Admission { state: ClusterState::New, .. }, .. } => {
-            hold(!formed, "state new only before the cluster formed", all)
+            require(!formed, "state new only before the cluster formed", all)
         }
         Step::Start { name, .. } => {
             let emptied = world
                 .incarnations
                 .iter()
                 .any(|one| one.name == *name && one.data == Data { started: true, present: false });
-            hold(!emptied, "no start on an emptied folder", all)
+            require(!emptied, "no start on an emptied folder", all)
         }
         Step::AddLearner { .. } => {
-            hold(list.iter().all(|one| !one.learner), "one learner", all)?;
+            require(list.iter().all(|one| !one.learner), "one learner", all)?;
             let leaving = world
                 .incarnations
                 .iter()
                 .any(|one| one.admission.is_some() && !list.iter().any(|l| one.is_at(&l.peer_urls)));
-            hold(!leaving, "one membership change", all)
+            require(!leaving, "one membership change", all)
         }
         Step::Promote { name, .. } => ready_to_vote(world, name, all),
         Step::Remove { id, .. } => {
             let Some(listed) = list.iter().find(|one| one.id == *id) else { return Ok(()) };
-            hold(!by_hand(listed), "what a person added is left alone", all)?;
+            require(!by_hand(listed), "what a person added is left alone", all)?;
             if listed.learner {
                 return Ok(());
             }
-            hold(!open, "one membership change", all)?;
-            given_up(model, &listed.peer_urls[0], all)?;
-            taken_down(model, from, &listed.peer_urls[0], all)
+            require(!open, "one membership change", all)?;
+            check_removal_is_safe(model, &listed.peer_urls[0], all)?;
+            check_disruption_is_safe(model, from, &listed.peer_urls[0], all)
         }
         Step::Stop { name } | Step::Recreate { name, .. } => {
             let Some(index) = model.index(name) else { return Ok(()) };
-            let machine = model.machines.of(&model.places[index]);
+            let machine = model.machines.of(&model.members[index]);
             let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
-            hold(!silent, "no restart on a silent machine", all)?;
+            require(!silent, "no restart on a silent machine", all)?;
             if let Step::Recreate { recipe, .. } = step {
                 trust::secrets(model, index, &recipe.transport, all)?;
-                minors::renewed(model, &model.places[index], recipe.version)?;
+                minors::renewed(model, &model.members[index], recipe.version)?;
             }
-            taken_down(model, from, &model.places[index].url(Scheme::Http), all)
+            check_disruption_is_safe(model, from, &model.members[index].url(Scheme::Http), all)
         }
         Step::Discard { name } if formed => {
             let confirmed = matches!(world.membership, Membership::Known(_));
             let one = world.incarnations.iter().find(|one| one.name == *name);
             let listed = one.is_some_and(|one| list.iter().any(|l| one.is_at(&l.peer_urls)));
-            hold(confirmed && !listed, "wiped only after the removal was read back", all)?;
-            let truth = model.index(name).map(|index| &model.places[index]);
+            require(confirmed && !listed, "wiped only after the removal was read back", all)?;
+            let truth = model.index(name).map(|index| &model.members[index]);
             let member = truth.is_some_and(|place| {
                 place.started && model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some())
             });
-            hold(!member, "wiped only after the removal was read back", all)
+            require(!member, "wiped only after the removal was read back", all)
         }
         Step::UseAuthority { side, id } => trust::used(model, *side, id, all),
         Step::DropAuthority { side, id } => trust::dropped(model, *side, id, all),
@@ -158,7 +162,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
 /// Returns the members that are in etcd's member list.
 pub fn members(model: &Model) -> impl Iterator<Item = &SimMember> {
     let listed = |place: &&SimMember| model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some());
-    model.places.iter().filter(listed)
+    model.members.iter().filter(listed)
 }
 
 fn ready_to_vote(
@@ -177,50 +181,55 @@ fn ready_to_vote(
     let near = learner.zip(newest).is_some_and(|(learner, newest)| {
         newest.saturating_sub(learner.applied_index) <= world.policy.catch_up
     });
-    hold(near, "promoted only when caught up", all)
+    require(near, "promoted only when caught up", all)
 }
 
 /// Checks the permanent removal of a voter and its data.
-fn given_up(model: &Model, url: &str, all: impl Fn() -> String) -> Result<(), Violation> {
-    let (Some(etcd), Some(place)) = (&model.etcd, model.places.iter().find(|place| place.is_at(url))) else {
+fn check_removal_is_safe(model: &Model, url: &str, all: impl Fn() -> String) -> Result<(), Violation> {
+    let (Some(etcd), Some(place)) = (&model.etcd, model.members.iter().find(|place| place.is_at(url))) else {
         return Ok(());
     };
     if place.lost() || place.replace_requested {
         return Ok(());
     }
-    hold(!model.known_to_differ(), "nobody is given up while the data differ", &all)?;
+    require(!model.known_to_differ(), "nobody is given up while the data differ", &all)?;
     let surplus = etcd.voters() > model.desired.size.get();
-    hold(surplus || !is_bad(&place.options), "nobody is given up for a bad spec", &all)
+    require(surplus || !is_bad(&place.options), "nobody is given up for a bad spec", &all)
 }
 
 /// Checks that a voter may be taken down, temporarily or permanently.
-fn taken_down(model: &Model, from: i64, url: &str, all: impl Fn() -> String) -> Result<(), Violation> {
+fn check_disruption_is_safe(
+    model: &Model,
+    from: i64,
+    url: &str,
+    all: impl Fn() -> String,
+) -> Result<(), Violation> {
     let Some(etcd) = &model.etcd else { return Ok(()) };
-    let Some(place) = model.places.iter().find(|place| place.is_at(url)) else { return Ok(()) };
-    if !etcd.voter(place.uid) || !etcd.ready(place, &model.places) {
+    let Some(place) = model.members.iter().find(|place| place.is_at(url)) else { return Ok(()) };
+    if !etcd.voter(place.uid) || !etcd.ready(place, &model.members) {
         return Ok(());
     }
     let leads = etcd.leader == Some(place.uid) && etcd.leader_since < from;
-    hold(!leads, "leadership is handed over first", &all)?;
+    require(!leads, "leadership is handed over first", &all)?;
     let drain = model.policy.drain.as_millis() as i64;
     let told = place.draining.is_some_and(|since| model.now - since >= drain);
-    hold(told, "clients are told first", &all)?;
+    require(told, "clients are told first", &all)?;
     let settle = model.policy.settle.as_millis() as i64;
     // A member that receives no client traffic can go without disturbing clients.
     let young = !place.pod.closed()
-        && model.places.iter().any(|other| {
+        && model.members.iter().any(|other| {
             other.uid != place.uid
                 && etcd.voter(other.uid)
                 && matches!(other.process, State::Running { since } if model.now - since < settle)
         });
-    hold(!young, "a pause between two", &all)?;
+    require(!young, "a pause between two", &all)?;
     let rest = model
-        .places
+        .members
         .iter()
         .filter(|other| other.uid != place.uid && etcd.voter(other.uid) && other.healthy_at >= from)
         .count();
     let needed = quorum(etcd.voters());
-    hold(rest >= needed, "the rest is a quorum", || {
+    require(rest >= needed, "the rest is a quorum", || {
         format!("{}: {rest} healthy voters are left of {}", all(), etcd.voters())
     })
 }
@@ -228,39 +237,41 @@ fn taken_down(model: &Model, from: i64, url: &str, all: impl Fn() -> String) -> 
 /// Checks the invariants of the state itself, after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
     let ends = |place: &SimMember| {
-        is_bad(&place.options) || place.pod.never_ready() || (!place.joined && model.unfit(place).is_some())
+        is_bad(&place.options)
+            || place.pod.never_ready()
+            || (!place.joined && model.startup_error(place).is_some())
     };
-    let bad = |uid: u32| model.place(uid).is_some_and(|place| !place.lost() && ends(place));
+    let bad = |uid: u32| model.member_by_uid(uid).is_some_and(|place| !place.lost() && ends(place));
     let formed = model.formed.is_some();
     let spoilt =
         model.etcd.iter().flat_map(|etcd| &etcd.entries).filter(|one| !one.learner && bad(one.uid)).count();
-    hold(!formed || spoilt <= 1, "a bad spec reaches one member", || {
+    require(!formed || spoilt <= 1, "a bad spec reaches one member", || {
         format!("{spoilt} voters cannot start")
     })?;
-    let options: Vec<_> = model.places.iter().map(|place| &place.options).collect();
+    let options: Vec<_> = model.members.iter().map(|place| &place.options).collect();
     let apart =
-        options.iter().find_map(|one| Some((one, options.iter().find(|other| !go_together(one, other))?)));
-    hold(!formed || apart.is_none(), "times go together", || format!("{apart:?}"))?;
+        options.iter().find_map(|one| Some((one, options.iter().find(|other| !are_compatible(one, other))?)));
+    require(!formed || apart.is_none(), "times go together", || format!("{apart:?}"))?;
     let learners = model.etcd.as_ref().map_or(0, |etcd| etcd.learners());
-    hold(learners <= 1, "one learner", || format!("{learners} learners"))?;
+    require(learners <= 1, "one learner", || format!("{learners} learners"))?;
     minors::state(model)?;
-    model.etcd.as_ref().map_or(Ok(()), |etcd| trust::understanding(model, etcd))
+    model.etcd.as_ref().map_or(Ok(()), |etcd| trust::check_connectivity(model, etcd))
 }
 
 /// Checks that the true state matches the spec.
 pub fn converged(model: &Model) -> Result<(), String> {
     let Some(etcd) = &model.etcd else { return Err("no cluster".into()) };
     let wanted = model.desired.size.get();
-    if etcd.voters() != wanted || etcd.learners() != 0 || model.places.len() != wanted {
+    if etcd.voters() != wanted || etcd.learners() != 0 || model.members.len() != wanted {
         return Err(format!(
             "{} voters, {} learners, {} places",
             etcd.voters(),
             etcd.learners(),
-            model.places.len()
+            model.members.len()
         ));
     }
-    for place in &model.places {
-        if !etcd.healthy(place, &model.places) || place.draining.is_some() || place.replace_requested {
+    for place in &model.members {
+        if !etcd.healthy(place, &model.members) || place.draining.is_some() || place.replace_requested {
             return Err(format!("{} is not healthy or about to leave", place.name));
         }
         if place.options != model.desired.options || place.version != model.desired.version {
@@ -305,13 +316,13 @@ pub fn converged(model: &Model) -> Result<(), String> {
 pub fn intact_run(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return true };
     let idle = |place: &crate::model::SimMember| !place.lost() && !place.running();
-    !etcd.entries.iter().filter(|entry| !entry.learner).filter_map(|e| model.place(e.uid)).any(idle)
+    !etcd.entries.iter().filter(|entry| !entry.learner).filter_map(|e| model.member_by_uid(e.uid)).any(idle)
 }
 
 /// Returns whether too few voters have their data to form a quorum.
 pub fn majority_lost(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return false };
-    let intact = |uid: u32| model.place(uid).is_some_and(|place| !place.lost());
+    let intact = |uid: u32| model.member_by_uid(uid).is_some_and(|place| !place.lost());
     let intact = etcd.entries.iter().filter(|entry| !entry.learner && intact(entry.uid)).count();
     intact < quorum(etcd.voters())
 }

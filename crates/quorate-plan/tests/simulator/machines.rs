@@ -30,7 +30,7 @@ pub struct Machine {
     zone: &'static str,
     pub silence: Option<Silence>,
     /// Whether the administrator has declared the machine lost.
-    pub given_up: bool,
+    pub declared_lost: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -49,7 +49,7 @@ impl Machines {
             name: format!("m{number}"),
             zone: ZONES[number % 3],
             silence: None,
-            given_up: false,
+            declared_lost: false,
         });
     }
 
@@ -73,8 +73,8 @@ impl Model {
         let Machines { all, nodes, .. } = &self.machines;
         let command = if *nodes { "kubectl delete node" } else { "quorate host forget" };
         let host = |machine: &Machine| {
-            let Machine { name, zone, given_up, .. } = machine;
-            let occupied = self.places.iter().any(|place| place.node == *name);
+            let Machine { name, zone, declared_lost: given_up, .. } = machine;
+            let occupied = self.members.iter().any(|place| place.node == *name);
             let trouble = self
                 .machines
                 .noticed(machine, self.now)
@@ -94,8 +94,9 @@ impl Model {
         if !self.machines.nodes {
             return hosts::choose(&self.hosts()).map(|host| host.name.clone()).unwrap_or_default();
         }
-        let usable = |machine: &&Machine| !machine.given_up && !self.machines.noticed(machine, self.now);
-        let load = |machine: &&Machine| self.places.iter().filter(|place| place.node == machine.name).count();
+        let usable = |machine: &&Machine| !machine.declared_lost && !self.machines.noticed(machine, self.now);
+        let load =
+            |machine: &&Machine| self.members.iter().filter(|place| place.node == machine.name).count();
         self.machines
             .all
             .iter()
@@ -116,12 +117,12 @@ impl Model {
         let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(place.created) };
         let nothing = (blocked("it is being created"), Data { started: false, present: false });
         (member.process, member.data) = self.machines.stale.get(&place.uid).cloned().unwrap_or(nothing);
-        if machine.given_up && self.machines.nodes {
+        if machine.declared_lost && self.machines.nodes {
             let why = "its volume is on a node that no longer exists";
             (member.process, member.blocker, member.data.present) =
                 (blocked(why), Some(Blocker::Volume), false);
             member.misplaced = (!member.data.started).then(|| why.into());
-        } else if machine.given_up {
+        } else if machine.declared_lost {
             (member.replace_requested, member.misplaced) = (true, Some("its host is being removed".into()));
         }
         member
@@ -133,7 +134,7 @@ impl Model {
         let (off, forever) = (self.rng.per_mille(700), self.rng.per_mille(500));
         let until = (!off || !forever).then(|| self.now + self.rng.between(2_000, 90_000));
         // Half of the failures hit the newest member, which may not have started yet.
-        let newest = self.places.last().filter(|_| self.rng.per_mille(500)).map(|place| place.node.clone());
+        let newest = self.members.last().filter(|_| self.rng.per_mille(500)).map(|place| place.node.clone());
         let newest = self.machines.all.iter().position(|machine| Some(&machine.name) == newest.as_ref());
         let chosen = newest.unwrap_or_else(|| self.rng.below(self.machines.all.len()));
         for index in 0..self.machines.all.len() {
@@ -143,23 +144,23 @@ impl Model {
                 self.silence_machine(index, Silence { since: self.now, until, off });
             }
         }
-        self.cover.hit(if zone { "fault: zone silent" } else { "fault: machine silent" });
+        self.coverage.hit(if zone { "fault: zone silent" } else { "fault: machine silent" });
     }
 
     fn silence_machine(&mut self, index: usize, silence: Silence) {
         let name = self.machines.all[index].name.clone();
-        for index in 0..self.places.len() {
-            if self.places[index].node != name {
+        for index in 0..self.members.len() {
+            if self.members[index].node != name {
                 continue;
             }
-            let Incarnation { process, data, .. } = self.incarnation(&self.places[index], None);
-            let place = &mut self.places[index];
+            let Incarnation { process, data, .. } = self.incarnation(&self.members[index], None);
+            let place = &mut self.members[index];
             self.machines.stale.insert(place.uid, (process, data));
             if silence.off && place.running() {
                 place.exit(self.now, "");
             }
             if silence.off && !place.started {
-                self.cover.hit("fault: machine lost before the first start");
+                self.coverage.hit("fault: machine lost before the first start");
             }
         }
         self.machines.all[index].silence = Some(silence);

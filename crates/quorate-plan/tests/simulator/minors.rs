@@ -6,7 +6,7 @@ use quorate_plan::{
 };
 
 use crate::{
-    invariants::{Violation, hold, members},
+    invariants::{Violation, members, require},
     model::{Model, SimMember},
 };
 
@@ -18,24 +18,28 @@ pub fn renewed(model: &Model, place: &SimMember, to: EtcdVersion) -> Result<(), 
     }
     let what = || format!("{} goes from {from} to {to}", place.name);
     let refused = model
-        .places
+        .members
         .iter()
         .filter(|other| other.admission.is_some())
         .find_map(|other| transition(other.version, to).err());
-    hold(refused.is_none(), "a refused version touches nobody", || format!("{}: {refused:?}", what()))?;
+    require(refused.is_none(), "a refused version touches nobody", || format!("{}: {refused:?}", what()))?;
     if from.minor() == minor {
         return Ok(());
     }
     let first = !members(model).any(|other| other.minor() == minor);
-    hold(!first || model.snapshot_kept(minor), "a snapshot is kept before another minor version", what)?;
+    require(
+        !first || model.has_recent_snapshot(minor),
+        "a snapshot is kept before another minor version",
+        what,
+    )?;
     if minor == Minor::V3_7 {
-        let snapped = !place.has_data || place.form.snapped_under_3_6;
-        hold(snapped, "3.7 only after a raft snapshot under 3.6", what)?;
+        let snapped = !place.has_data || place.form.has_3_6_snapshot;
+        require(snapped, "3.7 only after a raft snapshot under 3.6", what)?;
     }
     if minor < from.minor() && place.has_data {
         let agreed = model.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
         let above = [agreed, place.form.cluster, place.form.storage].into_iter().any(|one| one > Some(minor));
-        hold(!above, "a downgrade is enabled before the first goes down", || {
+        require(!above, "a downgrade is enabled before the first goes down", || {
             let (cluster, storage) = (place.form.cluster, place.form.storage);
             format!(
                 "{}: the cluster version is {agreed:?}, the member has {cluster:?} and storage version \
@@ -51,13 +55,13 @@ pub fn renewed(model: &Model, place: &SimMember, to: EtcdVersion) -> Result<(), 
 pub fn state(model: &Model) -> Result<(), Violation> {
     let minors = || members(model).filter(|place| place.admission.is_some()).map(SimMember::minor);
     let ends = minors().min().zip(minors().max());
-    hold(ends != Some((Minor::V3_5, Minor::V3_7)), "minor versions are neighbours", || {
+    require(ends != Some((Minor::V3_5, Minor::V3_7)), "minor versions are neighbours", || {
         "some members run 3.5, some 3.7".into()
     })
 }
 
 /// Checks the versions of a settled cluster.
-pub fn at_rest(model: &Model) -> Result<(), Violation> {
+pub fn check_settled(model: &Model) -> Result<(), Violation> {
     let Some(etcd) = &model.etcd else { return Ok(()) };
     let wanted = model.desired.version.minor();
     let left = |detail: String| Err(Violation::new("nothing of a downgrade is left", detail));

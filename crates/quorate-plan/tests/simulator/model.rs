@@ -35,7 +35,7 @@ pub struct SimMember {
     /// The transport that the process was started with. It never loads CAs afterward.
     pub started_with: Transport,
     pub leaf: Sides<Option<LeafFacts>>,
-    pub ends: Expiry,
+    pub expiry: Expiry,
     pub node: String,
     pub pod: Pod,
     pub admission: Option<Admission>,
@@ -58,7 +58,7 @@ pub struct SimMember {
     pub joined: bool,
     pub boot_at: i64,
     /// The number of consecutive exits before the last start.
-    pub ended: u32,
+    pub exits: u32,
     /// Whether the process has seen a leader. Its client port is closed until then.
     pub served: bool,
     /// The earliest time at which its current connections could have been established.
@@ -73,7 +73,7 @@ pub struct SimMember {
     /// When the member was last a healthy voter in the true state.
     pub healthy_at: i64,
     /// The last report, which a stale probe returns again.
-    pub said: Option<(i64, Report)>,
+    pub last_report: Option<(i64, Report)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -87,7 +87,7 @@ pub enum State {
 pub struct Model {
     pub now: i64,
     pub rng: Rng,
-    pub places: Vec<SimMember>,
+    pub members: Vec<SimMember>,
     pub machines: Machines,
     pub etcd: Option<Etcd>,
     pub record: Record,
@@ -115,7 +115,7 @@ pub struct Model {
     pub quiet: bool,
     /// Whether certificates are renewed before they expire, as on the real platforms.
     pub renews: bool,
-    pub hindered: RenewalBlocked,
+    pub renewal_blocked: RenewalBlocked,
     /// Every member name that was ever used.
     pub names: HashSet<MemberName>,
     /// Whether etcd is kept from starting on an emptied data directory, as on the real platforms.
@@ -127,7 +127,7 @@ pub struct Model {
     /// When the current partition heals.
     pub heal_at: Option<i64>,
     /// Until when the operator is down.
-    pub away_until: i64,
+    pub down_until: i64,
     /// Until when the operator cannot reach any member.
     pub cut_off_until: i64,
     /// Whether faults may destroy the data of a majority.
@@ -136,10 +136,10 @@ pub struct Model {
     /// Whether each decision is repeated with random messages. Doing so for every seed would double the run time.
     pub checks_messages: bool,
     pub next_uid: u32,
-    pub cover: Coverage,
+    pub coverage: Coverage,
     pub trace: Option<String>,
     /// The last line of the trace, to suppress repetitions.
-    said: String,
+    last_trace_line: String,
 }
 
 impl Model {
@@ -155,7 +155,7 @@ impl Model {
             now: 1_000_000,
             checks_messages: seed.is_multiple_of(8),
             rng,
-            places: Vec::new(),
+            members: Vec::new(),
             machines: Machines::default(),
             etcd: None,
             record: Record::default(),
@@ -203,39 +203,39 @@ impl Model {
             snapshots_on_volumes,
             quiet,
             renews: true,
-            hindered: RenewalBlocked::default(),
+            renewal_blocked: RenewalBlocked::default(),
             names: HashSet::new(),
             guard: true,
             faulty: true,
             inject: Self::fault,
             heal_at: None,
-            away_until: 0,
+            down_until: 0,
             cut_off_until: 0,
             may_lose_majority,
             comparisons: Comparisons::default(),
             next_uid: 1,
-            cover: Coverage::default(),
+            coverage: Coverage::default(),
             trace: traced.then(String::new),
-            said: String::new(),
+            last_trace_line: String::new(),
         }
     }
 
     pub fn trace_event(&mut self, what: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             let (since, what) = (self.now - 1_000_000, what());
-            if what != self.said {
+            if what != self.last_trace_line {
                 let _ = writeln!(trace, "{:>5}.{:03}  {what}", since / 1000, since % 1000);
-                self.said = what;
+                self.last_trace_line = what;
             }
         }
     }
 
     pub fn index(&self, name: &MemberName) -> Option<usize> {
-        self.places.iter().position(|place| place.name == *name)
+        self.members.iter().position(|place| place.name == *name)
     }
 
-    pub fn place(&self, uid: u32) -> Option<&SimMember> {
-        self.places.iter().find(|place| place.uid == uid)
+    pub fn member_by_uid(&self, uid: u32) -> Option<&SimMember> {
+        self.members.iter().find(|place| place.uid == uid)
     }
 
     /// Returns a member as the platform reports it.
@@ -298,12 +298,12 @@ impl SimMember {
     }
 
     /// Stops the process. Data that existed only in its open files is lost.
-    pub fn end(&mut self, now: i64, failures: u32, log_line: &'static str) {
+    pub fn stop_process(&mut self, now: i64, failures: u32, log_line: &'static str) {
         self.process = State::Exited { at: now, failures, log_line };
-        self.ended = failures;
+        self.exits = failures;
         self.joined = false;
         self.served = false;
-        self.form.end();
+        self.form.exit();
         if !self.has_data {
             self.forget();
         }
@@ -320,9 +320,9 @@ impl SimMember {
     pub fn exit(&mut self, now: i64, log_line: &'static str) {
         let failures = match self.process {
             State::Running { since } if now - since > 10_000 => 1,
-            _ => self.ended + 1,
+            _ => self.exits + 1,
         };
-        self.end(now, failures, log_line);
+        self.stop_process(now, failures, log_line);
     }
 
     /// Returns whether the data is permanently lost, even if a process still has the files open.
@@ -378,7 +378,7 @@ pub fn is_bad(options: &EtcdOptions) -> bool {
 }
 
 /// Returns whether either of two members with these options can be the leader of the other.
-pub fn go_together(one: &EtcdOptions, other: &EtcdOptions) -> bool {
+pub fn are_compatible(one: &EtcdOptions, other: &EtcdOptions) -> bool {
     let heartbeat = |of: &EtcdOptions| of.heartbeat_interval.unwrap_or(100);
     let election = |of: &EtcdOptions| of.election_timeout.unwrap_or(1_000);
     election(one) >= 5 * heartbeat(other) && election(other) >= 5 * heartbeat(one)

@@ -195,7 +195,7 @@ impl Mutation {
                 }
             }
             Mutation::ChangeWhileLearning
-                if world.incarnations.iter().any(|one| one.data_fault().is_some()) =>
+                if world.incarnations.iter().any(|one| one.data_loss_evidence().is_some()) =>
             {
                 pretend_learners_vote(world);
             }
@@ -330,7 +330,7 @@ impl Mutation {
                     let serial = world.record.serial + 1;
                     let name = quorate_plan::MemberName::nth(&world.cluster, &world.uid, serial);
                     let others = world.incarnations.first().map(|one| &one.transport);
-                    let recipe = recipe(world, others.unwrap_or(&Transport::default()));
+                    let recipe = template(world, others.unwrap_or(&Transport::default()));
                     *step = Step::Reserve { name, serial, recipe: Box::new(recipe), admission: None };
                 }
             }
@@ -351,7 +351,7 @@ impl Mutation {
 fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
     let [Step::Start { name, .. }] = steps.as_slice() else { return };
     let Some(one) = world.incarnations.iter().find(|one| one.name == *name) else { return };
-    let recipe = Box::new(recipe(world, &one.transport));
+    let recipe = Box::new(template(world, &one.transport));
     steps.insert(0, Step::Recreate { name: name.clone(), recipe });
 }
 
@@ -380,7 +380,7 @@ fn pretend_plain_while_joining(world: &mut World) {
 }
 
 /// Returns the member template for the current spec.
-fn recipe(world: &World, transport: &Transport) -> MemberTemplate {
+fn template(world: &World, transport: &Transport) -> MemberTemplate {
     MemberTemplate {
         version: world.desired.version,
         options: world.desired.options.clone(),
@@ -400,7 +400,7 @@ fn keep(world: &mut World, kept: impl Fn(&Listed, Option<&Incarnation>) -> bool)
     list.retain(|one| kept(one, incarnations.iter().find(|place| place.is_at(&one.peer_urls))));
 }
 
-fn answer(listed: &Listed, world: &World) -> Option<Report> {
+fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
     let newest =
         world.incarnations.iter().filter_map(|one| one.report.as_ref()).max_by_key(|r| r.raft_index)?;
     Some(Report {
@@ -414,7 +414,7 @@ fn answer(listed: &Listed, world: &World) -> Option<Report> {
 
 fn pretend_healthy(world: &mut World) {
     for listed in list(world).iter().filter(|one| !one.learner) {
-        let report = answer(listed, world);
+        let report = fake_report(listed, world);
         let seat = world.incarnations.iter_mut().find(|one| one.is_at(&listed.peer_urls));
         if let (Some(one), Some(report)) = (seat, report)
             && one.data.present
@@ -430,7 +430,7 @@ fn pretend_healthy(world: &mut World) {
 
 fn pretend_learners_caught_up(world: &mut World) {
     for listed in list(world).iter().filter(|one| one.learner) {
-        let report = answer(listed, world);
+        let report = fake_report(listed, world);
         if let Some(one) = world.incarnations.iter_mut().find(|one| one.is_at(&listed.peer_urls)) {
             one.report = report;
         }

@@ -18,7 +18,7 @@ use crate::{
 
 impl Model {
     pub fn pass(&mut self, mutation: Option<Mutation>) -> Result<Decision, Violation> {
-        self.cover.passes += 1;
+        self.coverage.passes += 1;
         self.renew_leaves();
         let (world, from) = self.observe()?;
         self.compare_data(&world);
@@ -54,24 +54,24 @@ impl Model {
         }
         for step in decision.steps() {
             if self.faulty && self.rng.per_mille(10) {
-                self.cover.hit("operator crashed before an effect");
+                self.coverage.hit("operator crashed before an effect");
                 self.trace_event(|| format!("fault: the operator crashes before {}", step.kind()));
-                self.end_operator();
+                self.stop_operator();
                 break;
             }
             if seen {
                 invariants::step(self, &world, from, step)?;
             }
-            let answer = self.carry_out(step)?;
-            self.cover.steps += 1;
+            let answer = self.execute(step)?;
+            self.coverage.steps += 1;
             self.count(&decision, step);
             self.trace_event(|| format!("    {} {}: {answer:?}", step.kind(), step.member()));
             self.refresh_health();
             invariants::state(self)?;
             if self.faulty && self.rng.per_mille(10) {
-                self.cover.hit("operator crashed after an effect");
+                self.coverage.hit("operator crashed after an effect");
                 self.trace_event(|| format!("fault: the operator crashes after {}", step.kind()));
-                self.end_operator();
+                self.stop_operator();
                 break;
             }
             if answer.is_err() {
@@ -96,13 +96,13 @@ impl Model {
         let kind = decision.operation().map(|operation| operation.kind);
         match step {
             Step::Remove { .. } if decision.reason().contains("have the desired storage") => {
-                self.cover.hit("replacement for storage");
+                self.coverage.hit("replacement for storage");
             }
             Step::Remove { .. } if kind == Some(plan::OperationKind::Replace) => {
-                self.cover.hit("replacement of lost data");
+                self.coverage.hit("replacement of lost data");
             }
-            Step::Remove { .. } if decision.reason().contains("to scale in") => self.cover.hit("scale in"),
-            Step::Remove { .. } => self.cover.hit("learner given up"),
+            Step::Remove { .. } if decision.reason().contains("to scale in") => self.coverage.hit("scale in"),
+            Step::Remove { .. } => self.coverage.hit("learner given up"),
             _ => {}
         }
     }
@@ -116,28 +116,28 @@ impl Model {
             let slice = self.rng.between(1, 300);
             self.pass_time(slice)?;
         }
-        let mut incarnations: Vec<Incarnation> = Vec::with_capacity(self.places.len());
+        let mut incarnations: Vec<Incarnation> = Vec::with_capacity(self.members.len());
         let mut silent = BTreeMap::new();
-        let none = || vec![None; self.places.len()];
-        let reports = self.etcd.as_ref().map_or_else(none, |etcd| etcd.reports(&self.places));
+        let none = || vec![None; self.members.len()];
+        let reports = self.etcd.as_ref().map_or_else(none, |etcd| etcd.reports(&self.members));
         for (index, fresh) in reports.into_iter().enumerate() {
             let answer = fresh.clone().map(|report| (self.now, report));
-            let said = std::mem::replace(&mut self.places[index].said, answer);
+            let said = std::mem::replace(&mut self.members[index].last_report, answer);
             let report = match said {
                 Some((when, old)) if self.faulty && self.now - when < 2000 && self.rng.per_mille(20) => {
-                    self.cover.hit("probe: stale");
+                    self.coverage.hit("probe: stale");
                     from = from.min(when);
                     Some(old)
                 }
                 _ if self.faulty && fresh.is_some() && self.rng.per_mille(20) => {
-                    self.cover.hit("probe: unanswered");
+                    self.coverage.hit("probe: unanswered");
                     None
                 }
                 _ => fresh,
             };
             let cut_off = self.is_cut_off();
-            let report = self.asked(index, report).filter(|_| !cut_off);
-            let place = &self.places[index];
+            let report = self.strip_unqueried(index, report).filter(|_| !cut_off);
+            let place = &self.members[index];
             if report.is_none() && (place.running() || cut_off) {
                 let leaderless = place.joined && !place.served && !cut_off;
                 let silence =
@@ -155,7 +155,7 @@ impl Model {
             auth: None,
             findings: Default::default(),
             restored: None,
-            snapshots: self.shown_snapshots(),
+            snapshots: self.observed_snapshots(),
             cluster: "demo".into(),
             uid: "uid".into(),
             desired: self.desired.clone(),
@@ -164,7 +164,7 @@ impl Model {
             silent,
             missing_role: None,
             membership,
-            certificates: self.shown_certificates(),
+            certificates: self.observed_certificates(),
             divergence: self.comparisons.known.clone(),
             user_cas: Default::default(),
             platform: self.platform(),
@@ -184,14 +184,14 @@ impl Model {
     }
 
     /// Removes the report fields that are queried only before a minor version change, unless they are due.
-    fn asked(&mut self, index: usize, report: Option<Report>) -> Option<Report> {
-        let (own, wanted) = (self.places[index].version, self.desired.version);
+    fn strip_unqueried(&mut self, index: usize, report: Option<Report>) -> Option<Report> {
+        let (own, wanted) = (self.members[index].version, self.desired.version);
         let mut report = report?;
         let mut silent = || self.faulty && self.rng.per_mille(30);
-        if !version::asks_cluster_version(own, wanted) || silent() {
+        if !version::should_query_cluster_version(own, wanted) || silent() {
             report.cluster_version = None;
         }
-        if !version::asks_raft_snapshots(own, wanted) || silent() {
+        if !version::should_query_raft_snapshots(own, wanted) || silent() {
             report.raft_snapshots = None;
         }
         Some(report)
@@ -212,10 +212,10 @@ impl Model {
                 learner: entry.learner,
             })
             .collect();
-        if etcd.serving(&self.places).is_some() && !(self.faulty && self.rng.per_mille(20)) {
+        if etcd.serving(&self.members).is_some() && !(self.faulty && self.rng.per_mille(20)) {
             return Membership::Known(list);
         }
-        let somebody = self.places.iter().any(|place| place.joined);
+        let somebody = self.members.iter().any(|place| place.joined);
         unknown("etcdserver: request timed out", if somebody { list } else { Vec::new() })
     }
 }

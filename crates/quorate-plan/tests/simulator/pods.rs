@@ -13,7 +13,7 @@ use crate::{
 pub struct Pod {
     /// The generation of the `podTemplate` that the Pod was created from.
     template: u64,
-    made: i64,
+    created_at: i64,
     ready_at: i64,
     /// Since when clients are routed to the Pod.
     opened: Option<i64>,
@@ -49,23 +49,23 @@ impl Pod {
 
 impl Model {
     /// Creates a Pod. `fresh` is whether it also needs a new volume.
-    pub fn make_pod(&mut self, fresh: bool) -> Pod {
+    pub fn create_pod(&mut self, fresh: bool) -> Pod {
         let slow = fresh && self.slow_nodes;
         let (low, high) = if slow { (22_000, 30_000) } else { (100, 1500) };
         let ready_at = self.now + self.rng.between(low, high);
-        Pod { template: self.template, made: self.now, ready_at, ..Pod::default() }
+        Pod { template: self.template, created_at: self.now, ready_at, ..Pod::default() }
     }
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
     pub fn unready(&self, place: &SimMember) -> Option<i64> {
-        (self.supervised && !place.running() && !place.pod.ready(self.now)).then_some(place.pod.made)
+        (self.supervised && !place.running() && !place.pod.ready(self.now)).then_some(place.pod.created_at)
     }
 
     /// Blocks the operator from the Pods with a NetworkPolicy, so that it sees only what the API server
     /// reports.
     pub fn cut_off(&mut self) {
         self.cut_off_until = self.now + self.rng.between(5_000, 60_000);
-        self.cover.hit("fault: operator cut off from members");
+        self.coverage.hit("fault: operator cut off from members");
         self.trace_event(|| "fault: the operator cannot reach the members".into());
     }
 
@@ -82,13 +82,13 @@ impl Model {
     /// Returns whether the operator is waiting for a reserved member, a Pod or the record.
     pub fn waits_for_pods(&self, etcd: &Etcd) -> bool {
         let waits = |place: &SimMember| place.pod.closed() || etcd.entry(place.uid).is_none();
-        self.supervised && (self.record.cluster_id.is_none() || self.places.iter().any(waits))
+        self.supervised && (self.record.cluster_id.is_none() || self.members.iter().any(waits))
     }
 
     /// Restarts the members that exited. Only the first start needs a step from the operator.
     pub fn supervise(&mut self) {
-        for index in 0..self.places.len() {
-            let place = &self.places[index];
+        for index in 0..self.members.len() {
+            let place = &self.members[index];
             let rested = match place.process {
                 State::Exited { at, failures, .. } => {
                     self.now - at >= self.policy.restart_after(failures).as_millis() as i64
@@ -107,7 +107,7 @@ impl Model {
     pub fn serve(&mut self, world: &World) {
         let known = self.supervised && world.record.cluster_id.is_some();
         let Some(open) = status::in_service(world).filter(|_| known) else { return };
-        for place in &mut self.places {
+        for place in &mut self.members {
             let since = place.pod.opened.unwrap_or(self.now);
             place.pod.opened = open.contains(&place.name).then_some(since);
         }
@@ -116,24 +116,24 @@ impl Model {
     /// Edits the `podTemplate`. Every third template is broken.
     pub fn edit_template(&mut self) {
         self.template += 1;
-        self.cover.hit(if is_bad(self.template) { "spec: bad podTemplate" } else { "spec: podTemplate" });
+        self.coverage.hit(if is_bad(self.template) { "spec: bad podTemplate" } else { "spec: podTemplate" });
         let template = self.template;
         self.trace_event(|| format!("edit: podTemplate {template}"));
     }
 
     pub fn break_sidecar(&mut self, index: usize) {
-        self.places[index].pod.sidecar ^= true;
-        self.cover.hit("fault: clients are not sent to a member");
-        let name = self.places[index].name.clone();
+        self.members[index].pod.sidecar ^= true;
+        self.coverage.hit("fault: clients are not sent to a member");
+        let name = self.members[index].name.clone();
         self.trace_event(|| format!("fault: a sidecar of {name} fails or recovers"));
     }
 
     /// Deletes the cluster ID from the record, after the cluster has served clients.
     pub fn damage_record(&mut self) {
         let had_clients = |place: &SimMember| place.admission.is_none() || place.pod.opened.is_some();
-        if self.formed.is_some() && self.places.iter().all(had_clients) {
+        if self.formed.is_some() && self.members.iter().all(had_clients) {
             self.record.cluster_id = None;
-            self.cover.hit("fault: record spoilt");
+            self.coverage.hit("fault: record spoilt");
             self.trace_event(|| "fault: the ID of the cluster is lost".into());
         }
     }
@@ -148,7 +148,7 @@ impl Model {
         let intact = |place: &&SimMember| {
             !place.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(place.uid))
         };
-        let surplus = self.places.iter().filter(intact).count() > self.desired.size.get();
-        self.places.iter_mut().for_each(|place| place.pod.sidecar &= surplus);
+        let surplus = self.members.iter().filter(intact).count() > self.desired.size.get();
+        self.members.iter_mut().for_each(|place| place.pod.sidecar &= surplus);
     }
 }

@@ -11,7 +11,7 @@ use quorate_plan::{
 
 use crate::{
     coverage::Coverage,
-    invariants::{Violation, hold, majority_lost},
+    invariants::{Violation, majority_lost, require},
     messages,
     model::{Model, at},
     number,
@@ -19,12 +19,12 @@ use crate::{
 
 const USABLE_FIRST: &str = "nothing that serves is stopped before the new data is usable";
 const NO_NEEDLESS_RECOVERY: &str = "no recovery while a quorum has its data";
-const WAY_BACK: &str = "a canceled or failed request changes nothing, or the status names the way back";
+const REVERSIBLE: &str = "a canceled or failed request changes nothing, or the status names the way back";
 const COMPLETES: &str = "a request with usable data completes when faults stop";
 
 /// The passes with faults, and the further passes within which a request must end.
 const FAULTY_PASSES: u32 = 40;
-const PATIENCE: u32 = 200;
+const MAX_PASSES: u32 = 200;
 
 /// A deliberate flaw in what the planner is shown, which an invariant must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Request {
 
 struct NewMember {
     name: MemberName,
-    recipe: MemberTemplate,
+    template: MemberTemplate,
     admission: Option<Admission>,
     started: bool,
     loaded: bool,
@@ -67,27 +67,27 @@ impl Run {
     fn begin(seed: u64, flaw: Option<Flaw>) -> Result<Option<Self>, Violation> {
         let mut model = Model::new(seed, false);
         for _ in 0..model.rng.between(15, 50) {
-            Self::disturb(&mut model)?;
+            Self::inject_fault(&mut model)?;
             model.pass(None)?;
         }
-        if model.formed.is_none() || model.places.is_empty() {
+        if model.formed.is_none() || model.members.is_empty() {
             return Ok(None);
         }
         // Any number of members goes down, and some of them lose their data.
         let (down, wiped) = (model.rng.below(1000), model.rng.below(1200));
-        for index in 0..model.places.len() {
+        for index in 0..model.members.len() {
             if model.rng.per_mille(down) {
-                model.places[index].has_data &= !model.rng.per_mille(wiped);
-                model.places[index].exit(model.now, "killed");
+                model.members[index].has_data &= !model.rng.per_mille(wiped);
+                model.members[index].exit(model.now, "killed");
             }
         }
-        let member = model.places[model.rng.below(model.places.len())].name.clone();
+        let member = model.members[model.rng.below(model.members.len())].name.clone();
         let (survivor, usable) = (model.rng.per_mille(600).then_some(member), model.rng.per_mille(700));
         let request = Request { survivor, usable, new: None, set_aside: Vec::new() };
         Ok(Some(Self { model, request, flaw }))
     }
 
-    fn disturb(model: &mut Model) -> Result<(), Violation> {
+    fn inject_fault(model: &mut Model) -> Result<(), Violation> {
         let pause = model.rng.between(50, 1500);
         model.pass_time(pause)?;
         model.heal();
@@ -99,7 +99,7 @@ impl Run {
     }
 
     fn is_serving(&self) -> bool {
-        self.model.etcd.as_ref().is_some_and(|etcd| etcd.serving(&self.model.places).is_some())
+        self.model.etcd.as_ref().is_some_and(|etcd| etcd.serving(&self.model.members).is_some())
     }
 
     /// Returns the observed state, without the request.
@@ -125,15 +125,15 @@ impl Run {
             admission: new.admission.clone(),
             supervised: true,
             report: ready.then(leader_of_new_cluster),
-            ..Incarnation::new(new.name.clone(), new.recipe.clone(), now, process, data)
+            ..Incarnation::new(new.name.clone(), new.template.clone(), now, process, data)
         })
     }
 
     /// Checks that the request may remove the existing members at this moment.
     fn check_removal(&self, loaded: bool, serving: bool) -> Result<(), Violation> {
         let request = || format!("recovery from {:?}", self.request.survivor);
-        hold(loaded || !serving, USABLE_FIRST, request)?;
-        hold(self.request.survivor.is_none() || majority_lost(&self.model), NO_NEEDLESS_RECOVERY, request)
+        require(loaded || !serving, USABLE_FIRST, request)?;
+        require(self.request.survivor.is_none() || majority_lost(&self.model), NO_NEEDLESS_RECOVERY, request)
     }
 
     /// Carries the request out in a command, which may be killed at any stage.
@@ -153,7 +153,7 @@ impl Run {
                 Ok(Next::Load) => loaded = true,
             }
             for _ in 0..self.model.rng.below(10) {
-                Self::disturb(&mut self.model)?;
+                Self::inject_fault(&mut self.model)?;
             }
         }
     }
@@ -161,25 +161,25 @@ impl Run {
     /// Carries the request out in reconcile passes, until it is done, refused or canceled.
     fn by_reconciler(&mut self) -> Result<&'static str, Violation> {
         let cancel_at = self.model.rng.per_mille(300).then(|| self.model.rng.between(1, 8));
-        for pass in 0..FAULTY_PASSES + PATIENCE {
+        for pass in 0..FAULTY_PASSES + MAX_PASSES {
             if pass == FAULTY_PASSES {
-                self.model.calm();
+                self.model.clear_faults();
             }
-            Self::disturb(&mut self.model)?;
+            Self::inject_fault(&mut self.model)?;
             self.load();
             if cancel_at == Some(pass.into()) {
-                return self.check_way_back(true).map(|()| "reconciler: canceled");
+                return self.check_reversible(true).map(|()| "reconciler: canceled");
             }
             let world = self.observe_request()?;
             if restore::refusal(&world).is_some() {
-                return self.check_way_back(true).map(|()| "reconciler: refused");
+                return self.check_reversible(true).map(|()| "reconciler: refused");
             }
             if self.reconcile(&world)? {
                 return Ok("reconciler: done");
             }
         }
-        hold(!self.can_load(), COMPLETES, || format!("recovery from {:?}", self.request.survivor))?;
-        self.check_way_back(false).map(|()| "reconciler: failed")
+        require(!self.can_load(), COMPLETES, || format!("recovery from {:?}", self.request.survivor))?;
+        self.check_reversible(false).map(|()| "reconciler: failed")
     }
 
     fn observe_request(&mut self) -> Result<World, Violation> {
@@ -224,7 +224,7 @@ impl Run {
             }
             match step {
                 _ if !own => {
-                    if self.model.carry_out(step)?.is_err() {
+                    if self.model.execute(step)?.is_err() {
                         break;
                     }
                 }
@@ -232,19 +232,19 @@ impl Run {
                     self.model.record.serial = *serial;
                     let (name, recipe, admission) = (name.clone(), (**recipe).clone(), admission.clone());
                     self.request.new =
-                        Some(NewMember { name, recipe, admission, started: false, loaded: false });
+                        Some(NewMember { name, template: recipe, admission, started: false, loaded: false });
                 }
                 Step::Start { .. } => self.request.new.as_mut().unwrap().started = true,
                 Step::Discard { name } => {
                     if self.request.set_aside.is_empty() {
                         self.check_removal(loaded, serving)?;
                     }
-                    self.model.places.retain(|place| place.name != *name);
+                    self.model.members.retain(|place| place.name != *name);
                     self.request.set_aside.push(name.clone());
                 }
                 Step::RecordFormed { .. } => {
-                    let alone = loaded && self.model.places.is_empty();
-                    return hold(alone, USABLE_FIRST, || "the switch is incomplete".into()).map(|()| true);
+                    let alone = loaded && self.model.members.is_empty();
+                    return require(alone, USABLE_FIRST, || "the switch is incomplete".into()).map(|()| true);
                 }
                 other => panic!("a restore does not need {other:?}"),
             }
@@ -254,20 +254,20 @@ impl Run {
 
     /// Checks the status after a request has stopped making progress. Once it is `withdrawn`, its new member is
     /// observed like any other member.
-    fn check_way_back(&mut self, withdrawn: bool) -> Result<(), Violation> {
-        self.model.calm();
+    fn check_reversible(&mut self, withdrawn: bool) -> Result<(), Violation> {
+        self.model.clear_faults();
         let mut world = if withdrawn { self.observe()? } else { self.observe_request()? };
         world.incarnations.extend(self.new_member().filter(|_| withdrawn));
         if self.request.set_aside.is_empty() || !majority_lost(&self.model) {
             return Ok(());
         }
         let Membership::Unknown { .. } = world.membership else { return Ok(()) };
-        self.model.cover.hit("the way back was needed");
+        self.model.coverage.hit("the way back was needed");
         let now = at(self.model.now);
         let status = plan::status::describe(&world, &plan::decide(&world, now), None, None, now);
         let named =
             status.conditions.iter().any(|condition| condition.message.contains("quorate restore --claim"));
-        hold(named, WAY_BACK, || format!("{:#?}", status.conditions))
+        require(named, REVERSIBLE, || format!("{:#?}", status.conditions))
     }
 }
 
@@ -296,11 +296,11 @@ fn leader_of_new_cluster() -> Report {
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
     let Some(mut run) = Run::begin(seed, flaw)? else { return Ok(Coverage::default()) };
     let end = if run.model.rng.per_mille(700) { run.by_reconciler()? } else { run.by_command()? };
-    run.model.cover.hit(end);
+    run.model.coverage.hit(end);
     if run.request.survivor.is_some() && end.ends_with("done") {
-        run.model.cover.hit("recovered");
+        run.model.coverage.hit("recovered");
     }
-    Ok(run.model.cover)
+    Ok(run.model.coverage)
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn every_flaw_of_a_restore_is_caught() {
     for (flaw, invariant) in [
         (Flaw::ReadyEarly, USABLE_FIRST),
         (Flaw::SilenceIsLoss, NO_NEEDLESS_RECOVERY),
-        (Flaw::ForgetsVolumes, WAY_BACK),
+        (Flaw::ForgetsVolumes, REVERSIBLE),
     ] {
         let caught = |seed| run(seed, Some(flaw)).is_err_and(|violation| violation.invariant == invariant);
         assert!((0..3000).any(caught), "{flaw:?} never breaks \"{invariant}\"");

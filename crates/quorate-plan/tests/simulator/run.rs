@@ -6,7 +6,7 @@ use quorate_plan::Decision;
 
 use crate::{
     coverage::Coverage,
-    explanations::meaning,
+    explanations::explanation,
     invariants::{self, Violation},
     minors,
     model::Model,
@@ -15,9 +15,9 @@ use crate::{
 };
 
 /// The time after the last fault within which the cluster must settle, in ms.
-const PATIENCE: i64 = 900_000;
+const SETTLE_TIMEOUT: i64 = 900_000;
 /// How long the cluster must stay settled, in ms.
-const REST: i64 = 10_000;
+const STABLE_PERIOD: i64 = 10_000;
 
 pub struct Failure {
     pub seed: u64,
@@ -28,7 +28,7 @@ pub struct Failure {
 impl Failure {
     pub fn report(&self) -> String {
         let Self { seed, violation: Violation { invariant, detail }, trace } = self;
-        let meaning = meaning(invariant).unwrap_or("see where it is checked");
+        let meaning = explanation(invariant).unwrap_or("see where it is checked");
         format!(
             "{trace}\nseed {seed} breaks \"{invariant}\": {detail}\nit means: {meaning}\n\
              replay: QUORATE_SIM_SEED={seed} cargo test -p quorate-plan --test simulator -- --nocapture"
@@ -52,12 +52,12 @@ pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Resu
         .unwrap_or_else(|_| Err(Violation::new("no panic", "deciding or describing panicked")));
     let failed = |violation: &Violation| wanted.is_none_or(|wanted| wanted == violation.invariant);
     match outcome {
-        Err(violation) if !failed(&violation) => Ok(model.cover),
+        Err(violation) if !failed(&violation) => Ok(model.coverage),
         Ok(()) => {
             if let Some(trace) = &model.trace {
                 println!("{trace}");
             }
-            Ok(model.cover)
+            Ok(model.coverage)
         }
         Err(violation) if !traced && mutation.is_none() => match self::seed(seed, None, true) {
             Ok(_) => {
@@ -74,8 +74,8 @@ fn live(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> 
         return waits::with_lost_machines(model, mutation);
     }
     with_faults(model, mutation, Model::fault)?;
-    model.calm();
-    rest(model, mutation)
+    model.clear_faults();
+    settle_down(model, mutation)
 }
 
 /// Runs the operator while `fault` is injected at random.
@@ -97,7 +97,7 @@ pub fn with_faults(
         if model.rng.per_mille(faults) {
             fault(model);
         }
-        if model.now >= model.away_until {
+        if model.now >= model.down_until {
             model.pass(mutation)?;
         }
         invariants::state(model)?;
@@ -105,16 +105,16 @@ pub fn with_faults(
     Ok(())
 }
 
-fn rest(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {
+fn settle_down(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> {
     let start = model.now;
     let mut resting: Option<i64> = None;
     let mut last = None;
     // A mutation that never settles needs less time to detect.
-    let patience = if mutation.is_some() { PATIENCE / 5 } else { PATIENCE };
+    let patience = if mutation.is_some() { SETTLE_TIMEOUT / 5 } else { SETTLE_TIMEOUT };
     while model.now - start < patience {
         let pause = model.rng.between(300, 1100);
         model.pass_time(pause)?;
-        model.put_back();
+        model.revert_spec();
         model.fix_pods();
         let decision = model.pass(mutation)?;
         let at_rest = match &decision {
@@ -128,14 +128,14 @@ fn rest(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Violation> 
         };
         if !at_rest {
             resting = None;
-        } else if model.now - *resting.get_or_insert(model.now) >= REST {
-            model.cover.longest = model.now - start;
+        } else if model.now - *resting.get_or_insert(model.now) >= STABLE_PERIOD {
+            model.coverage.longest = model.now - start;
             if decision != Decision::Settled {
-                model.cover.hit("end: majority of data lost");
+                model.coverage.hit("end: majority of data lost");
                 return Ok(());
             }
-            model.cover.hit("end: converged");
-            minors::at_rest(model)?;
+            model.coverage.hit("end: converged");
+            minors::check_settled(model)?;
             return invariants::converged(model)
                 .map_err(|detail| Violation::new("settles only when all is as wanted", detail));
         }

@@ -23,7 +23,7 @@ enum SaveState {
 
 impl Model {
     pub fn begin_snapshot(&mut self, name: &MemberName, to: Minor) -> StepResult {
-        let Some(by) = self.index(name).map(|index| self.places[index].uid) else {
+        let Some(by) = self.index(name).map(|index| self.members[index].uid) else {
             return Err("no such member");
         };
         let on_volumes = self.snapshots_on_volumes;
@@ -34,23 +34,23 @@ impl Model {
         }
         self.snapshots.retain(|one| !same(one));
         let until = self.now + self.rng.between(100, 4000);
-        let narrow = self.places.iter().any(|place| place.uid == by && place.storage != self.storage);
+        let narrow = self.members.iter().any(|place| place.uid == by && place.storage != self.storage);
         let fails = (self.faulty && self.rng.per_mille(150)) || (self.full && on_volumes && narrow);
         self.snapshots.push(SavedSnapshot { to, by, state: SaveState::Running { until, fails } });
-        self.cover.hit("snapshot: begun");
+        self.coverage.hit("snapshot: begun");
         self.lost("snapshot: answer lost")
     }
 
     /// Finishes running snapshots, and drops snapshots whose volume is gone.
     pub fn keep_snapshots(&mut self) {
-        let (now, places) = (self.now, &self.places);
+        let (now, places) = (self.now, &self.members);
         if self.snapshots_on_volumes {
             let there =
                 |one: &SavedSnapshot| places.iter().any(|place| place.uid == one.by && place.has_data);
             let before = self.snapshots.len();
             self.snapshots.retain(there);
             if self.snapshots.len() < before {
-                self.cover.hit("snapshot: lost with its member");
+                self.coverage.hit("snapshot: lost with its member");
             }
         }
         for one in &mut self.snapshots {
@@ -58,23 +58,23 @@ impl Model {
             let serves = places.iter().any(|place| place.uid == one.by && place.joined);
             if !serves || (fails && now >= until) {
                 one.state = SaveState::Failed { at: now };
-                self.cover.hit("snapshot: failed");
+                self.coverage.hit("snapshot: failed");
             } else if now >= until {
                 one.state = SaveState::Taken { at: now };
-                self.cover.hit("snapshot: taken");
+                self.coverage.hit("snapshot: taken");
             }
         }
     }
 
     /// Makes the operator exit. In local mode it takes the snapshots itself, so unfinished snapshots are
     /// lost.
-    pub fn end_operator(&mut self) {
-        self.comparisons.end_operator();
+    pub fn stop_operator(&mut self) {
+        self.comparisons.stop_operator();
         if !self.snapshots_on_volumes {
             let before = self.snapshots.len();
             self.snapshots.retain(|one| matches!(one.state, SaveState::Taken { .. }));
             if self.snapshots.len() < before {
-                self.cover.hit("snapshot: lost with the operator");
+                self.coverage.hit("snapshot: lost with the operator");
             }
         }
     }
@@ -84,13 +84,13 @@ impl Model {
         for one in &mut self.snapshots {
             if let SaveState::Taken { at } = &mut one.state {
                 *at -= 24 * 3_600_000;
-                self.cover.hit("snapshot: grew old");
+                self.coverage.hit("snapshot: grew old");
             }
         }
     }
 
     /// Returns the snapshots that the planner observes: one for each version, preferring a complete snapshot.
-    pub fn shown_snapshots(&self) -> Vec<Snapshot> {
+    pub fn observed_snapshots(&self) -> Vec<Snapshot> {
         let rank = |one: &&SavedSnapshot| match one.state {
             SaveState::Taken { at } => (0, -at),
             SaveState::Running { .. } => (1, 0),
@@ -108,7 +108,7 @@ impl Model {
     }
 
     /// Returns whether a complete snapshot from the last hour exists.
-    pub fn snapshot_kept(&self, to: Minor) -> bool {
+    pub fn has_recent_snapshot(&self, to: Minor) -> bool {
         let fresh =
             |one: &SavedSnapshot| matches!(one.state, SaveState::Taken { at } if self.now - at < 3_600_000);
         self.snapshots.iter().any(|one| one.to == to && fresh(one))

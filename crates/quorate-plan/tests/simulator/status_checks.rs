@@ -10,7 +10,7 @@ use quorate_plan::{
 };
 
 use crate::{
-    invariants::{Violation, hold, majority_lost},
+    invariants::{Violation, majority_lost, require},
     model::{Model, SimMember},
 };
 
@@ -30,12 +30,12 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
     let claimed = message
         .split_once(" voters are known to be running")
         .map(|(before, _)| before.rsplit(' ').nth(2).unwrap().parse::<usize>().unwrap());
-    let running = model.places.iter().filter(|place| place.running() || answered(place)).count();
-    hold(claimed.unwrap_or_default() <= running, KNOWN, shown)?;
-    if model.is_cut_off() && etcd.serving(&model.places).is_some() && !majority_lost(model) {
+    let running = model.members.iter().filter(|place| place.running() || answered(place)).count();
+    require(claimed.unwrap_or_default() <= running, KNOWN, shown)?;
+    if model.is_cut_off() && etcd.serving(&model.members).is_some() && !majority_lost(model) {
         let unavailable = is_false(Available) && status.reason(Available) != Some(Reason::MajorityDataLost);
         let machines_respond = model.machines.all.iter().all(|machine| machine.silence.is_none());
-        hold(!unavailable || !machines_respond, KNOWN, shown)?;
+        require(!unavailable || !machines_respond, KNOWN, shown)?;
     }
 
     let voters = match &world.membership {
@@ -47,9 +47,9 @@ pub fn check(model: &Model, world: &World, status: &ClusterStatus) -> Result<(),
         model
             .machines
             .of(place)
-            .is_some_and(|machine| !machine.given_up && model.machines.noticed(machine, model.now))
+            .is_some_and(|machine| !machine.declared_lost && model.machines.noticed(machine, model.now))
     };
-    let whole = !model.places.iter().any(dead);
-    hold(!status.holds(Ready) || (whole && voters >= model.desired.size.get()), GREEN, shown)?;
-    hold(!is_false(Degraded) || (whole && voters >= 3 && !model.places.iter().any(noticed)), GREEN, shown)
+    let whole = !model.members.iter().any(dead);
+    require(!status.holds(Ready) || (whole && voters >= model.desired.size.get()), GREEN, shown)?;
+    require(!is_false(Degraded) || (whole && voters >= 3 && !model.members.iter().any(noticed)), GREEN, shown)
 }

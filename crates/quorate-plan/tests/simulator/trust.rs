@@ -9,17 +9,17 @@ use quorate_plan::{
 };
 
 use crate::{
-    certificates::talk_while,
-    etcd::{BY_HAND, Etcd},
-    invariants::{Violation, hold, members},
+    certificates::can_connect_if,
+    etcd::{Etcd, UNMANAGED_PEER_URL},
+    invariants::{Violation, members, require},
     model::{Model, SimMember, at},
 };
 
 /// Checks that no TLS switch or CA rotation cuts a member off from its peers or clients.
-pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
-    for entry in etcd.entries.iter().filter(|entry| entry.url != BY_HAND) {
+pub fn check_connectivity(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
+    for entry in etcd.entries.iter().filter(|entry| entry.url != UNMANAGED_PEER_URL) {
         let deaf = members(model).find(|place| !place.transport.peer.listen.has(Scheme::of(&entry.url)));
-        hold(deaf.is_none(), "every listed URL has a scheme that all members have", || {
+        require(deaf.is_none(), "every listed URL has a scheme that all members have", || {
             format!(
                 "{} is listed, and {} has no such scheme",
                 entry.url,
@@ -28,34 +28,34 @@ pub fn understanding(model: &Model, etcd: &Etcd) -> Result<(), Violation> {
         })?;
     }
     let up: Vec<_> = members(model).filter(|place| place.joined).collect();
-    let valid = |place: &SimMember| model.hindered.excuses(place, model.now);
+    let valid = |place: &SimMember| model.renewal_blocked.excuses(place, model.now);
     // Two invariants share this precondition, which is rarely true, so it is checked only once.
-    if stranger(etcd, &up, valid).is_some() {
+    if disconnected_pair(etcd, &up, valid).is_some() {
         let healthy: Vec<_> = up.iter().filter(|one| etcd.voter(one.uid) && !one.lost()).copied().collect();
         let (trusting, needed) = (trusting(etcd, &healthy, valid), quorum(etcd.voters()));
         let few = healthy.len() >= needed && trusting < needed;
-        hold(!few, "mutually trusting healthy voters are a quorum", || {
+        require(!few, "mutually trusting healthy voters are a quorum", || {
             format!("{} of {} voters are up, and {trusting} trust each other", healthy.len(), etcd.voters())
         })?;
-        let apart = stranger(etcd, &up, |_| true);
-        hold(apart.is_none(), "members that are up talk to each other", || {
+        let apart = disconnected_pair(etcd, &up, |_| true);
+        require(apart.is_none(), "members that are up talk to each other", || {
             format!("{:?} do not talk to each other", apart.map(|(one, other)| (&one.name.0, &other.name.0)))
         })?;
     }
     let reach = |scheme| up.iter().all(|place| place.started_with.client.listen.has(scheme));
-    hold(reach(Scheme::Http) || reach(Scheme::Https), "clients reach all members under one scheme", || {
+    require(reach(Scheme::Http) || reach(Scheme::Https), "clients reach all members under one scheme", || {
         "some members listen only on plaintext and others only on TLS".into()
     })
 }
 
 /// Returns two members of `up` that cannot connect to each other.
-fn stranger<'p>(
+fn disconnected_pair<'p>(
     etcd: &Etcd,
     up: &[&'p SimMember],
     valid: impl Fn(&SimMember) -> bool,
 ) -> Option<(&'p SimMember, &'p SimMember)> {
     up.iter().enumerate().find_map(|(at, one)| {
-        let other = up[at + 1..].iter().find(|other| !talk_while(etcd, one, other, &valid))?;
+        let other = up[at + 1..].iter().find(|other| !can_connect_if(etcd, one, other, &valid))?;
         Some((*one, *other))
     })
 }
@@ -64,7 +64,7 @@ fn stranger<'p>(
 fn trusting(etcd: &Etcd, up: &[&SimMember], valid: impl Fn(&SimMember) -> bool) -> usize {
     // For each member, a bit mask of the members that it can connect to.
     let ties = |one: &SimMember| {
-        let talks = |other: &SimMember| u32::from(talk_while(etcd, one, other, &valid));
+        let talks = |other: &SimMember| u32::from(can_connect_if(etcd, one, other, &valid));
         up.iter().enumerate().fold(0, |ties, (at, other)| ties | talks(other) << at)
     };
     let ties: Vec<u32> = up.iter().map(|one| ties(one)).collect();
@@ -79,9 +79,9 @@ pub fn used(model: &Model, side: Side, id: &AuthorityId, all: impl Fn() -> Strin
         let trusts = |channel: Channel| channel.listen == Listen::Plain || channel.trust.contains(id);
         !trusts(channel(&place.transport)) || place.joined && !trusts(channel(&place.started_with))
     });
-    hold(stranger.is_none(), "everybody trusts who signs", &all)?;
+    require(stranger.is_none(), "everybody trusts who signs", &all)?;
     let known = model.certificates.get(side).authorities.iter().find(|one| one.id == *id);
-    hold(known.is_some_and(|one| spread(model, one.since)), "clients get the time to fetch", all)
+    require(known.is_some_and(|one| has_propagated(model, one.since)), "clients get the time to fetch", all)
 }
 
 /// Checks that a CA may be dropped.
@@ -91,17 +91,17 @@ pub fn dropped(
     id: &AuthorityId,
     all: impl Fn() -> String,
 ) -> Result<(), Violation> {
-    let shown = model.shown_certificates();
+    let shown = model.observed_certificates();
     let leaves = &shown.get(side).leaves;
     let signs = shown.get(side).issuer.as_ref() == Some(id);
     let left = signs || leaves.iter().any(|leaf| leaf.issuer == *id);
-    hold(!left, "nothing is left that it signed", &all)?;
-    let all_spread = leaves.iter().all(|leaf| spread(model, leaf.since));
-    hold(all_spread, "clients get the time to fetch", all)
+    require(!left, "nothing is left that it signed", &all)?;
+    let all_spread = leaves.iter().all(|leaf| has_propagated(model, leaf.since));
+    require(all_spread, "clients get the time to fetch", all)
 }
 
-/// Returns whether the policy's `spread` time has passed since `since`.
-fn spread(model: &Model, since: Timestamp) -> bool {
+/// Returns whether the policy's `has_propagated` time has passed since `since`.
+fn has_propagated(model: &Model, since: Timestamp) -> bool {
     elapsed(since, at(model.now)) >= Policy::default().spread
 }
 
@@ -115,7 +115,7 @@ pub fn secrets(
     let touched = Side::ALL.into_iter().any(|side| {
         model.certificates.get(side).problem.is_some()
             && *model.desired.tls.get(side) == Source::Managed
-            && model.places[index].transport.get(side) != wanted.get(side)
+            && model.members[index].transport.get(side) != wanted.get(side)
     });
-    hold(!touched, "hands off while certificates are missing", all)
+    require(!touched, "hands off while certificates are missing", all)
 }

@@ -20,7 +20,7 @@ pub const OLD_ENTRIES: &str =
 /// The default number of entries between raft snapshots.
 const SNAPSHOT_COUNT: u64 = 10_000;
 /// The number of entries that are kept before the last raft snapshot, for slow followers.
-const KEPT_BEHIND: u64 = 5_000;
+const CATCH_UP_ENTRIES: u64 = 5_000;
 
 /// The cluster-wide version state.
 #[derive(Default)]
@@ -32,7 +32,7 @@ pub struct Versions {
     /// The target version of the enabled downgrade.
     pub downgrade: Option<Minor>,
     /// When the leader next compares the members' versions.
-    look_at: i64,
+    next_check_at: i64,
     /// The entries in the encoding of 3.5, by term and index.
     old_entries: Vec<(u64, u64)>,
 }
@@ -45,11 +45,11 @@ pub struct VersionState {
     /// The storage version of the database.
     pub storage: Option<Minor>,
     /// The index of the last raft snapshot.
-    snapped: u64,
+    snapshot_index: u64,
     /// The first entry that the process can send to other members.
     first: u64,
     /// Whether the member has taken a raft snapshot under 3.6 or later since it last ran 3.5.
-    pub snapped_under_3_6: bool,
+    pub has_3_6_snapshot: bool,
     /// The number of raft snapshots that the process has taken.
     pub snapshots: u64,
     /// Whether the process has published its name to the cluster.
@@ -58,40 +58,40 @@ pub struct VersionState {
 
 impl VersionState {
     /// Resets the state of the process when it exits.
-    pub fn end(&mut self) {
+    pub fn exit(&mut self) {
         self.snapshots = 0;
         self.published = false;
     }
 
     /// Initializes the state of the process when it starts.
     pub fn begin(&mut self, minor: Minor) {
-        self.first = self.snapped;
+        self.first = self.snapshot_index;
         self.storage.get_or_insert(Minor::V3_5);
-        self.snapped_under_3_6 &= minor >= Minor::V3_6;
+        self.has_3_6_snapshot &= minor >= Minor::V3_6;
     }
 
-    fn snap(&mut self, index: u64, minor: Minor) {
-        self.snapped = index;
+    fn take_raft_snapshot(&mut self, index: u64, minor: Minor) {
+        self.snapshot_index = index;
         self.snapshots += 1;
         // Even the first snapshot drops the first entry (measured: from then on, a joining member is sent a
         // snapshot).
-        self.first = self.first.max(index.saturating_sub(KEPT_BEHIND)).max(1);
-        self.snapped_under_3_6 |= minor >= Minor::V3_6;
+        self.first = self.first.max(index.saturating_sub(CATCH_UP_ENTRIES)).max(1);
+        self.has_3_6_snapshot |= minor >= Minor::V3_6;
     }
 
     /// Installs the leader's raft snapshot if a log of `entries` entries is too short to catch up otherwise,
     /// and returns whether it did. The leader has applied the entries up to `commit`.
     pub fn receive(&mut self, entries: u64, leader: &Self, commit: u64) -> bool {
-        let takes = entries < leader.first && self.snapped < leader.first;
+        let takes = entries < leader.first && self.snapshot_index < leader.first;
         if takes {
             let (snapshots, published) = (self.snapshots + 1, self.published);
-            *self = Self { snapped: commit, first: commit, snapshots, published, ..leader.clone() };
+            *self = Self { snapshot_index: commit, first: commit, snapshots, published, ..leader.clone() };
         }
         takes
     }
 }
 
-fn below(minor: Minor) -> Option<Minor> {
+fn previous_minor(minor: Minor) -> Option<Minor> {
     Minor::ALL.into_iter().rev().find(|one| *one < minor)
 }
 
@@ -103,9 +103,9 @@ impl SimMember {
 
 impl Model {
     /// Returns the error with which a member's etcd version fails on its data, if any.
-    pub fn unfit(&self, place: &SimMember) -> Option<&'static str> {
+    pub fn startup_error(&self, place: &SimMember) -> Option<&'static str> {
         let minor = place.minor();
-        let VersionState { cluster, storage, snapped, .. } = place.form;
+        let VersionState { cluster, storage, snapshot_index: snapped, .. } = place.form;
         let fresh = !place.has_data;
         let agreed = self.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
         if fresh {
@@ -124,16 +124,17 @@ impl Model {
 
     /// Advances the version state of the leader and its followers, if the leader is serving.
     pub fn follow_versions(&mut self, etcd: &mut Etcd) {
-        let Some(at) = etcd.serving(&self.places).map(|leader| leader.uid) else { return };
-        let Some(at) = self.places.iter().position(|place| place.uid == at) else { return };
+        let Some(at) = etcd.serving(&self.members).map(|leader| leader.uid) else { return };
+        let Some(at) = self.members.iter().position(|place| place.uid == at) else { return };
         let near = |place: &SimMember| {
-            place.joined && etcd.linked(&self.places[at], place) && etcd.entry(place.uid).is_some()
+            place.joined && etcd.linked(&self.members[at], place) && etcd.entry(place.uid).is_some()
         };
-        let near: Vec<bool> = self.places.iter().map(near).collect();
-        if self.now >= etcd.versions.look_at {
-            etcd.versions.look_at = self.now + self.rng.between(1000, 4000);
+        let near: Vec<bool> = self.members.iter().map(near).collect();
+        if self.now >= etcd.versions.next_check_at {
+            etcd.versions.next_check_at = self.now + self.rng.between(1000, 4000);
             let all = near.iter().filter(|near| **near).count() == etcd.entries.len();
-            let minors = self.places.iter().zip(&near).filter(|(_, near)| **near).map(|(one, _)| one.minor());
+            let minors =
+                self.members.iter().zip(&near).filter(|(_, near)| **near).map(|(one, _)| one.minor());
             if let Some((lowest, highest)) = minors.clone().min().zip(minors.max()).filter(|_| all) {
                 self.compare(etcd, at, lowest, highest);
             }
@@ -151,49 +152,49 @@ impl Model {
         let next = match (now, etcd.versions.downgrade) {
             (None, _) => Some(lowest),
             (Some(now), Some(to)) => {
-                Some(to).filter(|to| below(now) == Some(*to) && below(lowest) == Some(*to))
+                Some(to).filter(|to| previous_minor(now) == Some(*to) && previous_minor(lowest) == Some(*to))
             }
             (Some(now), None) => Some(lowest).filter(|lowest| *lowest > now),
         };
         if let Some(next) = next {
-            self.cover.hit(if now > Some(next) { "cluster version: down" } else { "cluster version: up" });
+            self.coverage.hit(if now > Some(next) { "cluster version: down" } else { "cluster version: up" });
             etcd.versions.cluster = Some(next);
-            let log = &mut self.places[leader].log;
+            let log = &mut self.members[leader].log;
             log.append(etcd.term, 1);
             etcd.versions.moved = log.len();
             self.trace_event(|| format!("etcd: the cluster version is {next}"));
         } else if etcd.versions.downgrade == Some(lowest) && lowest == highest {
             etcd.versions.downgrade = None;
-            self.cover.hit("downgrade: ended by itself");
+            self.coverage.hit("downgrade: ended by itself");
             self.trace_event(|| format!("etcd: the downgrade to {lowest} has ended"));
         }
     }
 
     /// Advances the version state of a member that is connected to the leader.
     fn follow(&mut self, etcd: &mut Etcd, leader: usize, index: usize) {
-        let place = &mut self.places[index];
+        let place = &mut self.members[index];
         let minor = place.minor();
         if place.served && !place.form.published {
             place.form.published = true;
             if minor == Minor::V3_5 {
-                let log = &mut self.places[leader].log;
+                let log = &mut self.members[leader].log;
                 log.append(etcd.term, 1);
                 etcd.versions.old_entries.push((etcd.term, log.len()));
             }
         }
-        let place = &mut self.places[index];
+        let place = &mut self.members[index];
         let commit = place.commit;
         if commit >= etcd.versions.moved && place.form.cluster != etcd.versions.cluster {
             if place.form.cluster > etcd.versions.cluster && minor >= Minor::V3_6 {
-                place.form.snap(commit, minor);
-                self.cover.hit("raft snapshot: forced by a downgrade");
+                place.form.take_raft_snapshot(commit, minor);
+                self.coverage.hit("raft snapshot: forced by a downgrade");
             }
             place.form.cluster = etcd.versions.cluster;
         }
         let every = place.options.snapshot_count.map_or(SNAPSHOT_COUNT, |count| count as u64);
-        if commit >= place.form.snapped + every {
-            place.form.snap(commit, minor);
-            self.cover.hit("raft snapshot");
+        if commit >= place.form.snapshot_index + every {
+            place.form.take_raft_snapshot(commit, minor);
+            self.coverage.hit("raft snapshot");
         }
         if minor >= Minor::V3_6 && place.form.storage != place.form.cluster && self.rng.per_mille(300) {
             place.form.storage = place.form.cluster.or(place.form.storage);
@@ -202,36 +203,38 @@ impl Model {
 
     pub fn advance_log(&mut self) -> StepResult {
         let etcd = self.etcd.as_ref().ok_or("request timed out")?;
-        let leader = etcd.serving(&self.places).ok_or("request timed out")?.uid;
-        self.places.iter_mut().find(|place| place.uid == leader).unwrap().log.append(etcd.term, 500);
-        self.cover.hit("log advanced");
+        let leader = etcd.serving(&self.members).ok_or("request timed out")?.uid;
+        self.members.iter_mut().find(|place| place.uid == leader).unwrap().log.append(etcd.term, 500);
+        self.coverage.hit("log advanced");
         Ok(())
     }
 
     pub fn enable_downgrade(&mut self, to: Minor) -> StepResult {
-        let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.places).is_some()) else {
+        let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.members).is_some()) else {
             return Err("request timed out");
         };
         match (etcd.versions.downgrade, etcd.versions.cluster) {
             // "cluster has a downgrade job in progress" counts as success, because an earlier response may
             // have been lost.
             (Some(_), _) => return Ok(()),
-            (None, Some(cluster)) if below(cluster) == Some(to) => etcd.versions.downgrade = Some(to),
+            (None, Some(cluster)) if previous_minor(cluster) == Some(to) => {
+                etcd.versions.downgrade = Some(to)
+            }
             _ => {
-                self.cover.hit("downgrade: refused");
+                self.coverage.hit("downgrade: refused");
                 return Err("invalid downgrade target version");
             }
         }
-        self.cover.hit("downgrade: enabled");
+        self.coverage.hit("downgrade: enabled");
         self.lost("downgrade: answer lost")
     }
 
     pub fn cancel_downgrade(&mut self) -> StepResult {
-        let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.places).is_some()) else {
+        let Some(etcd) = self.etcd.as_mut().filter(|etcd| etcd.serving(&self.members).is_some()) else {
             return Err("request timed out");
         };
         etcd.versions.downgrade = None;
-        self.cover.hit("downgrade: given up");
+        self.coverage.hit("downgrade: given up");
         self.lost("downgrade: answer lost")
     }
 }

@@ -5,23 +5,23 @@ use quorate_plan::{Decision, Sides, quorum};
 
 use crate::{
     coverage::Coverage,
-    invariants::{self, Violation, hold},
+    invariants::{self, Violation, require},
     model::{Model, at, good_options, random_size},
     mutations::Mutation,
     run::{self, Failure},
 };
 
-pub const ENDS: &str = "every wait ends or names its end";
+pub const WAITS_TERMINATE: &str = "every wait ends or names its end";
 /// How long a wait lasts before the administrator reads its reason, in ms. Every temporary fault is shorter.
-const PATIENCE: i64 = 120_000;
+const ADMIN_DELAY: i64 = 120_000;
 /// How many times the administrator acts before the advice counts as useless.
 const ROUNDS: usize = 25;
 
-/// Runs the operator until the cluster has been settled for 10 s, or until it has only waited for [`PATIENCE`].
+/// Runs the operator until the cluster has been settled for 10 s, or until it has only waited for [`ADMIN_DELAY`].
 /// Returns the reason of that wait.
 fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<String>, Violation> {
     let (start, mut acted, mut unsettled) = (model.now, model.now, model.now);
-    while model.now - start < 10 * PATIENCE {
+    while model.now - start < 10 * ADMIN_DELAY {
         let pause = model.rng.between(1000, 3000);
         model.pass_time(pause)?;
         model.heal();
@@ -30,7 +30,7 @@ fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<String>
         match &decision {
             Decision::Settled if !returns && model.now - unsettled >= 10_000 => return Ok(None),
             Decision::Settled => continue,
-            Decision::Wait { reason, .. } if model.now - acted >= PATIENCE => {
+            Decision::Wait { reason, .. } if model.now - acted >= ADMIN_DELAY => {
                 return Ok(Some(reason.clone()));
             }
             Decision::Wait { .. } => {}
@@ -51,10 +51,10 @@ fn with_lasting_faults(model: &mut Model) -> Result<(), Violation> {
     run::with_faults(model, None, Model::fault)?;
     model.faulty = false;
     let Some(reason) = stall(model, None)? else { return Ok(()) };
-    model.cover.hit("end: a wait names its end");
-    hold(
+    model.coverage.hit("end: a wait names its end");
+    require(
         ["`", "spec", "cannot start: ", "a Secret is missing"].iter().any(|end| reason.contains(end)),
-        ENDS,
+        WAITS_TERMINATE,
         || reason.clone(),
     )
 }
@@ -70,28 +70,28 @@ pub fn with_lost_machines(model: &mut Model, mutation: Option<Mutation>) -> Resu
     model.faulty = false;
     for _ in 0..ROUNDS {
         let Some(reason) = stall(model, mutation)? else {
-            model.cover.hit("end: converged");
-            return invariants::converged(model).map_err(|detail| Violation::new(ENDS, detail));
+            model.coverage.hit("end: converged");
+            return invariants::converged(model).map_err(|detail| Violation::new(WAITS_TERMINATE, detail));
         };
         if !follow(model, &reason)? {
             return Ok(());
         }
     }
-    Err(Violation::new(ENDS, "the named commands do not help"))
+    Err(Violation::new(WAITS_TERMINATE, "the named commands do not help"))
 }
 
 fn fault(model: &mut Model) {
     if model.formed.is_none() {
         return;
     }
-    let (index, now) = (model.rng.below(model.places.len()), model.now);
+    let (index, now) = (model.rng.below(model.members.len()), model.now);
     match model.rng.below(12) {
         0..3 => model.silence_machines(),
         3 => model.cut_off(),
         4..6 => model.desired.size = random_size(&mut model.rng),
         6 => model.desired.options = good_options(model.rng.below(2) as i64),
-        7 => model.places[index].restart_requested = Some(now),
-        8..11 => model.places[index].replace_requested = true,
+        7 => model.members[index].restart_requested = Some(now),
+        8..11 => model.members[index].replace_requested = true,
         _ => model.desired.rotate = Some(at(now)),
     }
 }
@@ -102,10 +102,12 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
     model.trace_event(|| format!("administrator: {command}"));
     match command.split(' ').collect::<Vec<_>>().as_slice() {
         ["kubectl", "delete", "node", names @ ..] | ["quorate", "host", "forget", names @ ..] => {
-            model.cover.hit("administrator: machine given up");
+            model.coverage.hit("administrator: machine given up");
             for machine in model.machines.all.iter_mut().filter(|machine| names.contains(&&*machine.name)) {
-                hold(machine.silence.is_some(), ENDS, || format!("{} is not lost: {reason}", machine.name))?;
-                machine.given_up = true;
+                require(machine.silence.is_some(), WAITS_TERMINATE, || {
+                    format!("{} is not lost: {reason}", machine.name)
+                })?;
+                machine.declared_lost = true;
             }
             if model.machines.nodes {
                 model.machines.add();
@@ -113,17 +115,19 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
         }
         ["quorate", "host", "add", ..] => model.machines.add(),
         ["quorate", "replace", name] => {
-            model.places.iter_mut().for_each(|place| place.replace_requested |= place.name.0 == *name);
+            model.members.iter_mut().for_each(|place| place.replace_requested |= place.name.0 == *name);
         }
         ["quorate", "recover" | "restore"] => {
             let etcd = model.etcd.as_ref().unwrap();
             let left =
-                model.places.iter().filter(|place| etcd.voter(place.uid) && !model.machines.is_off(place));
-            hold(left.count() < quorum(etcd.voters()), ENDS, || format!("a quorum is left: {reason}"))?;
-            model.cover.hit("end: recovery is named");
+                model.members.iter().filter(|place| etcd.voter(place.uid) && !model.machines.is_off(place));
+            require(left.count() < quorum(etcd.voters()), WAITS_TERMINATE, || {
+                format!("a quorum is left: {reason}")
+            })?;
+            model.coverage.hit("end: recovery is named");
             return Ok(false);
         }
-        _ => return Err(Violation::new(ENDS, reason)),
+        _ => return Err(Violation::new(WAITS_TERMINATE, reason)),
     }
     Ok(true)
 }
@@ -139,7 +143,7 @@ fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Cove
             let violation = live(&mut model).expect_err("the replay was not deterministic");
             panic!("{} {test}", Failure { seed, violation, trace: model.trace.unwrap() }.report());
         }
-        cover.merge(&model.cover);
+        cover.merge(&model.coverage);
     }
     println!("simulator: {cover}");
     cover

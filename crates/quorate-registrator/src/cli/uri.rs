@@ -64,7 +64,7 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
             return Err(unknown("; etcd 3.6 removed the v2 API, so use etcd://, which writes to the v3 API"));
         }
         "coredns" => return Err(unknown("; use skydns2://, as in skydns2://127.0.0.1:2379/cluster.local")),
-        _ => return Err(elsewhere(scheme).unwrap_or_else(|| unknown(""))),
+        _ => return Err(unsupported_backend(scheme).unwrap_or_else(|| unknown(""))),
     };
     if late_at {
         return Err(UriError::LateAt);
@@ -95,7 +95,7 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
 }
 
 /// Returns the error for a gliderlabs/registrator backend other than etcd, with a suggested alternative.
-fn elsewhere(scheme: &str) -> Option<UriError> {
+fn unsupported_backend(scheme: &str) -> Option<UriError> {
     let instead = match scheme {
         "consul" | "consul-unix" | "consul-tls" | "consulkv" | "consulkv-unix" => {
             "this registrator writes only to etcd v3; use etcd://, or keep gliderlabs/registrator for Consul"

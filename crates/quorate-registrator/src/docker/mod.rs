@@ -290,7 +290,7 @@ impl Events {
             unset => unset.insert(subscribe(&self.engine.connection.streaming_client()?)),
         };
         while let Some(event) = stream.next().await {
-            if let Some(heard) = read::heard(event?) {
+            if let Some(heard) = read::container_event(event?) {
                 return Ok(Some(heard));
             }
         }

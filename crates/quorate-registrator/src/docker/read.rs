@@ -68,7 +68,7 @@ pub(super) fn event_filters() -> HashMap<&'static str, Vec<&'static str>> {
 }
 
 /// Converts a Docker event. Returns `None` if it does not concern a container.
-pub(super) fn heard(event: EventMessage) -> Option<ContainerEvent> {
+pub(super) fn container_event(event: EventMessage) -> Option<ContainerEvent> {
     let actor = event.actor?;
     let mut attributes = actor.attributes.unwrap_or_default();
     if event.typ == Some(EventMessageTypeEnum::NETWORK) {

@@ -23,7 +23,7 @@ pub(super) struct Marker {
     pub(super) key: String,
     /// The host's name and address, and the kind of container engine. Registrators that see the same
     /// containers have the same place.
-    pub(super) place: String,
+    pub(super) host: String,
     /// A random ID that distinguishes this process from others with the same place.
     pub(super) instance: String,
     /// The lease TTL. A live registrator restores an overwritten marker at least twice in this time.
@@ -34,7 +34,7 @@ pub(super) struct Marker {
     /// Whether etcd denied permission to access the marker.
     denied: bool,
     /// When this process last detected another registrator that maintains the same keys.
-    twin: Option<Instant>,
+    duplicate_seen_at: Option<Instant>,
 }
 
 impl Marker {
@@ -42,11 +42,19 @@ impl Marker {
     pub(super) fn new(id: i64, time: Duration) -> Self {
         let key = format!("quorate/registrator/{id:016x}");
         let instance = uuid::Uuid::new_v4().to_string();
-        Self { key, place: String::new(), instance, time, written: false, denied: false, twin: None }
+        Self {
+            key,
+            host: String::new(),
+            instance,
+            time,
+            written: false,
+            denied: false,
+            duplicate_seen_at: None,
+        }
     }
 
     fn text(&self) -> String {
-        format!("{} {}", self.place, self.instance)
+        format!("{} {}", self.host, self.instance)
     }
 
     /// Writes the marker at startup, before any service key.
@@ -117,7 +125,8 @@ impl Marker {
             let other = last.as_ref().map(|last| last.value.clone()).filter(|last| **last != *own);
             store.metrics.twin(self.written && other.is_some());
             if let Some(other) = other.as_ref().filter(|_| self.written) {
-                self.twin = self.twin.max(self.maintains_keys(other, lease).then(Instant::now));
+                self.duplicate_seen_at =
+                    self.duplicate_seen_at.max(self.maintains_keys(other, lease).then(Instant::now));
                 tracing::error!(
                     other = &**other,
                     this = own,
@@ -150,7 +159,7 @@ impl Marker {
             Ok(None) => false,
             Ok(Some(last)) if last != self.text() => self.written && self.maintains_keys(&last, lease),
             // A recently detected registrator may be running even though it was not the last to write.
-            _ => self.twin.is_some_and(|seen| seen.elapsed() < self.time),
+            _ => self.duplicate_seen_at.is_some_and(|seen| seen.elapsed() < self.time),
         }
     }
 }

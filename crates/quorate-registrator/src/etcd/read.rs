@@ -9,7 +9,7 @@ use super::{
     ownership::{Evidence, Ownership},
     store::Store,
 };
-use crate::diff::{MOST_OPERATIONS, Owner};
+use crate::diff::{MAX_OPERATIONS, Owner};
 
 /// The page size of a keys-only range request.
 const PAGE: i64 = 2_000;
@@ -68,7 +68,7 @@ impl Store {
     /// Reads the current state of the given keys.
     pub(super) async fn get(&mut self, keys: &[String]) -> Result<KeyStates, CallError> {
         let mut found = Vec::new();
-        for chunk in keys.chunks(MOST_OPERATIONS) {
+        for chunk in keys.chunks(MAX_OPERATIONS) {
             let gets: Vec<TxnOp> = chunk.iter().map(|key| TxnOp::get(key.as_str(), None)).collect();
             let response = self
                 .call("read the keys", move |client| async move {

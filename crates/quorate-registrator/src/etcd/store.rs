@@ -68,16 +68,16 @@ impl Store {
         if let Some(client) = &self.client {
             return Ok(client.clone());
         }
-        const WHAT: &str = "connect to etcd";
+        const OPERATION: &str = "connect to etcd";
         let endpoint = self.endpoint().to_owned();
         let client = match tokio::time::timeout(CALL_TIMEOUT, connect(&self.access, &endpoint)).await {
             Ok(Ok(client)) => client,
-            Ok(Err(ConnectError::Client(error))) => return Err(CallError::of(WHAT, &endpoint, &error)),
+            Ok(Err(ConnectError::Client(error))) => return Err(CallError::of(OPERATION, &endpoint, &error)),
             Ok(Err(error)) => {
                 let message = error.to_string();
-                return Err(CallError { what: WHAT, endpoint, message, kind: Kind::Away });
+                return Err(CallError { what: OPERATION, endpoint, message, kind: Kind::Away });
             }
-            Err(_) => return Err(CallError::timed_out(WHAT, &endpoint, CALL_TIMEOUT)),
+            Err(_) => return Err(CallError::timed_out(OPERATION, &endpoint, CALL_TIMEOUT)),
         };
         self.client = Some(client.clone());
         Ok(client)

@@ -28,7 +28,7 @@ use crate::{
     cli::{LEASE_TTL, Settings},
     diff::{
         DesiredKey, Difference, Entries, Mirror, ObservedKey, OnConflict, Operation, Owner, applied,
-        difference, holds,
+        difference, has_value,
     },
     host::points_elsewhere,
     layout::{address_in, key::digest},
@@ -55,7 +55,7 @@ pub struct Writer {
     /// The container and service of each written key, to log when the key is removed.
     labels: BTreeMap<Arc<str>, Arc<str>>,
     conflicts: BTreeSet<Arc<str>>,
-    trouble: LastError,
+    last_error: LastError,
     short_lease: LastError,
     failures: u32,
     ticks: u64,
@@ -88,7 +88,7 @@ impl Writer {
             mirror: Mirror::new(),
             labels: BTreeMap::new(),
             conflicts: BTreeSet::new(),
-            trouble: LastError::default(),
+            last_error: LastError::default(),
             short_lease: LastError::default(),
             failures: 0,
             ticks: 0,
@@ -102,7 +102,7 @@ impl Writer {
     /// Returns an error if an etcd call fails, or if a registrator with different containers uses the same
     /// host name.
     pub async fn begin(&mut self, place: String) -> Result<(), CallError> {
-        self.marker.place = place;
+        self.marker.host = place;
         self.prepare().await
     }
 
@@ -193,7 +193,7 @@ impl Writer {
     fn record_result(&mut self, result: Result<(), CallError>) -> Option<Duration> {
         let trouble = match result {
             Ok(()) => {
-                if self.trouble.settle().is_some() {
+                if self.last_error.settle().is_some() {
                     tracing::info!("etcd calls succeed again; all keys are in sync");
                 }
                 self.failures = 0;
@@ -208,7 +208,7 @@ impl Writer {
             return Some(Duration::ZERO);
         }
         let message = trouble.to_string();
-        if self.trouble.is_new(&message) {
+        if self.last_error.is_new(&message) {
             tracing::warn!("{message}");
         }
         self.failures = self.failures.saturating_add(1);
@@ -274,7 +274,7 @@ impl Writer {
             };
             // A value that this host wrote earlier also counts, because it must be updated or deleted.
             let is_written = wanted.is_some_and(|wanted| wanted.value == value || is_old(wanted))
-                || holds(&self.mirror, &key, &value);
+                || has_value(&self.mirror, &key, &value);
             let points_elsewhere = lease == 0 && wanted.is_none() && points_elsewhere(&value, &self.rules);
             let evidence = Evidence { is_written, is_desired: wanted.is_some(), points_elsewhere };
             match self.ownership.of(&key, lease, evidence) {

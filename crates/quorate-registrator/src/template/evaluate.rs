@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{
     HttpResponses, TemplateError,
-    functions::{self, HTTP_GET, show, text_of, truth},
+    functions::{self, HTTP_GET, is_truthy, show, text_of},
     tree::{Block, Keyword, Node, Operand, Pipeline},
 };
 
@@ -24,15 +24,21 @@ struct Run<'a> {
     variables: BTreeMap<String, Value>,
     output: String,
     steps: usize,
-    answers: &'a HttpResponses,
+    responses: &'a HttpResponses,
     /// The URL whose missing `httpGet` response aborted the rendering.
     needs: Option<String>,
 }
 
 /// Renders a template.
 pub(super) fn render(nodes: &[Node], root: &Value, answers: &HttpResponses) -> Result<String, TemplateError> {
-    let mut run =
-        Run { root, variables: BTreeMap::new(), output: String::new(), steps: 0, answers, needs: None };
+    let mut run = Run {
+        root,
+        variables: BTreeMap::new(),
+        output: String::new(),
+        steps: 0,
+        responses: answers,
+        needs: None,
+    };
     match (run.nodes(nodes, root), run.needs) {
         (Ok(()), _) => Ok(run.output),
         (Err(_), Some(url)) => Err(TemplateError::Needs(url)),
@@ -44,7 +50,7 @@ impl Run<'_> {
     fn call(&mut self, name: &str, arguments: &[Value]) -> Result<Value, String> {
         let result = match arguments {
             [url] if name == HTTP_GET => text_of(url).map(str::to_owned).and_then(|url| {
-                let known = self.answers.get(&url).map(|answer| Value::from(answer.as_str()));
+                let known = self.responses.get(&url).map(|answer| Value::from(answer.as_str()));
                 known.ok_or_else(|| {
                     self.needs = Some(url);
                     "the response has not been fetched".to_owned()
@@ -92,8 +98,8 @@ impl Run<'_> {
         let value = self.pipeline(&block.head, dot)?;
         match &block.keyword {
             Keyword::Range(names) => self.range(names, &value, block, dot),
-            Keyword::If if truth(&value) => self.nodes(&block.body, dot),
-            Keyword::With if truth(&value) => self.nodes(&block.body, &value),
+            Keyword::If if is_truthy(&value) => self.nodes(&block.body, dot),
+            Keyword::With if is_truthy(&value) => self.nodes(&block.body, &value),
             Keyword::If | Keyword::With => self.nodes(&block.otherwise, dot),
         }
     }

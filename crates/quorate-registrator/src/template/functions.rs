@@ -64,9 +64,9 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         }
         ("matchAllElements", [pattern, list]) => Ok(Value::from(matching(pattern, list)?)),
         ("jsonParse", [json, path]) => json_parse(text_of(json)?, text_of(path)?),
-        ("and", [all @ .., last]) => Ok(all.iter().find(|one| !truth(one)).unwrap_or(last).clone()),
-        ("or", [all @ .., last]) => Ok(all.iter().find(|one| truth(one)).unwrap_or(last).clone()),
-        ("not", [one]) => Ok(Value::Bool(!truth(one))),
+        ("and", [all @ .., last]) => Ok(all.iter().find(|one| !is_truthy(one)).unwrap_or(last).clone()),
+        ("or", [all @ .., last]) => Ok(all.iter().find(|one| is_truthy(one)).unwrap_or(last).clone()),
+        ("not", [one]) => Ok(Value::Bool(!is_truthy(one))),
         ("eq", [one, others @ ..]) if !others.is_empty() => Ok(Value::Bool(others.contains(one))),
         ("ne", [one, other]) => Ok(Value::Bool(one != other)),
         ("lt", [one, other]) => Ok(Value::Bool(order(one, other)?.is_lt())),
@@ -103,7 +103,7 @@ pub(super) fn show(value: &Value) -> String {
 }
 
 /// Returns whether a value counts as true, which means that it is not false, empty, zero or null.
-pub(super) fn truth(value: &Value) -> bool {
+pub(super) fn is_truthy(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(value) => *value,

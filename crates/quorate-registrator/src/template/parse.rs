@@ -44,7 +44,7 @@ fn list(all: &mut Pieces, depth: usize) -> Result<(Vec<Node>, Option<String>), S
             "define" | "template" | "block" | "break" | "continue" => {
                 return Err(format!("{keyword} is not supported in tags"));
             }
-            _ => nodes.push(Node::Action(whole(tokenize(&action)?)?)),
+            _ => nodes.push(Node::Action(single_pipeline(tokenize(&action)?)?)),
         }
     }
     Ok((nodes, None))
@@ -57,7 +57,7 @@ fn block(keyword: &str, head: &str, all: &mut Pieces, depth: usize) -> Result<No
         "with" => Keyword::With,
         _ => Keyword::Range(range_names(&mut tokens)?),
     };
-    let head = whole(tokens)?;
+    let head = single_pipeline(tokens)?;
     let (body, end) = list(all, depth + 1)?;
     let otherwise = match end.as_deref() {
         Some("end") => Vec::new(),
@@ -95,7 +95,7 @@ fn range_names(tokens: &mut Vec<Token>) -> Result<Vec<String>, String> {
 }
 
 /// Parses tokens that must form exactly one pipeline.
-fn whole(tokens: Vec<Token>) -> Result<Pipeline, String> {
+fn single_pipeline(tokens: Vec<Token>) -> Result<Pipeline, String> {
     let mut tokens = tokens.into_iter().peekable();
     let pipeline = pipeline(&mut tokens, 0)?;
     match tokens.next() {

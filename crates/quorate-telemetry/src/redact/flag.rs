@@ -21,7 +21,7 @@ const NAMES: &[&str] = &[
     "v2-deprecation",
 ];
 /// The endings of the flags whose values are addresses or paths.
-const PLACES: &[&str] = &["-file", "-urls"];
+const LOCATIONS: &[&str] = &["-file", "-urls"];
 /// The endings of the flags whose values are numbers or durations.
 const AMOUNTS: &[&str] = &[
     "-bytes",
@@ -54,7 +54,7 @@ pub(super) fn flag_value(name: &str, value: &str) -> String {
     let ends = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
     let is_amount = value.chars().all(|c| c.is_ascii_digit() || ".hmsunµ".contains(c));
     let kept = NAMES.contains(&name)
-        || ends(PLACES)
+        || ends(LOCATIONS)
         || ends(AMOUNTS) && is_amount
         || matches!(value, "true" | "false");
     if kept { message(value) } else { REDACTED.to_owned() }

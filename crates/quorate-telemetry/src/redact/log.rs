@@ -52,7 +52,7 @@ const FIELDS: &[&str] = &[
     "urls",
 ];
 /// The endings of more such fields.
-const ENDINGS: &[&str] = &[
+const SUFFIXES: &[&str] = &[
     "-addr",
     "-address",
     "-dir",
@@ -142,7 +142,7 @@ fn json_line(fields: &Map<String, Value>) -> Option<String> {
 }
 
 fn is_allowed(name: &str) -> bool {
-    FIRST.contains(&name) || FIELDS.contains(&name) || ENDINGS.iter().any(|ending| name.ends_with(ending))
+    FIRST.contains(&name) || FIELDS.contains(&name) || SUFFIXES.iter().any(|ending| name.ends_with(ending))
 }
 
 /// Redacts a value of a log line. Numbers are sizes, counts and indexes, but a structure can be a whole request.

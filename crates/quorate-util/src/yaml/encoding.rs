@@ -11,7 +11,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, Error> {
         [0xff, 0xfe, wide @ ..] | wide @ [_, 0, ..] => decode_wide(wide, u16::from_le_bytes),
         [0xfe, 0xff, wide @ ..] | wide @ [0, _, ..] => decode_wide(wide, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, text @ ..] | text => {
-            let read = str::from_utf8(text).map(with_line_ends);
+            let read = str::from_utf8(text).map(normalize_line_endings);
             read.map_err(|error| unreadable(&String::from_utf8_lossy(text.split_at(error.valid_up_to()).0)))
         }
     }
@@ -23,11 +23,11 @@ fn decode_wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> 
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         text.push(character.map_err(|_| unreadable(&text))?);
     }
-    Ok(with_line_ends(&text))
+    Ok(normalize_line_endings(&text))
 }
 
 /// Converts the lone carriage returns that classic Mac OS uses as line endings.
-fn with_line_ends(text: &str) -> String {
+fn normalize_line_endings(text: &str) -> String {
     if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") }
 }
 

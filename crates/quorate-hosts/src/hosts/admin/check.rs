@@ -64,7 +64,7 @@ impl Installation {
 
 impl Admin {
     pub(super) async fn entry(&self, host: &HostSpec) -> Result<HostEntry> {
-        let HostReport { agent, .. } = self.agents.ask(host, &Request::Report).await?;
+        let HostReport { agent, .. } = self.agents.request(host, &Request::Report).await?;
         Ok(HostEntry { spec: host.clone(), agent, leaving: false })
     }
 
@@ -88,7 +88,8 @@ impl Admin {
     /// Checks that no agent that responds is from the first release. As the leader, it would drop the parts of the
     /// cluster state that `feature` needs.
     pub(super) async fn check_upgraded(&self, hosts: &[&HostEntry], feature: &str) -> Result<()> {
-        let heard = join_all(hosts.iter().map(|host| self.agents.hear(host, &Request::Report))).await;
+        let heard =
+            join_all(hosts.iter().map(|host| self.agents.request_report(host, &Request::Report))).await;
         let is_old = |heard: &ReportResult| heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
         let Some((host, _)) = hosts.iter().zip(&heard).find(|(_, heard)| is_old(heard)) else {
             return Ok(());
@@ -108,10 +109,10 @@ impl Admin {
         }
         let request = Request::EchoFields(Box::new(added.clone()));
         let check = async |host: &&HostEntry| {
-            if self.agents.hear(host, &Request::Report).await.is_err() {
+            if self.agents.request_report(host, &Request::Report).await.is_err() {
                 return Ok(());
             }
-            let known = added_fields(&self.agents.ask(&host.spec, &request).await.unwrap_or_default());
+            let known = added_fields(&self.agents.request(&host.spec, &request).await.unwrap_or_default());
             match added_fields(added).into_iter().find(|(path, value)| known.get(path) != Some(value)) {
                 Some((path, _)) => Err(too_old(host, &path)),
                 None => Ok(()),
@@ -139,7 +140,7 @@ impl Admin {
         self.check_added_fields(&hosts, register.added_fields()).await?;
         let listen = async |on| {
             let request = Request::Listen(on);
-            join_all(hosts.iter().map(|host| self.agents.ask::<Vec<u16>>(&host.spec, &request))).await
+            join_all(hosts.iter().map(|host| self.agents.request::<Vec<u16>>(&host.spec, &request))).await
         };
         let (mut listening, mut found) = (Vec::new(), Vec::new());
         for (host, taken) in hosts.iter().zip(listen(true).await) {
@@ -148,7 +149,7 @@ impl Admin {
             let has_member =
                 register.host(&host.spec.name).is_ok_and(|known| register.member_on(known).is_some());
             if new.contains(host) && !has_member {
-                found.push(taken.and_then(|taken| refuse_taken(&host.spec.name, &taken)));
+                found.push(taken.and_then(|taken| reject_used_ports(&host.spec.name, &taken)));
             }
         }
         let pairs = listening.iter().flat_map(|from| listening.iter().map(move |to| (*from, *to)));
@@ -161,7 +162,7 @@ impl Admin {
     async fn dial(&self, from: &HostSpec, to: &HostSpec) -> Result<()> {
         let all = ports(to.port).all().into_iter().chain([agent_port(to.port)]);
         let sockets = all.map(|port| to.socket(port)).collect();
-        let closed: Vec<String> = self.agents.ask(from, &Request::Dial(sockets)).await?;
+        let closed: Vec<String> = self.agents.request(from, &Request::Dial(sockets)).await?;
         if closed.is_empty() {
             return Ok(());
         }
@@ -184,7 +185,7 @@ fn too_old(host: &HostEntry, feature: &str) -> HostsError {
     ))
 }
 
-fn refuse_taken(name: &str, taken: &[u16]) -> Result<()> {
+fn reject_used_ports(name: &str, taken: &[u16]) -> Result<()> {
     let Some(port) = taken.first() else { return Ok(()) };
     Err(HostsError::Failed(format!(
         "port {port} on {name} is already in use: stop the process that uses it (run \

@@ -36,7 +36,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if both ways fail.
     pub async fn member_log(&self, host: &HostEntry, log: MemberLog) -> Result<String> {
-        let first = match self.agents.ask(&host.spec, &Request::Log(log)).await {
+        let first = match self.agents.request(&host.spec, &Request::Log(log)).await {
             Ok(text) => return Ok(text),
             Err(error) => error,
         };

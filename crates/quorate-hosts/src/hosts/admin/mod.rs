@@ -22,10 +22,10 @@ use tokio::time::{Instant, sleep};
 pub use self::{
     install::Installation,
     restore::losses,
-    unmanaged::{take_in, take_in_with},
+    unmanaged::{adopt, adopt_with},
 };
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_engine::{Clients, Observed, look};
+use quorate_engine::{Clients, Observed, observe_world};
 use quorate_etcd::OperatorCredentials;
 use quorate_pki::SecretKey;
 use quorate_plan::{
@@ -100,7 +100,7 @@ impl Admin {
     /// Returns an error if no agent responds or no agent has a cluster.
     pub async fn survey(&self) -> Result<Survey> {
         let ask = |host: HostSpec| async move {
-            (self.agents.ask::<AgentView>(&host, &Request::Known).await, host)
+            (self.agents.request::<AgentView>(&host, &Request::Known).await, host)
         };
         let mut hosts = self.hosts.clone();
         let mut asked: FuturesUnordered<_> = hosts.iter().cloned().map(ask).collect();
@@ -137,7 +137,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no agent responds before the timeout, or if no agent has a cluster.
-    pub async fn survey_patiently(&self) -> Result<Survey> {
+    pub async fn survey_with_retries(&self) -> Result<Survey> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             match self.survey().await {
@@ -195,7 +195,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the files cannot be written.
-    pub fn hand_out(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
+    pub fn distribute_credentials(&self, replica: &Replica, status: &ClusterStatus) -> Result<()> {
         if self.folder.is_of_agent() {
             return Ok(());
         }
@@ -229,7 +229,13 @@ impl Admin {
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn observe(&self, replica: &Replica) -> Result<World> {
-        Ok(look(self.probe(replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None).await)
+        Ok(observe_world(
+            self.probe(replica).await?,
+            &mut Clients::new(Arc::default()),
+            Policy::hosts(),
+            None,
+        )
+        .await)
     }
 
     /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
@@ -263,13 +269,13 @@ impl Admin {
     }
 
     /// Returns whether the host's agent responds with the expected agent ID.
-    pub async fn answers(&self, host: &HostEntry) -> bool {
+    pub async fn responds(&self, host: &HostEntry) -> bool {
         self.entry(&host.spec).await.is_ok_and(|found| found.agent == host.agent)
     }
 
     /// Returns the etcd flags of a member, or `None` if its agent does not report them.
     pub async fn flags(&self, host: &HostEntry, name: &MemberName) -> Option<Vec<String>> {
-        self.agents.ask(&host.spec, &Request::Flags(name.clone())).await.ok()?
+        self.agents.request(&host.spec, &Request::Flags(name.clone())).await.ok()?
     }
 
     /// Tells all agents to keep their members stopped or, if `down` is false, to run them again.
@@ -294,14 +300,14 @@ impl Admin {
     /// # Errors
     /// Returns an error if a file cannot be deleted.
     pub fn forget_cluster(&self) -> Result<()> {
-        files::remove_folder(&self.folder.tls())?;
-        Ok([self.folder.authority(), self.folder.register()]
+        files::remove_dir(&self.folder.tls())?;
+        Ok([self.folder.authority(), self.folder.state_file()]
             .iter()
             .try_for_each(|path| files::remove(path))?)
     }
 
     async fn request_all(&self, register: &StoredState, request: &Request) -> Result<()> {
-        all(join_all(register.hosts.iter().map(|host| self.agents.ask::<()>(&host.spec, request))).await)
+        all(join_all(register.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request))).await)
             .map(drop)
     }
 }

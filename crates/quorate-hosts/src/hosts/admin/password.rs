@@ -16,7 +16,7 @@ impl Admin {
     /// Returns an error if an agent is too old, if a removed host could learn the new password, or if no agent leads
     /// before the timeout.
     pub async fn rotate_password(&self) -> Result<StoredState> {
-        let replica = self.survey_patiently().await?.replica;
+        let replica = self.survey_with_retries().await?.replica;
         // As the leader, an older agent would forget the former passwords.
         for (host, heard) in replica.register.hosts.iter().zip(self.agents.reports(&replica.register).await) {
             if heard.is_ok_and(|(report, _)| !report.rotates_password) {

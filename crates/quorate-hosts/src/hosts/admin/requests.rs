@@ -34,11 +34,11 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the request is rejected, or if no agent leads before the timeout.
-    pub async fn wish(&self, wish: ChangeRequest) -> Result<StoredState> {
+    pub async fn request_change(&self, wish: ChangeRequest) -> Result<StoredState> {
         if let ChangeRequest::Apply(Some(spec), added) = &wish
             && let Some(feature) = newer_feature(spec)
         {
-            let register = self.survey_patiently().await?.replica.register;
+            let register = self.survey_with_retries().await?.replica.register;
             self.check_upgraded(&Vec::from_iter(register.hosts.iter().chain(added)), feature).await?;
         }
         self.submit(Request::Wish(wish), None).await
@@ -57,7 +57,7 @@ impl Admin {
     ) -> Result<StoredState> {
         // An agent up to 08effe3 knows only this request.
         if added == *register.added_fields() {
-            return self.wish(ChangeRequest::Apply(Some(Box::new(spec)), hosts)).await;
+            return self.request_change(ChangeRequest::Apply(Some(Box::new(spec)), hosts)).await;
         }
         let all = Vec::from_iter(register.hosts.iter().chain(&hosts));
         self.check_added_fields(&all, &added).await?;
@@ -73,7 +73,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if the addresses are rejected, or if no agent responds.
     pub async fn move_hosts(&self, hosts: Vec<HostEntry>) -> Result<StoredState> {
-        self.wish_in_outage(ChangeRequest::Apply(None, hosts)).await
+        self.request_change_in_outage(ChangeRequest::Apply(None, hosts)).await
     }
 
     /// Removes `spec.paused`, which may be what keeps a majority of the members stopped.
@@ -82,7 +82,7 @@ impl Admin {
     /// Returns an error if no agent responds.
     pub async fn resume(&self, register: &StoredState) -> Result<StoredState> {
         let spec = EtcdClusterSpec { paused: false, ..register.cluster.spec.clone() };
-        self.wish_in_outage(ChangeRequest::Apply(Some(Box::new(spec)), Vec::new())).await
+        self.request_change_in_outage(ChangeRequest::Apply(Some(Box::new(spec)), Vec::new())).await
     }
 
     /// Requests that a host's member be stopped safely and kept stopped.
@@ -90,14 +90,14 @@ impl Admin {
     /// # Errors
     /// Returns an error if the host is unreachable, if the cluster would lose quorum, or if an agent is too old.
     pub async fn drain(&self, register: &StoredState, host: &HostEntry) -> Result<StoredState> {
-        self.agents.hear(host, &Request::Report).await?;
+        self.agents.request_report(host, &Request::Report).await?;
         self.check_upgraded(&Vec::from_iter(&register.hosts), "drains").await?;
         self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None).await
     }
 
     /// Returns whether the agent of a host reports that its member is not running.
     pub async fn has_stopped(&self, host: &HostEntry) -> bool {
-        self.agents.hear(host, &Request::Report).await.is_ok_and(|(report, _)| {
+        self.agents.request_report(host, &Request::Report).await.is_ok_and(|(report, _)| {
             report.member.as_ref().is_none_or(|member| !matches!(member.process, Process::Running { .. }))
         })
     }
@@ -132,7 +132,7 @@ impl Admin {
     /// Returns an error if users have passwords and no agent responds.
     pub async fn seal(&self, logins: &Logins<Password>) -> Result<Logins> {
         let admin = match logins.has_passwords() {
-            true => self.survey_patiently().await?.replica.password,
+            true => self.survey_with_retries().await?.replica.password,
             false => None,
         };
         Ok(logins.sealed(admin.as_ref()))
@@ -151,14 +151,14 @@ impl Admin {
         self.submit(Request::Amend(Amendment::Logins(logins)), None).await.map(drop)
     }
 
-    /// Like [`Self::survey_patiently`], but also waits up to `limit` for an agent to lead.
+    /// Like [`Self::survey_with_retries`], but also waits up to `limit` for an agent to lead.
     ///
     /// # Errors
     /// Returns an error if no agent responds, or if no agent has a cluster.
     pub async fn await_leader(&self, limit: Duration) -> Result<Survey> {
         let deadline = Instant::now() + limit;
         loop {
-            let survey = self.survey_patiently().await?;
+            let survey = self.survey_with_retries().await?;
             if survey.engine.is_ok() || Instant::now() >= deadline {
                 return Ok(survey);
             }
@@ -166,7 +166,7 @@ impl Admin {
         }
     }
 
-    async fn wish_in_outage(&self, wish: ChangeRequest) -> Result<StoredState> {
+    async fn request_change_in_outage(&self, wish: ChangeRequest) -> Result<StoredState> {
         let edit = |register: &mut StoredState| wish.clone().apply(register, Timestamp::now());
         self.submit(Request::Wish(wish.clone()), Some(&edit)).await
     }
@@ -180,7 +180,7 @@ impl Admin {
         loop {
             let Survey { replica, engine } = self.survey().await?;
             let answer = match (engine, without_leader) {
-                (Ok((host, _)), _) => self.agents.ask(&host, &request).await,
+                (Ok((host, _)), _) => self.agents.request(&host, &request).await,
                 (Err(_), Some(edit)) if began.elapsed() >= LEADERLESS_AFTER => {
                     self.distribute(replica, edit).await
                 }

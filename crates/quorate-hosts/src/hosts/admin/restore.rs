@@ -35,7 +35,7 @@ use crate::{
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
 /// restore.
-const NAMES_AHEAD: u64 = 1000;
+const SKIPPED_SERIALS: u64 = 1000;
 /// How long an interrupted restore waits for the hosts to delete its upload.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -141,7 +141,7 @@ impl Admin {
         hosts.sort_by_key(|host| host.trouble.is_some());
         for seen in hosts.iter().filter(|host| !host.leaving) {
             let host = replica.register.host(&seen.name)?;
-            if self.answers(host).await {
+            if self.responds(host).await {
                 return Ok(host);
             }
         }
@@ -155,7 +155,7 @@ impl Admin {
     /// # Errors
     /// Returns an error if the data is unusable.
     pub async fn salvage(&self, host: &HostEntry, member: &MemberName) -> Result<i64> {
-        self.agents.ask(&host.spec, &Request::Salvage(member.clone())).await
+        self.agents.request(&host.spec, &Request::Salvage(member.clone())).await
     }
 
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
@@ -177,9 +177,9 @@ impl Admin {
                        members: stop them, run `quorate down --wipe`, and restore with -f";
             return Err(HostsError::Refused(why.into()));
         }
-        let recipe = first_recipe(&mut replica)?;
+        let recipe = first_template(&mut replica)?;
         let register = &mut replica.register;
-        let serial = register.cluster.record.serial + NAMES_AHEAD;
+        let serial = register.cluster.record.serial + SKIPPED_SERIALS;
         let name = MemberName::nth(&register.cluster.name, &register.cluster.uid, serial);
         let is_exposed = |MemberEntry { recipe, .. }: &MemberEntry| {
             server_only::is_exposed(recipe.version, recipe.options.is_server_only())
@@ -195,7 +195,7 @@ impl Admin {
         // A host that was drained or being removed may hold the only data, and its agent then has to lead.
         register.extras.drained.remove(&host.spec.name);
         register.hosts.iter_mut().for_each(|other| other.leaving &= other.agent != host.agent);
-        register.drop_left_hosts();
+        register.drop_removed_hosts();
         let order = SeedOrder {
             version: recipe.version,
             peer_url: register.site(&host.spec).endpoint(&recipe.transport).peer_url,
@@ -206,7 +206,7 @@ impl Admin {
                 .max(Some(register.stamp.term)),
             name,
         };
-        let mut restored: Restored = self.agents.ask(&host.spec, &Request::Seed(order.clone())).await?;
+        let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);
         restored.notes.extend(Lineage::replacing(register.cluster.record.cluster_id));
         register.extras.lineage =
@@ -229,7 +229,7 @@ impl Admin {
 
 /// Returns the template of the seed member, which matches the spec from the start. The cluster keeps its CAs,
 /// so client certificates stay valid.
-fn first_recipe(replica: &mut Replica) -> Result<MemberTemplate> {
+fn first_template(replica: &mut Replica) -> Result<MemberTemplate> {
     let desired = desired(&replica.register, &[])?;
     let mut transport = Transport::default();
     for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {
@@ -241,5 +241,5 @@ fn first_recipe(replica: &mut Replica) -> Result<MemberTemplate> {
         *transport.get_mut(side) = Channel { listen, trust: replica.authorities(side).observed().trusted() };
     }
     // Authentication may be disabled in the restored data.
-    Ok(Desired { server_only: false, ..desired }.recipe(transport))
+    Ok(Desired { server_only: false, ..desired }.template(transport))
 }

@@ -37,7 +37,7 @@ pub struct UnmanagedCluster {
     /// The cluster record. Unless the manifest specifies otherwise, the cluster keeps its etcd version and
     /// automatic compaction is off.
     pub cluster: RecordFile,
-    recipe: MemberTemplate,
+    template: MemberTemplate,
     /// The members, each with the name of its host.
     members: Vec<(Listed, String)>,
     old: Inspection,
@@ -55,15 +55,15 @@ struct Running<'h> {
 ///
 /// # Errors
 /// Returns the reason why the cluster cannot be adopted.
-pub async fn take_in(manifest: &Manifest, hosts: &[HostSpec]) -> Result<UnmanagedCluster> {
-    take_in_with(manifest, hosts, &Access::default()).await
+pub async fn adopt(manifest: &Manifest, hosts: &[HostSpec]) -> Result<UnmanagedCluster> {
+    adopt_with(manifest, hosts, &Access::default()).await
 }
 
-/// Like [`take_in`], for a cluster that may use TLS or authentication.
+/// Like [`adopt`], for a cluster that may use TLS or authentication.
 ///
 /// # Errors
 /// Returns the reason why the cluster cannot be adopted.
-pub async fn take_in_with(
+pub async fn adopt_with(
     manifest: &Manifest,
     hosts: &[HostSpec],
     access: &Access,
@@ -78,7 +78,7 @@ pub async fn take_in_with(
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
-    let recipe = desired.recipe(Transport::default());
+    let recipe = desired.template(Transport::default());
     let mut server_names = BTreeSet::new();
     for Running { host, client, report } in &running {
         let secured = Scheme::of(&client.endpoint().client_url) == Scheme::Https;
@@ -91,7 +91,7 @@ pub async fn take_in_with(
                     .into(),
             )
         } else {
-            unfit(report, &recipe)
+            incompatibility(report, &recipe)
         };
         if let Some(why) = why {
             return Err(refused(format!("etcd on {} {why}", host.name)));
@@ -108,7 +108,7 @@ pub async fn take_in_with(
             old.obstacles.join("; ")
         )));
     }
-    Ok(UnmanagedCluster { cluster, recipe, members, old, server_names })
+    Ok(UnmanagedCluster { cluster, template: recipe, members, old, server_names })
 }
 
 /// Returns the members that respond on the hosts' client ports, with TLS or without.
@@ -172,7 +172,7 @@ fn refused(why: String) -> HostsError {
 
 /// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
 /// sentence that begins with "etcd on HOST".
-fn unfit(report: &Report, recipe: &MemberTemplate) -> Option<String> {
+fn incompatibility(report: &Report, recipe: &MemberTemplate) -> Option<String> {
     let quota = recipe.options.quota_backend_bytes.filter(|quota| *quota != 0).unwrap_or(DEFAULT_QUOTA);
     if !report.version.parse::<EtcdVersion>().is_ok_and(|runs| runs.minor() == recipe.version.minor()) {
         Some(format!(
@@ -246,8 +246,8 @@ impl UnmanagedCluster {
     /// Builds the initial cluster state of a cluster without TLS.
     ///
     /// # Errors
-    /// Returns an error if `hosts` lacks a host on which [`take_in`] found a member.
-    pub fn register(self, hosts: Vec<HostEntry>) -> Result<StoredState> {
+    /// Returns an error if `hosts` lacks a host on which [`adopt`] found a member.
+    pub fn into_state(self, hosts: Vec<HostEntry>) -> Result<StoredState> {
         Ok(self.replica(hosts, &Access::default())?.register)
     }
 
@@ -258,7 +258,7 @@ impl UnmanagedCluster {
     pub fn replica(&self, hosts: Vec<HostEntry>, access: &Access) -> Result<Replica> {
         let mut replica = Replica::from(StoredState::new(self.cluster.clone(), hosts));
         replica.import_cas(access, Timestamp::now())?;
-        let mut recipe = self.recipe.clone();
+        let mut recipe = self.template.clone();
         for side in Side::ALL.into_iter().filter(|side| *self.old.tls.get(*side)) {
             let trust = replica.authorities(side).observed().trusted();
             *recipe.transport.get_mut(side) = Channel { listen: Listen::Tls, trust };

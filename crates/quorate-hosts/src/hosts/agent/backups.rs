@@ -36,10 +36,10 @@ impl Agent {
     pub async fn run_with_backups(&self) -> Result<Infallible> {
         self.run(async |generation, recording: &_| {
             let Some(platform) = self.leading.borrow().clone() else { return };
-            match Admin::open(self.folder.clone()) {
+            match Admin::open(self.dir.clone()) {
                 Ok(admin) => {
                     let cluster = LeaderAccess { platform, admin };
-                    Backups::new(&cluster, &self.folder, recording, &cluster.platform.check)
+                    Backups::new(&cluster, &self.dir, recording, &cluster.platform.check)
                         .follow(generation)
                         .await;
                 }
@@ -88,7 +88,7 @@ impl ClusterAccess for LeaderAccess {
         edit(&mut backups);
         let deadline = Instant::now() + SAVE_TIMEOUT;
         loop {
-            match self.platform.wish(ChangeRequest::Backups(backups.clone())).await {
+            match self.platform.request_change(ChangeRequest::Backups(backups.clone())).await {
                 Err(HostsError::Failed(_)) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
                 result => return result.map(drop),
             }

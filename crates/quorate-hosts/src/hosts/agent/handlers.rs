@@ -18,8 +18,8 @@ use crate::{
 };
 
 impl Agent {
-    pub(super) async fn answer(&self, request: Request) -> Result<Value> {
-        let leading = self.leading.borrow().clone().filter(|platform| platform.leads());
+    pub(super) async fn handle(&self, request: Request) -> Result<Value> {
+        let leading = self.leading.borrow().clone().filter(|platform| platform.is_leader());
         Ok(match request {
             Request::Report => to_value(self.report()),
             Request::Known => to_value(AgentView {
@@ -30,7 +30,7 @@ impl Agent {
                     .as_deref()
                     .cloned(),
                 status: leading.and_then(|platform| platform.status.borrow().clone()),
-                unelected: self.unelected.borrow().clone(),
+                unelected: self.election_error.borrow().clone(),
             }),
             Request::Order(agent, replica, order) => {
                 // If the order is for another agent, the report tells the caller which agent it reached.
@@ -39,7 +39,9 @@ impl Agent {
                 }
                 to_value(self.report())
             }
-            Request::Wish(wish) => to_value(leading.ok_or(HostsError::NotLeading)?.wish(wish).await?),
+            Request::Wish(wish) => {
+                to_value(leading.ok_or(HostsError::NotLeading)?.request_change(wish).await?)
+            }
             Request::Amend(amendment) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.amend(amendment).await?)
             }
@@ -47,13 +49,13 @@ impl Agent {
                 to_value(leading.ok_or(HostsError::NotLeading)?.rotate_password(&replaced).await?)
             }
             Request::EchoFields(added) => to_value(added),
-            Request::Flags(name) => to_value(self.members.flags(self.own(&name)?)?),
+            Request::Flags(name) => to_value(self.members.flags(self.check_own_member(&name)?)?),
             Request::Log(log) => {
                 let name =
                     self.member().ok_or_else(|| HostsError::NotFound("the host has no member".into()))?;
-                to_value(log.read(&self.folder.member(&name))?)
+                to_value(log.read(&self.dir.member(&name))?)
             }
-            Request::Listen(true) => to_value(self.listeners.open(&ListenFile::read(&self.folder)?)),
+            Request::Listen(true) => to_value(self.listeners.open(&ListenFile::read(&self.dir)?)),
             Request::Listen(false) => {
                 self.listeners.close();
                 to_value(Vec::<u16>::new())
@@ -80,8 +82,8 @@ impl Agent {
             }
         }
         // Before the first election (term 0), an order must not make the first host wait for another leader.
-        self.heard.set((replica.register.stamp.term > 0).then(Instant::now));
-        self.learn(replica);
+        self.last_order_at.set((replica.register.stamp.term > 0).then(Instant::now));
+        self.merge_state(replica);
         match order {
             Order::Follow => Ok(()),
             Order::Keep => self.save(),
@@ -91,22 +93,22 @@ impl Agent {
             }
             Order::Restart(name) => self.restart(&name, None).await,
             Order::Recreate(name, recipe) => self.restart(&name, Some(&recipe)).await,
-            Order::Snapshot(name, to) => Ok(self.members.snapshot(self.own(&name)?, to)?),
+            Order::Snapshot(name, to) => Ok(self.members.snapshot(self.check_own_member(&name)?, to)?),
         }
     }
 
     fn report(&self) -> Report {
         let now = Timestamp::now();
         // Rescanned because `up` installs binaries while the agent runs.
-        let binaries = Binaries::installed(&self.programs);
+        let binaries = Binaries::installed(&self.binary_dir);
         let versions = binaries.versions().collect();
         *self.members.binaries.lock() = binaries;
         let certificates = self.members.observe_certificates().unwrap_or_default();
-        let network = self.member().and_then(|name| Network::read(&self.folder.member(&name)).ok());
+        let network = self.member().and_then(|name| Network::read(&self.dir.member(&name)).ok());
         let host = HostReport {
             agent: self.id(),
             now,
-            trouble: self.trouble.borrow().clone(),
+            trouble: self.member_error.borrow().clone(),
             versions,
             member: self.member_report(now),
             leaves: Sides { peer: certificates.peer.leaves, client: certificates.client.leaves },
@@ -122,25 +124,22 @@ impl Agent {
 
     async fn down(&self, down: bool) -> Result<()> {
         if !down {
-            if self.folder.down_request().exists() {
+            if self.dir.down_request().exists() {
                 self.requested_start.set(true);
             }
             self.wake.notify_one();
-            return Ok(files::remove(&self.folder.down_request())?);
+            return Ok(files::remove(&self.dir.down_request())?);
         }
-        requests::ask(&self.folder.down_request(), Timestamp::now())?;
+        requests::write_request(&self.dir.down_request(), Timestamp::now())?;
         self.stop_member().await
     }
 
     async fn wipe(&self) -> Result<()> {
         self.down(true).await?;
         let _working = self.working.lock().await;
-        let member =
-            self.file.borrow().member.as_ref().map(|name| self.folder.member(name).root().to_owned());
-        for path in
-            member.into_iter().chain([self.folder.removed(), self.folder.seeds(), self.folder.snapshots()])
-        {
-            files::remove_folder(&path)?;
+        let member = self.file.borrow().member.as_ref().map(|name| self.dir.member(name).root().to_owned());
+        for path in member.into_iter().chain([self.dir.removed(), self.dir.seeds(), self.dir.snapshots()]) {
+            files::remove_dir(&path)?;
         }
         self.leave_cluster()
     }

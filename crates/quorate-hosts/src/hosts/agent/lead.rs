@@ -58,7 +58,7 @@ impl Agent {
                 };
                 failure = led.err().map(|error| error.to_string());
             }
-            if let (None, Some(why)) = (self.unelected.replace(failure.clone()), failure) {
+            if let (None, Some(why)) = (self.election_error.replace(failure.clone()), failure) {
                 warn!(error = %why, "no leading agent is reachable, and this agent cannot take over");
             }
             sleep(CAMPAIGN_INTERVAL).await;
@@ -72,7 +72,7 @@ impl Agent {
         let candidates = register.hosts.iter().take(if elected { usize::MAX } else { 1 });
         elected == register.cluster.record.cluster_id.is_some()
             && candidates.filter(stays).any(|host| host.agent == self.id())
-            && !self.folder.down_request().exists()
+            && !self.dir.down_request().exists()
     }
 
     async fn campaign(
@@ -87,7 +87,7 @@ impl Agent {
             return Ok(None);
         };
         // Commands must be able to reach the leading agent at the address in the cluster state.
-        agents.hear(host, &Request::Report).await?;
+        agents.request_report(host, &Request::Report).await?;
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
             election.follow(register, &own, observe::credentials(&replica, credentials)?);
@@ -98,7 +98,7 @@ impl Agent {
                     return self.evict_when_due(&election, lease, ttl).await.map(|()| None);
                 }
                 (Err(why), Some(member))
-                    if self.heard.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
+                    if self.last_order_at.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
                 {
                     let own = register.site(&host.spec).endpoint(&member.recipe.transport);
                     Some(election.stand_in(&own).await.ok_or(why)?)
@@ -113,7 +113,8 @@ impl Agent {
 
     /// Deletes a leader key whose holder has sent no order for [`EVICT_AFTER`]. Fails with the reason until then.
     async fn evict_when_due(&self, election: &Election, lease: i64, ttl: i64) -> Result<()> {
-        let is_current = |(known, since): &(i64, Instant)| *known == lease && self.heard.get() < Some(*since);
+        let is_current =
+            |(known, since): &(i64, Instant)| *known == lease && self.last_order_at.get() < Some(*since);
         let (_, since) = self.foreign_lease.get().filter(is_current).unwrap_or((lease, Instant::now()));
         self.foreign_lease.set(Some((lease, since)));
         if since.elapsed() < EVICT_AFTER {
@@ -150,7 +151,7 @@ impl Agent {
             let led = tokio::select! {
                 // On every wakeup, check the lease against the clock before the reconciler continues.
                 biased;
-                () = poll_fn(|_| if platform.leads() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
+                () = poll_fn(|_| if platform.is_leader() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
                 () = held => Ok(()),
                 led = work => led,
             };
@@ -179,7 +180,7 @@ impl Agent {
         let Some(platform) = self.leading.take() else { return };
         info!("stepped down as the leading agent");
         *self.metrics.lock() = Arc::new(Metrics::of_agent(false));
-        self.heard.take();
+        self.last_order_at.take();
         if let Some((election, lease)) = &platform.elected {
             election.resign(lease).await;
         }
@@ -195,7 +196,7 @@ impl Agent {
         engine.run(&mut LeaderDriver { agent: self, serves }).await;
         // No pass has delivered to this agent the cluster state that ended its leadership.
         if self.replica().is_some() {
-            self.learn(Replica::clone(&platform.replica()));
+            self.merge_state(Replica::clone(&platform.replica()));
         }
     }
 }

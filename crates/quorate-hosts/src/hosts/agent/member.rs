@@ -32,16 +32,16 @@ impl Agent {
     pub(super) async fn manage_member(&self) -> Infallible {
         loop {
             let trouble = self.reconcile_member().await.err().map(|error| error.to_string());
-            if self.trouble.replace(trouble.clone()) != trouble
+            if self.member_error.replace(trouble.clone()) != trouble
                 && let Some(trouble) = trouble
             {
                 warn!(error = %trouble, "cannot manage the member on this host");
             }
-            self.hand_out().await;
+            self.distribute_credentials().await;
             self.share_credentials();
             tokio::select! {
                 () = self.wake.notified() => {}
-                () = self.members.ended.notified() => {}
+                () = self.members.exited.notified() => {}
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
@@ -49,10 +49,11 @@ impl Agent {
 
     /// Updates the users' credential directories. Runs on another thread, because this thread has to renew
     /// the leader lease.
-    async fn hand_out(&self) {
+    async fn distribute_credentials(&self) {
         let _working = self.working.lock().await;
-        if let Some(work) =
-            self.replica().and_then(|replica| self.members.hand_out(&replica.register.user_files))
+        if let Some(work) = self
+            .replica()
+            .and_then(|replica| self.members.distribute_credentials(&replica.register.user_files))
         {
             let _ = tokio::task::spawn_blocking(work).await;
         }
@@ -70,7 +71,7 @@ impl Agent {
         let host = register.host_of(&self.id());
         let wanted = host.and_then(|host| register.member_on(host)).filter(|member| member.by_hand.is_none());
         // Check the directories too: a remounted disk may hold a member that has since been removed.
-        let folders = files::names(&self.folder.members())?.into_iter();
+        let folders = files::names(&self.dir.members())?.into_iter();
         let folders = folders.filter(|name| MemberName::is_of(&register.cluster.name, name)).map(MemberName);
         for name in self
             .member()
@@ -101,14 +102,14 @@ impl Agent {
     }
 
     /// Returns `name` if it names this host's member, and an error otherwise.
-    pub(super) fn own<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
+    pub(super) fn check_own_member<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
         let own = self.member().as_ref() == Some(name);
         own.then_some(name).ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
     }
 
     fn record_member(&self, member: Option<MemberName>) -> Result<()> {
         let file = AgentFile { id: self.id(), member };
-        files::write_yaml(&self.folder.agent(), &file)?;
+        files::write_yaml(&self.dir.agent(), &file)?;
         self.file.replace(file);
         Ok(())
     }
@@ -116,36 +117,36 @@ impl Agent {
     /// Creates the member's directory. Every step can be repeated after a crash, and etcd does not start
     /// before the last step is complete.
     fn create_member(&self, member: &MemberEntry, site: &Site) -> Result<()> {
-        let (name, folder) = (&member.name, self.folder.member(&member.name));
+        let (name, folder) = (&member.name, self.dir.member(&member.name));
         if !folder.root().exists() {
             self.members.create_member_dir(name, site.ports, &member.recipe)?;
         }
         site.network.write(&folder)?;
         self.requested_start.set(true);
         if member.started {
-            let restored = self.folder.seeds().join(&name.0).join("data");
+            let restored = self.dir.seeds().join(&name.0).join("data");
             if restored.exists() {
                 files::rename(&restored, &folder.data())?;
             }
             self.members.edit_member(name, |file| file.started = true)?;
         }
-        files::remove_folder(&self.folder.seeds())?;
-        files::write(&self.folder.disk_mark(), "")?;
+        files::remove_dir(&self.dir.seeds())?;
+        files::write(&self.dir.disk_mark(), "")?;
         self.record_member(Some(name.clone()))
     }
 
     async fn move_aside(&self, name: &MemberName) -> Result<()> {
         self.members.stop_process(name).await?;
-        let (folder, removed) = (self.folder.member(name), self.folder.removed());
+        let (folder, removed) = (self.dir.member(name), self.dir.removed());
         if folder.data().exists() {
             // The certificates would give anyone who obtains the disk access to the cluster.
-            files::remove_folder(&folder.root().join("tls"))?;
+            files::remove_dir(&folder.root().join("tls"))?;
             fs::create_dir_all(&removed).map_err(|error| FileError::io("creating", &removed, error))?;
             files::rename(folder.root(), &removed.join(&name.0))?;
             info!(member = %name, path = %removed.display(), "moved the data of a removed member aside");
         }
-        files::remove_folder(folder.root())?;
-        if self.own(name).is_ok() { self.record_member(None) } else { Ok(()) }
+        files::remove_dir(folder.root())?;
+        if self.check_own_member(name).is_ok() { self.record_member(None) } else { Ok(()) }
     }
 
     fn keep_running(&self, member: &MemberEntry) -> Result<()> {
@@ -166,7 +167,7 @@ impl Agent {
             }
         };
         let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);
-        if due && may_start && !self.ending.get() && self.hold().is_none() {
+        if due && may_start && !self.shutting_down.get() && self.stop_reason().is_none() {
             self.listeners.close();
             // etcd's initial corruption check waits 7 s for each peer that is not serving. If an agent leads,
             // most peers are serving.
@@ -178,8 +179,8 @@ impl Agent {
     }
 
     /// Returns why a stopped member is not started again, and the command that ends this.
-    fn hold(&self) -> Option<String> {
-        if self.folder.down_request().exists() {
+    fn stop_reason(&self) -> Option<String> {
+        if self.dir.down_request().exists() {
             return Some("it was stopped by `quorate down`; run `quorate up` to start it".into());
         }
         let replica = self.replica()?;
@@ -195,13 +196,13 @@ impl Agent {
     /// host's current address and network settings.
     pub(super) async fn restart(&self, name: &MemberName, recipe: Option<&MemberTemplate>) -> Result<()> {
         let working = self.working.lock().await;
-        self.members.stop_process(self.own(name)?).await?;
+        self.members.stop_process(self.check_own_member(name)?).await?;
         let site = |register: &StoredState| Some(register.site(&register.host_of(&self.id())?.spec));
         if let (Some(recipe), Some(site)) =
             (recipe, self.replica().and_then(|replica| site(&replica.register)))
         {
             self.members.recreate(name, recipe).await?;
-            site.network.write(&self.folder.member(name))?;
+            site.network.write(&self.dir.member(name))?;
             self.members.edit_member(name, |file| file.ports.address = site.ports.address)?;
         }
         drop(working);
@@ -220,8 +221,8 @@ impl Agent {
     }
 
     /// Disables restarts of the member, and waits until its process has exited.
-    pub async fn member_ended(&self) {
-        self.ending.set(true);
+    pub async fn wait_for_member_exit(&self) {
+        self.shutting_down.set(true);
         while self.member().is_some_and(|name| self.members.running_since(&name, Timestamp::now()).is_some())
         {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -229,10 +230,10 @@ impl Agent {
     }
 
     fn check_mounted(&self) -> Result<()> {
-        if self.member().is_none() || self.folder.disk_mark().exists() {
+        if self.member().is_none() || self.dir.disk_mark().exists() {
             return Ok(());
         }
-        let members = self.folder.members();
+        let members = self.dir.members();
         Err(HostsError::Failed(format!(
             "{} is not on the disk that the member was created on: mount that disk",
             members.display()
@@ -241,16 +242,16 @@ impl Agent {
 
     /// Checks that the members directory is writable and has enough free space.
     pub(super) fn check_disk_space(&self) -> Result<()> {
-        let members = self.folder.members();
+        let members = self.dir.members();
         if rustix::fs::access(&members, Access::WRITE_OK) == Err(Errno::ACCESS) {
             return Err(HostsError::Failed(format!(
                 "the agent cannot write to {0}, which is usual for a new disk: run \
                  `chown --reference={1} {0}`",
                 members.display(),
-                self.folder.root().display()
+                self.dir.root().display()
             )));
         }
-        let disk = rustix::fs::statvfs(&members).or_else(|_| rustix::fs::statvfs(self.folder.root()));
+        let disk = rustix::fs::statvfs(&members).or_else(|_| rustix::fs::statvfs(self.dir.root()));
         match disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES) {
             true => Err(HostsError::Failed(format!(
                 "the disk that holds {} is full: free some space, and the agent resumes automatically",
@@ -272,8 +273,8 @@ impl Agent {
             Err(error) => {
                 // Missing data counts as lost only if the disk marker shows that the right disk is mounted.
                 let unmounted = self.check_mounted().err();
-                let gone = matches!(error, ProcessError::NoSuchMember(_))
-                    && !self.folder.member(&name).data_present();
+                let gone =
+                    matches!(error, ProcessError::NoSuchMember(_)) && !self.dir.member(&name).data_present();
                 let why = unmounted.as_ref().map_or_else(|| error.to_string(), ToString::to_string);
                 let stopped = blocked(format!("{why}, or replace the member with `quorate replace {name}`"));
                 let process = self
@@ -290,13 +291,13 @@ impl Agent {
         };
         let process = match process {
             // A new member is added to etcd only once its ports are free.
-            Process::NotStarted => Site::of(&self.folder.member(&name), &file)
+            Process::NotStarted => Site::of(&self.dir.member(&name), &file)
                 .map_err(|error| error.to_string())
                 .and_then(|site| ports::check(&site, &file.transport))
                 .map_or_else(blocked, |()| Process::NotStarted),
-            exited @ Process::Exited { .. } => self.hold().map_or(exited, blocked),
+            exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
             other => other,
         };
-        Some(MemberReport { name, made: Some((file.recipe(), file.ports.host())), process, data })
+        Some(MemberReport { name, made: Some((file.template(), file.ports.host())), process, data })
     }
 }

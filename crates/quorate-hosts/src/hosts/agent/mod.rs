@@ -70,8 +70,8 @@ struct AgentFile {
 /// The agent of this host.
 #[derive(Debug)]
 pub struct Agent {
-    folder: HostDir,
-    programs: PathBuf,
+    dir: HostDir,
+    binary_dir: PathBuf,
     members: Members,
     _lock: Lock,
     file: RefCell<AgentFile>,
@@ -80,7 +80,7 @@ pub struct Agent {
     /// Whether `replica` has been written to disk.
     saved: Cell<bool>,
     /// The error from the last attempt to manage the member, if that attempt failed.
-    trouble: RefCell<Option<String>>,
+    member_error: RefCell<Option<String>>,
     /// Held while the member's directory or process is being changed.
     working: tokio::sync::Mutex<()>,
     /// Notified when the member may need attention.
@@ -90,11 +90,11 @@ pub struct Agent {
     /// Whether a command has asked for the member to run, which overrides `spec.paused` once.
     requested_start: Cell<bool>,
     /// Whether the member stays stopped because the agent is shutting down.
-    ending: Cell<bool>,
+    shutting_down: Cell<bool>,
     /// When the last order from a leading agent arrived.
-    heard: Cell<Option<Instant>>,
+    last_order_at: Cell<Option<Instant>>,
     leading: RefCell<Option<Rc<HostsPlatform>>>,
-    unelected: RefCell<Option<String>>,
+    election_error: RefCell<Option<String>>,
     /// The foreign lease of the leader key, and since when this agent has seen it without receiving an order.
     foreign_lease: Cell<Option<(i64, Instant)>>,
     listeners: ports::Listeners,
@@ -136,21 +136,21 @@ impl Agent {
             .unwrap_or_default();
         Ok(Self {
             members: Members::new(folder.0.clone(), Binaries::installed(&programs)),
-            folder,
-            programs,
+            dir: folder,
+            binary_dir: programs,
             _lock: lock,
             file: RefCell::new(file),
             replica: RefCell::new(replica.map(Rc::new)),
             saved: Cell::new(false),
-            trouble: RefCell::default(),
+            member_error: RefCell::default(),
             working: tokio::sync::Mutex::default(),
             wake: Notify::new(),
             to_start: RefCell::default(),
             requested_start: Cell::default(),
-            ending: Cell::default(),
-            heard: Cell::default(),
+            shutting_down: Cell::default(),
+            last_order_at: Cell::default(),
             leading: RefCell::default(),
-            unelected: RefCell::default(),
+            election_error: RefCell::default(),
             foreign_lease: Cell::default(),
             listeners: ports::Listeners::default(),
             failures: Failures::default(),
@@ -170,7 +170,7 @@ impl Agent {
     /// Returns an error if the agent's port cannot be bound.
     pub async fn run(&self, beside: impl BackgroundTask) -> Result<Infallible> {
         let sockets = Sockets::default();
-        sockets.follow(&self.folder)?;
+        sockets.follow(&self.dir)?;
         let member = async {
             // The member may have been removed while the host was down. Unreachable hosts do not block
             // startup.
@@ -207,7 +207,7 @@ impl Agent {
                 let mut complaint = LastError::default();
                 while self.authority() == pem {
                     sleep(AUTHORITY_INTERVAL).await;
-                    let failure = sockets.follow(&self.folder).err().map(|error| error.to_string());
+                    let failure = sockets.follow(&self.dir).err().map(|error| error.to_string());
                     match failure {
                         Some(error) if complaint.is_new(&error) => warn!(%error, "cannot accept requests"),
                         Some(_) => {}
@@ -223,7 +223,7 @@ impl Agent {
     }
 
     fn authority(&self) -> Option<SecretKey> {
-        files::read(&self.folder.authority()).ok().flatten().map(SecretKey::new)
+        files::read(&self.dir.authority()).ok().flatten().map(SecretKey::new)
     }
 
     fn agents(pem: Option<&SecretKey>) -> Result<Agents> {
@@ -240,7 +240,7 @@ impl Agent {
     }
 
     fn has_live_leader(&self) -> bool {
-        self.heard.get().is_some_and(|at| at.elapsed() < LEADER_CONTACT_INTERVAL)
+        self.last_order_at.get().is_some_and(|at| at.elapsed() < LEADER_CONTACT_INTERVAL)
     }
 
     /// Queries the other hosts for a newer cluster state.
@@ -249,13 +249,13 @@ impl Agent {
         let newest = agents.newest(Replica::clone(&replica)).await;
         // The host may have left the cluster in the meantime.
         if self.replica().is_some() {
-            self.learn(newest);
+            self.merge_state(newest);
         }
     }
 
     /// Merges a copy of the cluster state into this agent's copy. The result takes effect immediately, even
     /// if it cannot be saved because the disk is full.
-    fn learn(&self, other: Replica) {
+    fn merge_state(&self, other: Replica) {
         let known = self.replica();
         let merged = known.as_deref().cloned().map_or(other.clone(), |known| known.merged(other));
         if known.as_deref() != Some(&merged) {
@@ -268,13 +268,13 @@ impl Agent {
     /// Writes the cluster state to disk, along with the CA files and the admin credentials.
     fn save(&self) -> Result<()> {
         let Some(replica) = self.replica().filter(|_| !self.saved.get()) else { return Ok(()) };
-        if self.folder.read_replica().ok().flatten().as_ref() != Some(&replica) {
-            self.folder.write_replica(&replica)?;
+        if self.dir.read_replica().ok().flatten().as_ref() != Some(&replica) {
+            self.dir.write_replica(&replica)?;
         }
         for side in Side::ALL {
-            mirror_authorities(&self.folder, side, replica.entries(side))?;
+            mirror_authorities(&self.dir, side, replica.entries(side))?;
         }
-        replica.password.iter().try_for_each(|password| store_password(&self.folder, password))?;
+        replica.password.iter().try_for_each(|password| store_password(&self.dir, password))?;
         self.members.set_names(replica.register.names(&self.id()));
         self.members.renew_certificates();
         self.saved.set(true);
@@ -283,14 +283,14 @@ impl Agent {
 
     /// Deletes all keys and generates a new agent ID, so that the host can be added to any cluster.
     fn leave_cluster(&self) -> Result<()> {
-        files::remove_folder(&self.folder.tls())?;
-        files::remove_folder(&self.folder.login())?;
-        files::remove_folder(&self.folder.users())?;
-        for path in [self.folder.authority(), self.folder.down_request(), self.folder.register()] {
+        files::remove_dir(&self.dir.tls())?;
+        files::remove_dir(&self.dir.login())?;
+        files::remove_dir(&self.dir.users())?;
+        for path in [self.dir.authority(), self.dir.down_request(), self.dir.state_file()] {
             files::remove(&path)?;
         }
         self.replica.take();
-        self.file.replace(new_identity(&self.folder)?);
+        self.file.replace(new_identity(&self.dir)?);
         Ok(())
     }
 }

@@ -22,12 +22,12 @@ use crate::{
 
 impl Agent {
     fn snapshot(&self) -> PathBuf {
-        self.folder.seeds().join("snapshot.db")
+        self.dir.seeds().join("snapshot.db")
     }
 
-    fn programs(&self, version: EtcdVersion) -> Result<EtcdBinaries> {
-        let binaries = Binaries::installed(&self.programs);
-        Ok(EtcdBinaries::beside(
+    fn etcd_binaries(&self, version: EtcdVersion) -> Result<EtcdBinaries> {
+        let binaries = Binaries::installed(&self.binary_dir);
+        Ok(EtcdBinaries::locate(
             binaries.compatible(version).ok_or_else(|| HostsError::Failed(binaries.missing(version)))?,
         )?)
     }
@@ -36,7 +36,7 @@ impl Agent {
     /// writes do not queue behind a large flush.
     pub(super) async fn receive(&self, offset: u64, part: &[u8]) -> Result<()> {
         if offset == 0 {
-            WorkDir::begin(self.folder.seeds())?.keep();
+            WorkDir::begin(self.dir.seeds())?.keep();
         }
         let path = self.snapshot();
         let written = async {
@@ -55,10 +55,10 @@ impl Agent {
     /// during the operation.
     pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
         let _working = self.working.lock().await;
-        let (folder, file) = self.members.member(self.own(name)?)?;
-        let (programs, work) = (self.programs(file.version)?, WorkDir::begin(self.folder.seeds())?);
+        let (folder, file) = self.members.member(self.check_own_member(name)?)?;
+        let (programs, work) = (self.etcd_binaries(file.version)?, WorkDir::begin(self.dir.seeds())?);
         self.members.stop_process(name).await?;
-        let saved = backup::salvage(&programs, &folder.data(), work.folder(), &|_, _, _| {}).await?;
+        let saved = backup::salvage(&programs, &folder.data(), work.path(), &|_, _, _| {}).await?;
         files::rename(&saved.file, &self.snapshot())?;
         work.keep();
         Ok(saved.revision)
@@ -67,9 +67,9 @@ impl Agent {
     pub(super) async fn seed(&self, order: &SeedOrder) -> Result<Restored> {
         let SeedOrder { name, version, peer_url, token, seen } = order;
         backup::check(&self.snapshot()).await?;
-        let work = WorkDir::begin(self.folder.seeds().join(&name.0))?;
-        let seed = Seed { name, peer_url, token, folder: work.folder() };
-        let restored = backup::restore(&self.programs(*version)?, &self.snapshot(), &seed, *seen).await;
+        let work = WorkDir::begin(self.dir.seeds().join(&name.0))?;
+        let seed = Seed { name, peer_url, token, folder: work.path() };
+        let restored = backup::restore(&self.etcd_binaries(*version)?, &self.snapshot(), &seed, *seen).await;
         files::remove(&self.snapshot())?;
         Ok(restored.inspect(|_| work.keep())?)
     }

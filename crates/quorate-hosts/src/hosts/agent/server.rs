@@ -70,7 +70,7 @@ impl Agent {
             return self.receive(offset, &body).await.map(|()| Value::Null);
         }
         match serde_json::from_slice(&body) {
-            Ok(request) if head.uri.path() == REQUESTS => self.answer(request).await,
+            Ok(request) if head.uri.path() == REQUESTS => self.handle(request).await,
             _ => Err(HostsError::Failed(
                 "the agent does not support this request: run `quorate up` to install the same version on \
                  all hosts"

@@ -40,7 +40,7 @@ impl Agent {
     /// Copies the users' files into the directories that root has created for them. A failure affects no other user.
     pub(super) fn share_credentials(&self) {
         let share =
-            |user: &String| share_user_files(&self.folder.users().join(user), &Path::new(SHARED).join(user));
+            |user: &String| share_user_files(&self.dir.users().join(user), &Path::new(SHARED).join(user));
         let shared = files::names(Path::new(SHARED)).and_then(|users| {
             let mut first = Ok(());
             for user in &users {
@@ -83,12 +83,12 @@ impl Agent {
 
     async fn notify(&self, user: &str) -> Result<()> {
         let shared = Path::new(SHARED).join(user);
-        let dir = if shared.is_dir() { shared } else { self.folder.users().join(user) };
+        let dir = if shared.is_dir() { shared } else { self.dir.users().join(user) };
         let held = read_user_files(&dir);
         let sum = digest(&SHA256, &serde_json::to_vec(&(&dir, &held))?);
         let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         // The mark is on disk, so that a renewal is not missed when the agent restarts.
-        let mark = self.folder.users().join(format!(".notified-{user}"));
+        let mark = self.dir.users().join(format!(".notified-{user}"));
         if held.is_empty() || files::read(&mark)?.as_ref() == Some(&sum) {
             return Ok(());
         }

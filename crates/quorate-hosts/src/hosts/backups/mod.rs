@@ -12,7 +12,7 @@ use quorate_backup::{
     layout::Owner,
     store::{Store, environment},
 };
-use quorate_engine::{Clients, look};
+use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
 
@@ -34,7 +34,7 @@ pub async fn back_up(
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
-    let work = WorkDir::begin_in_turn(cluster.scratch()).await?;
+    let work = WorkDir::begin_when_unlocked(cluster.scratch()).await?;
     let outcome = async {
         let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let (member, client) = source(cluster, false).await?;
@@ -42,12 +42,12 @@ pub async fn back_up(
         let lineage = cluster.read_stored_record().await?.lineage();
         // Look for the binaries first, so that a backup that cannot be verified fails before anything is
         // written.
-        let programs = (!spec.skip_verification).then(|| programs(cluster, &member)).transpose()?;
+        let programs = (!spec.skip_verification).then(|| etcd_binaries(cluster, &member)).transpose()?;
         let job = Job {
             store,
             owner: Owner::named(&spec.cluster),
             programs,
-            scratch: work.folder(),
+            scratch: work.path(),
             keep: spec.keep.as_deref(),
         };
         job.run_with(lineage, &client, on_progress).await?.proven().map_err(HostsError::Failed)
@@ -99,7 +99,7 @@ async fn source(
 ) -> Result<(Incarnation, MemberClient), HostsError> {
     let observed = cluster.observed().await?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
-    let world = look(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
+    let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
     let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
     let leads = |(_, report): &(_, &Report)| leader && report.leader == Some(report.id);
     let chosen = quorate_backup::source(reports.clone().filter(leads))
@@ -116,8 +116,8 @@ async fn source(
 }
 
 /// Returns the etcd and etcdutl binaries of the exact version that `member` runs.
-fn programs(cluster: &impl ClusterAccess, member: &Incarnation) -> Result<EtcdBinaries, HostsError> {
-    EtcdBinaries::beside(&cluster.etcd(member)?).map_err(|error| {
+fn etcd_binaries(cluster: &impl ClusterAccess, member: &Incarnation) -> Result<EtcdBinaries, HostsError> {
+    EtcdBinaries::locate(&cluster.etcd(member)?).map_err(|error| {
         HostsError::Failed(format!("{error}, or skip verification with --skip-verification"))
     })
 }

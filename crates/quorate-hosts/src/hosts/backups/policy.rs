@@ -55,7 +55,7 @@ pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
 struct BackupSettings {
     name: String,
     policy: BackupPolicy,
-    halted: Option<SuspendReason>,
+    suspended: Option<SuspendReason>,
 }
 
 /// Why nothing is written to the store.
@@ -119,7 +119,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                     next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&wanted));
                 let is_unprotected = matches!(
                     next,
-                    Ok(Some(BackupSettings { halted: Some(SuspendReason::Unprotected(_)), .. }))
+                    Ok(Some(BackupSettings { suspended: Some(SuspendReason::Unprotected(_)), .. }))
                 );
                 if let Some(flusher) = flusher.filter(|_| !rekeyed && !is_unprotected) {
                     flusher.flush().await;
@@ -177,7 +177,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                     _ => None,
                 },
             };
-            let wanted = spec.backup.map(|policy| BackupSettings { name, policy, halted });
+            let wanted = spec.backup.map(|policy| BackupSettings { name, policy, suspended: halted });
             if wanted.as_ref() != current {
                 return Ok(wanted);
             }
@@ -185,7 +185,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     }
 
     async fn run(&self, wanted: Option<&BackupSettings>) -> Infallible {
-        let Some(BackupSettings { name, policy, halted }) = wanted else { return pending().await };
+        let Some(BackupSettings { name, policy, suspended: halted }) = wanted else { return pending().await };
         let attempt = Attempt::begin(self.attempts.clone());
         if let Some(why) = attempt.suspension() {
             self.suspend(policy, why).await;

@@ -3,14 +3,14 @@
 use quorate_pki::Password;
 use quorate_plan::transport::AuthorityId;
 
-use super::{ChangeRequest, HostsError, Replica, Timestamp, register};
+use super::{ChangeRequest, HostsError, Replica, Timestamp, stored_state};
 
 fn ca(name: &str) -> AuthorityId {
     AuthorityId(name.into())
 }
 
 fn original() -> Replica {
-    Replica { password: Some(Password::new("0")), ..register().into() }
+    Replica { password: Some(Password::new("0")), ..stored_state().into() }
 }
 
 fn rotate(replica: &Replica, new: &str, agent_ca: &str) -> Result<Replica, HostsError> {
@@ -63,14 +63,14 @@ fn a_removed_host_must_be_locked_out_first() {
 
     let before = replica.register.clone();
     replica.register.members.pop();
-    replica.register.drop_left_hosts();
+    replica.register.drop_removed_hosts();
     let mut by_earlier_release = replica.clone();
-    replica.register.note_removed_hosts(&before, ca("old"));
+    replica.register.record_removed_hosts(&before, ca("old"));
     let after = by_earlier_release.register.clone();
-    by_earlier_release.register.note_removed_hosts(&after, ca("old"));
+    by_earlier_release.register.record_removed_hosts(&after, ca("old"));
     for mut replica in [replica, by_earlier_release] {
         assert!(refusal(&replica, "old").contains("host rekey"));
-        replica.register.note_removed_hosts(&after, ca("new"));
+        replica.register.record_removed_hosts(&after, ca("new"));
         assert!(rotate(&replica, "1", "new").is_ok());
     }
 }

@@ -15,7 +15,7 @@ use crate::hosts::{
     extras::Amendment,
 };
 
-fn heard(agent: &str, versions: &[&str]) -> ReportResult {
+fn report_result(agent: &str, versions: &[&str]) -> ReportResult {
     let host = HostReport {
         agent: AgentId(agent.into()),
         now: Timestamp::now(),
@@ -56,7 +56,7 @@ fn a_cluster_without_a_leading_agent_is_never_green() {
 
 #[test]
 fn a_change_to_a_host_makes_the_status_outdated() {
-    let mut register = register();
+    let mut register = stored_state();
     let mut raises = |change: &dyn Fn(&mut StoredState)| {
         let before = register.cluster.generation;
         change(&mut register);
@@ -92,10 +92,10 @@ fn a_drain_never_costs_the_quorum() {
     let drain = |register: &mut StoredState, host: &str, down| {
         Amendment::Drain(host.into()).apply(register, Some(&status(down))).map_err(|error| error.to_string())
     };
-    assert!(drain(&mut register(), "a", "b").unwrap_err().contains("member b is not ready"));
-    assert_eq!(drain(&mut register(), "b", "b"), Ok(()));
+    assert!(drain(&mut stored_state(), "a", "b").unwrap_err().contains("member b is not ready"));
+    assert_eq!(drain(&mut stored_state(), "b", "b"), Ok(()));
 
-    let mut register = register();
+    let mut register = stored_state();
     let members = register.members.clone();
     drain(&mut register, "a", "").unwrap();
     assert!(register.is_drained("a") && register.members[0].restart);
@@ -107,12 +107,12 @@ fn a_drain_never_costs_the_quorum() {
 
 #[test]
 fn a_new_member_goes_to_a_spare_that_can_run_it() {
-    let mut register = register();
+    let mut register = stored_state();
     register.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
     Amendment::Drain("e".into()).apply(&mut register, None).unwrap();
-    let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| heard(agent, &[DEFAULT_VERSION]));
+    let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| report_result(agent, &[DEFAULT_VERSION]));
     all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
-    all[3] = heard("d", &["3.5.35"]);
+    all[3] = report_result("d", &["3.5.35"]);
     let seen = observed(&register.into(), &all, Default::default(), Timestamp::now()).unwrap();
     assert_eq!(choose(&seen.hosts).unwrap().name, "f");
     assert!(seen.hosts[1].trouble.as_ref().unwrap().ends_with("run `quorate host forget b`"));
@@ -155,7 +155,7 @@ fn changes_are_listed_with_their_risks() {
 
 #[test]
 fn a_removed_host_is_remembered_until_it_is_added_again() {
-    let (mut register, spare) = (register(), host("d=10.0.0.4", "d"));
+    let (mut register, spare) = (stored_state(), host("d=10.0.0.4", "d"));
     let risks = |register: &StoredState| {
         let changes =
             changes::of_hosts(register, std::slice::from_ref(&spare.spec), &HostSettings::default());
@@ -174,7 +174,7 @@ fn a_removed_host_is_remembered_until_it_is_added_again() {
 
 #[test]
 fn changes_of_hosts_that_would_stop_members_are_refused() {
-    let mut register = register();
+    let mut register = stored_state();
     let other_port = register.hosts[0].spec.clone().with_port(Some(4000));
     assert!(
         changes::check_hosts(&register, &[other_port], true).unwrap_err().contains("cannot change to 4000")
@@ -200,7 +200,7 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     let added = fields(
         json!({ "spec": { "tls": { "peer": { "testOnly": "a" } } }, "hosts": { "c": { "testOnly": "b" } } }),
     );
-    let mut state = register();
+    let mut state = stored_state();
     assert!(json!(state).get("extras").is_none());
     let listed: Vec<_> =
         changes::of_added(state.added_fields(), &added).into_iter().map(|one| one.text).collect();

@@ -125,7 +125,7 @@ fn read(
 ) -> Result<StoredCertificate, FileError> {
     let certificate = files::read(&folder.join(certificate))?;
     let key = files::read(&folder.join(key))?.map(SecretKey::new);
-    Ok(pki::kept(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
+    Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
 }
 
 /// Returns a new certificate if the stored one is due for renewal and a CA can sign.

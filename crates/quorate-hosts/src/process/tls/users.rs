@@ -109,5 +109,5 @@ pub(in crate::process) fn remove_users(
 ) -> Result<(), FileError> {
     let all = folder.users();
     let places = files::names(&all)?.into_iter().filter(|name| which(name)).map(|name| all.join(name));
-    places.filter(|place| !set::names(place).is_empty()).try_for_each(|place| files::remove_folder(&place))
+    places.filter(|place| !set::names(place).is_empty()).try_for_each(|place| files::remove_dir(&place))
 }

@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    async fn against(app: Router) -> (Client, Arc<Metrics>) {
+    async fn client_for(app: Router) -> (Client, Arc<Metrics>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move { axum::serve(listener, app).await });
@@ -126,7 +126,7 @@ mod tests {
             let agent = headers.get(USER_AGENT).cloned().unwrap();
             (hyper::StatusCode::SERVICE_UNAVAILABLE, agent.to_str().unwrap().to_owned())
         };
-        let (client, metrics) = against(Router::new().fallback(any(busy))).await;
+        let (client, metrics) = client_for(Router::new().fallback(any(busy))).await;
         let pods: Api<Pod> = Api::namespaced(client, "a");
         let error = pods.create(&PostParams::default(), &Pod::default()).await.unwrap_err();
         assert!(error.to_string().contains(concat!("quorate/", env!("CARGO_PKG_VERSION"))), "{error}");

@@ -25,7 +25,7 @@ type Backup = Extended<EtcdBackup, added::Backup>;
 
 impl ApiWriter {
     /// Creates a Pod that works with backups. The result is not added to the cache of member Pods.
-    pub async fn make_backup_pod(&self, pod: &v1::Pod) -> Result<Pod> {
+    pub async fn create_backup_pod(&self, pod: &v1::Pod) -> Result<Pod> {
         match self.create::<Pod, _>(pod).await {
             Err(refusal) => match Pod::otherwise(pod, &refusal) {
                 Some(other) => self.create::<Pod, _>(&other).await,

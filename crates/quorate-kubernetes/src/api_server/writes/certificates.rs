@@ -11,7 +11,7 @@ use crate::{cache::store::Identity, labels, render::Certificate};
 
 impl ApiWriter {
     /// Creates a Secret.
-    pub async fn make_secret(&self, secret: &Secret) -> Result<Secret> {
+    pub async fn create_secret(&self, secret: &Secret) -> Result<Secret> {
         self.create::<Secret, _>(secret).await
     }
 
@@ -25,7 +25,12 @@ impl ApiWriter {
     }
 
     /// Sets the cluster UID label and the owner of a Secret. Fails if the Secret changed after it was read.
-    pub async fn own_secret(&self, secret: &Identity, uid: &str, owner: &OwnerReference) -> Result<Secret> {
+    pub async fn set_secret_owner(
+        &self,
+        secret: &Identity,
+        uid: &str,
+        owner: &OwnerReference,
+    ) -> Result<Secret> {
         let version = secret.version.to_string();
         let labels = json!({ labels::CLUSTER_UID: uid });
         let metadata = json!({ "resourceVersion": version, "labels": labels, "ownerReferences": [owner] });
@@ -44,7 +49,7 @@ impl ApiWriter {
     }
 
     /// Creates a Certificate.
-    pub async fn make_certificate(&self, certificate: &Certificate) -> Result<()> {
+    pub async fn create_certificate(&self, certificate: &Certificate) -> Result<()> {
         self.create::<Certificate, _>(certificate).await.map(drop)
     }
 

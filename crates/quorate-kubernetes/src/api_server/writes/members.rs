@@ -34,7 +34,7 @@ fn still_exists(left: &ObjectMeta) -> bool {
 
 impl ApiWriter {
     /// Creates one of a member's objects and caches it.
-    pub async fn make<K: MemberObject>(&self, object: &K::Whole) -> Result<()> {
+    pub async fn create_for_member<K: MemberObject>(&self, object: &K::Whole) -> Result<()> {
         let created = match self.create::<Response<K>, _>(object).await {
             Ok(created) => created,
             Err(refusal) => match K::otherwise(object, &refusal) {
@@ -110,7 +110,7 @@ impl ApiWriter {
 
     /// Detaches a PVC from its cluster so that it is neither deleted nor mounted again. A label records which
     /// cluster's data it holds.
-    pub async fn set_claim_aside(&self, claim: &Identity, cluster: &str) -> Result<()> {
+    pub async fn detach_pvc(&self, claim: &Identity, cluster: &str) -> Result<()> {
         let labels = json!({
             labels::CLUSTER: null, labels::CLUSTER_UID: null, labels::MEMBER: null, labels::FORMER_DATA_OF: cluster,
         });
@@ -120,7 +120,7 @@ impl ApiWriter {
 
     /// Adds (`tied`) or removes an owner reference on a PVC, which decides whether the PVC is garbage
     /// collected with that owner. Other owners are kept. Fails if the PVC's UID has changed.
-    pub async fn tie_claim(&self, claim: &Identity, owner: &OwnerReference, tied: bool) -> Result<()> {
+    pub async fn set_pvc_owner(&self, claim: &Identity, owner: &OwnerReference, tied: bool) -> Result<()> {
         let reference = match tied {
             true => json!(owner),
             false => json!({ "$patch": "delete", "uid": owner.uid }),
@@ -189,10 +189,13 @@ mod tests {
             let metadata = json!({ "name": "demo-a", "namespace": "a" });
             serde_json::from_value::<v1::Pod>(json!({ "metadata": metadata, "spec": spec })).unwrap()
         };
-        writer.make::<Pod>(&pod(&context)).await.unwrap();
+        writer.create_for_member::<Pod>(&pod(&context)).await.unwrap();
         assert!(writer.stores.pods.get("a", "demo-a").is_some());
         let own = json!({ "runAsUser": 5 });
-        assert!(writer.make::<Pod>(&pod(&own)).await.is_err(), "an explicitly chosen user is kept");
+        assert!(
+            writer.create_for_member::<Pod>(&pod(&own)).await.is_err(),
+            "an explicitly chosen user is kept"
+        );
     }
 
     #[test]

@@ -35,7 +35,7 @@ fn source(authorities: Authorities) -> CertificateSource {
 
 /// Returns an external source with one certificate for members and clients, signed by `signs`.
 /// `authorities` is its CA bundle, and `trusted` lists the CAs that the members trust.
-fn given(
+fn external_source(
     signs: &pki::Authority,
     authorities: &[&pki::Authority],
     trusted: &[&pki::Authority],
@@ -56,8 +56,8 @@ fn given(
         clients: leaf,
         trusted: Some(ids.clone()),
         trusted_by_any: ids,
-        given: true,
-        shortcoming: None,
+        is_external: true,
+        warning: None,
     }
 }
 
@@ -175,7 +175,7 @@ fn the_client_secret_holds_the_ca_bundle() {
 fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
     let ids = [old.id().clone(), new.id().clone()];
-    let given = |signs, trusted: &[&pki::Authority]| given(signs, &[&old, &new], trusted);
+    let given = |signs, trusted: &[&pki::Authority]| external_source(signs, &[&old, &new], trusted);
     let files = |member: &EtcdMember, held: &SecretData, peer| {
         let known = Sides { peer, client: CertificateSource::default() };
         let made = of_member(member, held, &known, |_| Vec::new(), now(), YEAR);
@@ -197,7 +197,7 @@ fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
 #[test]
 fn clients_trust_the_old_ca_while_members_still_use_it() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
-    let given = |signs, trusted| given(signs, &[signs], &[trusted]);
+    let given = |signs, trusted| external_source(signs, &[signs], &[trusted]);
     let mut held = SecretData::new();
     apply(of_clients(&held, &given(&old, &old), now(), YEAR).unwrap(), &mut held);
     let before = held["tls.crt"].clone();

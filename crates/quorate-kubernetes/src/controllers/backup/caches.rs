@@ -91,7 +91,7 @@ impl<'c> Caches<'c> {
 
     /// Creates a Pod, adds it to `store`, and returns its name.
     pub async fn create_pod(&self, store: &Store<WorkerView>, pod: &v1::Pod) -> Result<String, CallError> {
-        let view = WorkerView::of(self.shared.writer.make_backup_pod(pod).await?);
+        let view = WorkerView::of(self.shared.writer.create_backup_pod(pod).await?);
         let name = view.identity.name.clone();
         store.wrote(view);
         Ok(name)

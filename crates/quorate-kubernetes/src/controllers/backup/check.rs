@@ -42,7 +42,7 @@ pub struct Causes {
 }
 
 impl Causes {
-    fn has_news_since(&self, old: &Self) -> bool {
+    fn has_changed_since(&self, old: &Self) -> bool {
         let changed = |new: &Option<String>, old: &Option<String>| new.is_some() && new != old;
         changed(&self.finished, &old.finished)
             || changed(&self.request, &old.request)
@@ -54,7 +54,7 @@ impl Causes {
 /// A check in progress.
 #[derive(Debug, Clone)]
 struct Attempt {
-    began: Timestamp,
+    started_at: Timestamp,
     expected: Option<VerifiedBackup>,
     /// The time of the last attempt to create the Pod, and the Pod's name or the error.
     pod: Option<(Timestamp, Result<String, String>)>,
@@ -94,7 +94,7 @@ impl Checks {
         let checked = range.and_then(|range| range.checked.parse().ok());
         let due = checked.map_or(Timestamp::UNIX_EPOCH, |checked| next_slot(checked, offset));
         let result =
-            Some(StoreCheck { expected: place(expected.as_ref()), newest: found, problem: shown.failure });
+            Some(StoreCheck { expected: location(expected.as_ref()), newest: found, problem: shown.failure });
         Self { subject, offset, causes, expected, result, problems: 0, due, attempt: None }
     }
 
@@ -119,13 +119,13 @@ impl Checks {
         if self.attempt.is_some() {
             return;
         }
-        let (known, news) = (self.known(taken), causes.has_news_since(&self.causes));
+        let (known, news) = (self.known(taken), causes.has_changed_since(&self.causes));
         self.causes = causes;
         if news || now >= self.due || known != self.expected {
             let found = self.result.as_ref().and_then(|result| result.newest.clone());
             let found = found.map(|backup| VerifiedBackup { restorable: None, ..backup });
             let expected = self.known(newest(known.into_iter().chain(found)).as_ref());
-            self.attempt = Some(Attempt { began: now, expected, pod: None });
+            self.attempt = Some(Attempt { started_at: now, expected, pod: None });
         }
     }
 
@@ -139,7 +139,7 @@ impl Checks {
         let attempt = self.attempt.as_ref()?;
         let waits =
             |(tried, pod): &(Timestamp, Result<_, _>)| pod.is_ok() || elapsed(*tried, now) < CREATE_INTERVAL;
-        (!attempt.pod.as_ref().is_some_and(waits)).then(|| place(attempt.expected.as_ref()))
+        (!attempt.pod.as_ref().is_some_and(waits)).then(|| location(attempt.expected.as_ref()))
     }
 
     /// Records the name of the Pod that was created, or the reason that none was.
@@ -167,7 +167,7 @@ impl Checks {
             }
             (None, None) => return,
         };
-        if elapsed(attempt.began, now) > TIMEOUT {
+        if elapsed(attempt.started_at, now) > TIMEOUT {
             self.finish(Err(format!("no result within {} minutes: {waiting}", TIMEOUT.as_secs() / 60)), now);
         }
     }
@@ -183,7 +183,7 @@ impl Checks {
         // A problem is checked again sooner, so that a brief one has cleared before an alert fires.
         let retry = retry_delay(self.problems).and_then(|delay| now.checked_add(delay).ok());
         self.due = retry.unwrap_or(Timestamp::MAX).min(next_slot(now, self.offset));
-        self.result = Some(StoreCheck { expected: place(expected.as_ref()), ..result });
+        self.result = Some(StoreCheck { expected: location(expected.as_ref()), ..result });
         self.expected = expected;
     }
 
@@ -200,7 +200,7 @@ impl Checks {
     }
 }
 
-fn place(backup: Option<&VerifiedBackup>) -> Option<String> {
+fn location(backup: Option<&VerifiedBackup>) -> Option<String> {
     backup.map(|backup| backup.place.clone())
 }
 
@@ -261,14 +261,14 @@ mod tests {
         checks
     }
 
-    fn shown(checks: &Checks) -> Backups {
+    fn reported(checks: &Checks) -> Backups {
         checks.merge(Backups::default())
     }
 
     #[test]
     fn a_check_runs_in_its_slot_and_for_each_cause() {
-        for mut checks in [green(), resumed(shown(&green()))] {
-            assert_eq!((checks.pod(), shown(&checks).newest), (None, found("t1", 10).newest));
+        for mut checks in [green(), resumed(reported(&green()))] {
+            assert_eq!((checks.pod(), reported(&checks).newest), (None, found("t1", 10).newest));
             assert!(!begins(&mut checks, 99) && begins(&mut checks, 100));
             checks.finish(Ok(found("t1", 105)), at(105));
             assert!(!begins(&mut checks, 999) && begins(&mut checks, 1000));
@@ -287,7 +287,7 @@ mod tests {
             let mut checks = green();
             checks.observe(subject.clone(), causes.clone(), taken.as_ref(), at(20));
             assert_eq!(checks.needs_pod(at(20)), Some(expected.map(|time| backup(time).place)), "{causes:?}");
-            assert_eq!(shown(&checks).newest.is_some(), expected.is_some());
+            assert_eq!(reported(&checks).newest.is_some(), expected.is_some());
             checks.finish(Ok(StoreCheck::default()), at(25));
             checks.observe(subject, causes, taken.as_ref(), at(30));
             assert_eq!(checks.needs_pod(at(30)), None, "one cause results in one check");
@@ -302,12 +302,15 @@ mod tests {
             .finish(Ok(StoreCheck { problem: Some("it is gone".into()), ..StoreCheck::default() }), at(105));
         let lost =
             Backups { newest: Some(backup("t1")), failure: Some("it is gone".into()), recording: None };
-        assert_eq!(shown(&checks), lost);
+        assert_eq!(reported(&checks), lost);
         assert!(!begins(&mut checks, 119) && begins(&mut checks, 120));
 
         let mut restarted = resumed(lost.clone());
         assert!(begins(&mut restarted, 130));
-        assert_eq!((restarted.needs_pod(at(130)), shown(&restarted)), (Some(Some(backup("t1").place)), lost));
+        assert_eq!(
+            (restarted.needs_pod(at(130)), reported(&restarted)),
+            (Some(Some(backup("t1").place)), lost)
+        );
         assert_eq!(
             restarted.merge(Backups { newest: Some(backup("t2")), ..Backups::default() }).failure,
             None
@@ -319,9 +322,9 @@ mod tests {
         let mut checks = green();
         assert!(begins(&mut checks, 100));
         checks.finish(Ok(StoreCheck { problem: Some("a gap".into()), ..found("t2", 105) }), at(105));
-        assert_eq!(shown(&checks).failure.as_deref(), Some("a gap"));
+        assert_eq!(reported(&checks).failure.as_deref(), Some("a gap"));
         assert!(begins(&mut checks, 120));
-        assert_eq!(shown(&checks).failure.as_deref(), Some("a gap"));
+        assert_eq!(reported(&checks).failure.as_deref(), Some("a gap"));
     }
 
     #[test]
@@ -336,10 +339,10 @@ mod tests {
             assert!(begins(&mut checks, 100));
             checks.created(pod.map(str::to_owned).map_err(str::to_owned), at(100));
             checks.follow(progress.clone(), at(110));
-            assert_eq!((checks.needs_pod(at(110)), shown(&checks).failure), (None, None));
+            assert_eq!((checks.needs_pod(at(110)), reported(&checks).failure), (None, None));
             assert_eq!(checks.needs_pod(at(140)).is_some(), progress.is_none());
             checks.follow(progress, at(401));
-            let Backups { newest, failure, .. } = shown(&checks);
+            let Backups { newest, failure, .. } = reported(&checks);
             assert_eq!((newest, checks.pod()), (Some(backup("t1")), None));
             assert!(failure.unwrap().ends_with(why), "{why}");
         }

@@ -11,7 +11,8 @@ use tracing::info;
 use super::{
     caches::{Caches, is_managed, is_owned_by, published_id},
     status::{
-        Reason, Stage, annotated_result, end, of_pod, result_annotation, start_timed_out, status, with_health,
+        Reason, Stage, annotated_result, of_pod, result_annotation, start_timed_out, status,
+        terminal_condition, with_health,
     },
 };
 use crate::{
@@ -69,7 +70,7 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 
 /// Returns the Event for a change of the status: the backup has to wait, has started or has finished.
 fn event(before: &EtcdBackupStatus, now: &EtcdBackupStatus) -> Option<EventDraft> {
-    let shown = end(now).or(now.conditions.first())?;
+    let shown = terminal_condition(now).or(now.conditions.first())?;
     let reason = Reason::of(shown);
     if reason == Some(Reason::Starting)
         || before.conditions.first().is_some_and(|old| Reason::of(old) == reason)
@@ -133,7 +134,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
             render::lineage(cluster),
             policy,
             &members,
-            &shared.surroundings(&namespace),
+            &shared.render_context(&namespace),
         )
     });
     let pod = match rendered {
@@ -141,7 +142,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         Some(Err(error)) => return Ok(Stage::Finished(Err(error.to_string()))),
         None => return Ok(Stage::Waiting(format!("EtcdCluster {name} is not available"))),
     };
-    match shared.writer.make_backup_pod(&pod).await {
+    match shared.writer.create_backup_pod(&pod).await {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
             Ok(of_pod(&pod))

@@ -26,7 +26,7 @@ use super::{
     progress::progress,
     recorder,
     schedule::{expired, next, superseded},
-    status::{is_scheduled, last_ended, newest, of_backups, verified},
+    status::{is_scheduled, last_finished, newest, of_backups, verified},
 };
 use crate::{
     cache::store::{Identity, Key},
@@ -168,7 +168,7 @@ impl<'p> Policies<'p> {
         let template = render::fingerprint(&policy.pod_template);
         let subject = Subject { cluster_id, store: policy.store.clone(), template };
         let causes = Causes {
-            finished: last_ended(all).map(|(backup, _)| backup.name_any()),
+            finished: last_finished(all).map(|(backup, _)| backup.name_any()),
             request: cluster.annotations().get(labels::CHECK_BACKUPS).cloned(),
             recording: known.recording == Some(Recording::Works),
             asleep: status.holds(ConditionType::Asleep),
@@ -210,7 +210,7 @@ impl<'p> Policies<'p> {
     ) -> Result<Result<String, String>, String> {
         let members = self.caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        let around = self.caches.shared.surroundings(&cluster.namespace().unwrap_or_default());
+        let around = self.caches.shared.render_context(&cluster.namespace().unwrap_or_default());
         let task = StoreTask::Check { cluster_id, expected };
         let Some(pod) =
             render::store_pod(task, &policy.store, policy.pod_template.as_ref(), &members, &around)

@@ -32,7 +32,7 @@ pub fn progress(pod: &Pod) -> PodProgress {
         return PodProgress::Exited { code: end.exit_code, message: exit_message(end) };
     }
     let reported = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
-    if has_ended(pod) {
+    if has_terminated(pod) {
         return PodProgress::Lost(
             reported().unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned()),
         );
@@ -57,7 +57,7 @@ pub fn progress(pod: &Pod) -> PodProgress {
 }
 
 /// Returns whether a Pod is in a terminal phase.
-pub(super) fn has_ended(pod: &Pod) -> bool {
+pub(super) fn has_terminated(pod: &Pod) -> bool {
     ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
 }
 

@@ -11,7 +11,7 @@ use tracing::info;
 
 use super::{
     caches::{Caches, WorkerView, is_owned_by, published_id},
-    progress::has_ended,
+    progress::has_terminated,
     status::of_recorder,
 };
 use crate::{cache::store::Key, error::CallError, labels::FINGERPRINT, render};
@@ -65,7 +65,7 @@ pub(super) async fn reconcile(
     }
     let desired = policy.and_then(|policy| {
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
-        render::recorder(cluster, policy, &members, &caches.shared.surroundings(&key.namespace))
+        render::recorder(cluster, policy, &members, &caches.shared.render_context(&key.namespace))
     });
     let desired = match desired.transpose() {
         Ok(desired) => desired,
@@ -73,7 +73,7 @@ pub(super) async fn reconcile(
     };
     let fingerprint = desired.as_ref().and_then(|desired| desired.annotations().get(FINGERPRINT));
     let fits = |view: &WorkerView| {
-        let replaceable = has_ended(&view.pod) && view.is_older_than(REPLACE_AFTER, now);
+        let replaceable = has_terminated(&view.pod) && view.is_older_than(REPLACE_AFTER, now);
         fingerprint.is_some() && view.pod.annotations().get(FINGERPRINT) == fingerprint && !replaceable
     };
     let kept = pods.iter().position(|view| fits(view)).map(|at| pods.remove(at));

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::schedule::{self, Due};
 
-use super::status::{last_ended, unstarted};
+use super::status::{last_finished, unstarted};
 use crate::{labels, render};
 
 /// How many completed scheduled EtcdBackups are kept, and how many failed ones.
@@ -29,7 +29,7 @@ pub fn next(
     if let Due::Since(time) = schedule::due(&policy.schedule, last.unwrap_or(created), now) {
         return Some(render::scheduled_backup(cluster, policy, time));
     }
-    let (failed, end) = last_ended(made).filter(|(_, end)| end.kind == "Failed")?;
+    let (failed, end) = last_finished(made).filter(|(_, end)| end.kind == "Failed")?;
     let earlier = failed.annotations().get(labels::RETRY).and_then(|count| count.parse::<u32>().ok());
     let failures = earlier.unwrap_or_default().saturating_add(1);
     let ended: Timestamp = end.last_transition_time.parse().ok()?;
@@ -81,7 +81,7 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn made(time: &str, condition: &str) -> Arc<EtcdBackup> {
+    fn finished_backup(time: &str, condition: &str) -> Arc<EtcdBackup> {
         let condition = json!({
             "type": condition, "status": "True", "reason": "", "message": "", "lastTransitionTime": time,
         });
@@ -105,7 +105,7 @@ mod tests {
 
     /// Returns `backup` as it is after it was created at `time` and has reached `condition`.
     fn reached(mut backup: EtcdBackup, time: Timestamp, condition: &str) -> Arc<EtcdBackup> {
-        let like = made(&time.to_string(), condition);
+        let like = finished_backup(&time.to_string(), condition);
         backup.metadata.creation_timestamp.clone_from(&like.metadata.creation_timestamp);
         backup.status.clone_from(&like.status);
         Arc::new(backup)
@@ -118,9 +118,16 @@ mod tests {
             |made: &[Arc<EtcdBackup>], now| next_at(&nightly, made, now).map(|backup| backup.name_any());
         assert_eq!(due(&[], at("2026-12-20T02:59:59Z")), None);
         assert_eq!(due(&[], now).unwrap(), "demo-20261220-0300");
-        assert_eq!(due(&[made("2026-12-20T03:00:05Z", "Complete")], now), None);
-        assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Failed")], now).unwrap(), "demo-20261219-0300");
-        assert_eq!(due(&[made("2026-12-18T03:00:05Z", "Running")], now), None, "a backup is unfinished");
+        assert_eq!(due(&[finished_backup("2026-12-20T03:00:05Z", "Complete")], now), None);
+        assert_eq!(
+            due(&[finished_backup("2026-12-18T03:00:05Z", "Failed")], now).unwrap(),
+            "demo-20261219-0300"
+        );
+        assert_eq!(
+            due(&[finished_backup("2026-12-18T03:00:05Z", "Running")], now),
+            None,
+            "a backup is unfinished"
+        );
         assert_eq!(next_at(&policy("0 25 * * *", "s3://a"), &[], now), None);
     }
 
@@ -164,8 +171,11 @@ mod tests {
     #[test]
     fn only_the_newest_backups_are_kept() {
         let times = ["14", "15", "16", "17"].map(|day| format!("2026-12-{day}T03:00:00Z"));
-        let all: Vec<_> =
-            times.iter().map(|time| made(time, "Complete")).chain([made(&times[0], "Failed")]).collect();
+        let all: Vec<_> = times
+            .iter()
+            .map(|time| finished_backup(time, "Complete"))
+            .chain([finished_backup(&times[0], "Failed")])
+            .collect();
         let names: Vec<_> = expired(&all).iter().map(|backup| backup.name_any()).collect();
         assert_eq!(names, times[..1]);
     }

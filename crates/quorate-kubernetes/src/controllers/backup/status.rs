@@ -85,7 +85,7 @@ pub fn is_scheduled(backup: &EtcdBackup) -> bool {
 }
 
 /// Returns the condition that ended a backup, which is `Complete` or `Failed`.
-pub fn end(status: &EtcdBackupStatus) -> Option<&Condition> {
+pub fn terminal_condition(status: &EtcdBackupStatus) -> Option<&Condition> {
     status.conditions.iter().find(|one| one.is_true() && ["Complete", "Failed"].contains(&one.kind.as_str()))
 }
 
@@ -98,8 +98,8 @@ pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
 }
 
 /// Returns the backup that finished last, and the condition that ended it.
-pub fn last_ended(all: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
-    let ends = all.iter().filter_map(|one| Some((&**one, end(one.status.as_ref()?)?)));
+pub fn last_finished(all: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
+    let ends = all.iter().filter_map(|one| Some((&**one, terminal_condition(one.status.as_ref()?)?)));
     ends.max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
 }
 
@@ -166,7 +166,7 @@ pub fn of_backups(all: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
         (elapsed(first.last_transition_time.parse().ok()?, now) > START_WARNING)
             .then(|| format!("EtcdBackup {} cannot start: {}", one.name_any(), first.message))
     });
-    let failed = last_ended(all).filter(|(_, end)| end.kind == "Failed");
+    let failed = last_finished(all).filter(|(_, end)| end.kind == "Failed");
     Backups {
         newest: newest(all.iter().filter_map(|one| verified(one))),
         failure: stuck.or(failed.map(|(one, end)| format!("EtcdBackup {}: {}", one.name_any(), end.message))),
@@ -180,7 +180,7 @@ pub fn with_health(mut status: EtcdBackupStatus, generation: Option<i64>) -> Etc
     status.conditions.truncate(2);
     if let [complete, failed] = status.conditions.as_slice() {
         let named = |kind: &str, like: &Condition| Condition { kind: kind.to_owned(), ..like.clone() };
-        let mut reconciling = named("Reconciling", end(&status).unwrap_or(complete));
+        let mut reconciling = named("Reconciling", terminal_condition(&status).unwrap_or(complete));
         reconciling.status = if status.is_over() { "False" } else { "True" }.to_owned();
         let derived = [named("Ready", complete), named("Stalled", failed), reconciling];
         status.conditions.extend(derived);
@@ -252,14 +252,14 @@ mod tests {
 
     use super::*;
 
-    fn shown(pod: Value) -> (String, bool, bool, String) {
+    fn reported(pod: Value) -> (String, bool, bool, String) {
         let pod: Pod = serde_json::from_value(json!({ "metadata": {}, "status": pod })).unwrap();
         let status = status(&of_pod(&pod), &EtcdBackupStatus::default(), Timestamp::UNIX_EPOCH);
         let reported = &status.conditions[0];
         (reported.reason.clone(), status.is("Complete"), status.is("Failed"), reported.message.clone())
     }
 
-    fn ended(message: &str, code: i32) -> Value {
+    fn terminated_pod(message: &str, code: i32) -> Value {
         let state = json!({ "terminated": { "exitCode": code, "reason": "Error", "message": message } });
         json!({ "phase": "Failed", "containerStatuses": [{ "name": "backup", "state": state }] })
     }
@@ -375,19 +375,19 @@ mod tests {
                 false,
                 "the Pod's log",
             ),
-            (ended(&outcome(json!({})), 0), "Verified", true, false, "matched the cluster's data"),
+            (terminated_pod(&outcome(json!({})), 0), "Verified", true, false, "matched the cluster's data"),
             (
-                ended(&outcome(json!({ "unproven": "it differs" })), 1),
+                terminated_pod(&outcome(json!({ "unproven": "it differs" })), 1),
                 "VerificationFailed",
                 false,
                 true,
                 "it differs",
             ),
-            (ended("error: no such bucket", 1), "Failed", false, true, "no such bucket"),
-            (ended("", 137), "Failed", false, true, "137"),
+            (terminated_pod("error: no such bucket", 1), "Failed", false, true, "no such bucket"),
+            (terminated_pod("", 137), "Failed", false, true, "137"),
             (json!({ "phase": "Failed", "message": "evicted" }), "Failed", false, true, "evicted"),
         ] {
-            let actual = shown(pod.clone());
+            let actual = reported(pod.clone());
             assert_eq!((actual.0.as_str(), actual.1, actual.2), (reason, complete, failed), "{pod}");
             assert!(actual.3.contains(expected), "{actual:?}");
         }

@@ -36,7 +36,7 @@ struct MemberObjects {
     member: Arc<MemberView>,
     cluster: Arc<ClusterView>,
     pod: Option<Arc<PodView>>,
-    claim: Option<Arc<PvcView>>,
+    pvc: Option<Arc<PvcView>>,
     /// Whether etcd was ever started on its volume.
     started: bool,
 }
@@ -49,7 +49,7 @@ fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects>
     let paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
     (own && !paused).then(|| MemberObjects {
         pod: stores.pods.get(namespace, name),
-        claim: stores.claims.get(namespace, name),
+        pvc: stores.claims.get(namespace, name),
         started: incarnation::started(&member, formed::may_have_formed(&cluster, &member.object), None),
         member,
         cluster,
@@ -57,7 +57,7 @@ fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects>
 }
 
 /// Returns whether the member still exists and has not been discarded, so that it still needs a volume.
-fn stays(stores: &Stores, member: &MemberView) -> bool {
+fn still_needs_volume(stores: &Stores, member: &MemberView) -> bool {
     let Identity { namespace, name, uid, .. } = &member.identity;
     let now = stores.members.get(namespace, name).and_then(|entry| entry.readable());
     now.is_some_and(|now| now.identity.uid == *uid && !now.object.spec.discarded)
@@ -97,10 +97,10 @@ impl MemberController {
     pub(crate) async fn reconcile(&self, key: &Key) -> Requeue {
         let stores = &self.shared.writer.stores;
         let Key { namespace, name } = key;
-        if self.shared.writer.terminating.rest(namespace).is_some() {
+        if self.shared.writer.terminating.backoff(namespace).is_some() {
             return Ok(None);
         }
-        let Some(MemberObjects { member, cluster, pod, claim, started }) = find(stores, key) else {
+        let Some(MemberObjects { member, cluster, pod, pvc: claim, started }) = find(stores, key) else {
             return Ok(None);
         };
         if !member.object.labels().contains_key(labels::CLUSTER) {
@@ -110,7 +110,7 @@ impl MemberController {
             let change = json!({ "metadata": { "annotations": { labels::IMAGE_PULL: self.image_pull } } });
             self.shared.writer.change::<EtcdMember>(&member.identity, change).await?;
         }
-        if plan::in_doubt(&member, pod.as_deref(), claim.as_deref(), started) {
+        if plan::needs_live_read(&member, pod.as_deref(), claim.as_deref(), started) {
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
         }
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
@@ -137,7 +137,7 @@ impl MemberController {
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
     async fn complete(&self, found: &MemberObjects) -> Requeue {
-        let MemberObjects { member, pod, claim, started, cluster } = found;
+        let MemberObjects { member, pod, pvc: claim, started, cluster } = found;
         // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
         // hibernation.
         let asleep = *started
@@ -162,11 +162,11 @@ impl MemberController {
             }
             match act {
                 MemberPlan::MakeClaim => {
-                    if let Some(claim) = render::claim(&member.object) {
-                        self.make::<PersistentVolumeClaim>(member, &claim).await?;
+                    if let Some(claim) = render::pvc(&member.object) {
+                        self.create::<PersistentVolumeClaim>(member, &claim).await?;
                     }
                     let stores = &self.shared.writer.stores;
-                    if !stays(stores, member) {
+                    if !still_needs_volume(stores, member) {
                         // The member was discarded concurrently, by a step that did not see this PVC.
                         if let Some(claim) = stores.claims.get(namespace, name) {
                             self.shared
@@ -183,9 +183,9 @@ impl MemberController {
                     if delay.is_some() {
                         continue;
                     }
-                    let pod = render::pod(&member.object, *started, &self.shared.surroundings(namespace))?;
-                    self.make::<Pod>(member, &pod).await?;
-                    self.attempts.made(key.clone(), Instant::now());
+                    let pod = render::pod(&member.object, *started, &self.shared.render_context(namespace))?;
+                    self.create::<Pod>(member, &pod).await?;
+                    self.attempts.record_creation(key.clone(), Instant::now());
                     info!(member = name, namespace, "created member Pod");
                 }
                 MemberPlan::LabelPod => {
@@ -251,12 +251,12 @@ impl MemberController {
 
     /// Creates one of a member's objects. If it already exists, reads it into the cache so that the next
     /// reconciliation can check its owner.
-    async fn make<K: MemberObject>(
+    async fn create<K: MemberObject>(
         &self,
         member: &MemberView,
         object: &K::Whole,
     ) -> Result<(), KubernetesError> {
-        let made = self.shared.writer.make::<K>(object).await;
+        let made = self.shared.writer.create_for_member::<K>(object).await;
         if made.as_ref().is_err_and(CallError::already_exists) {
             let Identity { namespace, name, .. } = &member.identity;
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;

@@ -13,7 +13,7 @@ use crate::{cache::store::Key, controllers::backoff::BackOff};
 /// The delays between creating a Pod that never becomes ready and creating the next Pod.
 const BACKOFF: BackOff = BackOff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 /// Attempts older than this do not count toward the backoff.
-const REMEMBERED_FOR: Duration = Duration::from_secs(300);
+const ATTEMPT_MAX_AGE: Duration = Duration::from_secs(300);
 
 /// The attempts to create each member's Pod since it was last ready. An operator restart resets them.
 #[derive(Debug, Default)]
@@ -22,18 +22,18 @@ pub struct Attempts(Mutex<BTreeMap<Key, Attempt>>);
 #[derive(Debug, Clone, Copy)]
 struct Attempt {
     /// When the last Pod was created.
-    made: Instant,
+    created_at: Instant,
     /// The number of consecutive Pods created.
     count: u32,
 }
 
 impl Attempts {
     /// Records that a Pod was created for the member.
-    pub fn made(&self, member: Key, now: Instant) {
+    pub fn record_creation(&self, member: Key, now: Instant) {
         let mut all = self.0.lock();
-        all.retain(|_, last| now.duration_since(last.made) < REMEMBERED_FOR);
+        all.retain(|_, last| now.duration_since(last.created_at) < ATTEMPT_MAX_AGE);
         let count = all.get(&member).map_or(0, |last| last.count) + 1;
-        all.insert(member, Attempt { made: now, count });
+        all.insert(member, Attempt { created_at: now, count });
     }
 
     /// Resets the backoff because the member's Pod became ready.
@@ -43,7 +43,7 @@ impl Attempts {
 
     /// Returns the remaining delay before the member's next Pod may be created.
     pub fn pause(&self, member: &Key, now: Instant) -> Option<Duration> {
-        let Attempt { made, count } = *self.0.lock().get(member)?;
+        let Attempt { created_at: made, count } = *self.0.lock().get(member)?;
         BACKOFF.after(count, member).checked_sub(now.duration_since(made)).filter(|left| !left.is_zero())
     }
 }
@@ -59,7 +59,7 @@ mod tests {
         assert_eq!(attempts.pause(&member, start), None, "the first Pod is created immediately");
         let (mut now, mut made) = (start, 0);
         while now.duration_since(start) < Duration::from_secs(600) {
-            attempts.made(member.clone(), now);
+            attempts.record_creation(member.clone(), now);
             made += 1;
             now += attempts.pause(&member, now).expect("the kubelet rejected the Pod immediately");
             assert_eq!(attempts.pause(&member, now), None);
@@ -67,10 +67,10 @@ mod tests {
         assert!((14..=20).contains(&made), "{made} Pods in ten minutes");
         assert!(attempts.pause(&Key::new("ns", "demo-b"), now).is_none(), "other members are not delayed");
         attempts.succeeded(&member);
-        attempts.made(member.clone(), now);
+        attempts.record_creation(member.clone(), now);
         assert!(attempts.pause(&member, now).is_some_and(|pause| pause <= BACKOFF.first));
-        let later = now + REMEMBERED_FOR;
-        attempts.made(member.clone(), later);
+        let later = now + ATTEMPT_MAX_AGE;
+        attempts.record_creation(member.clone(), later);
         assert!(attempts.pause(&member, later).is_some_and(|pause| pause <= BACKOFF.first));
     }
 }

@@ -28,7 +28,12 @@ pub enum MemberPlan {
 
 /// Returns whether the member's objects must be read from the API server. The watches do not see an object
 /// whose label was removed, so the caches alone could make an existing volume appear lost.
-pub fn in_doubt(member: &MemberView, pod: Option<&PodView>, claim: Option<&PvcView>, started: bool) -> bool {
+pub fn needs_live_read(
+    member: &MemberView,
+    pod: Option<&PodView>,
+    claim: Option<&PvcView>,
+    started: bool,
+) -> bool {
     let unseen = |identity: &Identity| identity.cluster.is_none();
     let missing = started && claim.is_none() && !ephemeral(member);
     missing
@@ -70,7 +75,7 @@ pub fn decide(
         None => actions.push(MemberPlan::MakePod),
         Some(pod) if pod.owner.as_ref() != Some(&member.identity.uid) => {}
         // The kubelet would also remove a Pod that is being deleted, but its cleanup takes a second or more.
-        Some(pod) if pod.ended() && !pod.released => actions.push(MemberPlan::DeletePod {
+        Some(pod) if pod.has_terminated() && !pod.released => actions.push(MemberPlan::DeletePod {
             why: pod.message.clone().unwrap_or_else(|| format!("the Pod's phase is {}", pod.phase)),
         }),
         Some(pod) if pod.identity.deleting => {}
@@ -113,7 +118,7 @@ mod tests {
         PodView { identity, owner: Some("m-1".into()), phase: phase.into(), ..PodView::default() }
     }
 
-    fn claim(cluster: &str, deleting: bool) -> PvcView {
+    fn pvc(cluster: &str, deleting: bool) -> PvcView {
         let identity = Identity { deleting, cluster: Some("demo".into()), ..Identity::default() };
         PvcView { identity, cluster_uid: Some(cluster.into()), ..PvcView::default() }
     }
@@ -124,7 +129,7 @@ mod tests {
 
     #[test]
     fn missing_objects_are_created() {
-        let own = || Some(claim("c-1", false));
+        let own = || Some(pvc("c-1", false));
         assert_eq!(actions(None, None, false), [MemberPlan::MakeClaim, MemberPlan::MakePod]);
         assert_eq!(actions(None, own(), true), [MemberPlan::MakePod]);
         assert_eq!(actions(Some(pod("Running")), own(), true), []);
@@ -155,9 +160,9 @@ mod tests {
     #[test]
     fn no_empty_volume_takes_the_place_of_a_lost_one() {
         assert_eq!(actions(None, None, true), []);
-        assert_eq!(actions(None, Some(claim("c-1", true)), true), []);
+        assert_eq!(actions(None, Some(pvc("c-1", true)), true), []);
         assert_eq!(
-            actions(None, Some(claim("c-0", false)), false),
+            actions(None, Some(pvc("c-0", false)), false),
             [],
             "another cluster's volume is not mounted"
         );
@@ -165,9 +170,10 @@ mod tests {
 
     #[test]
     fn an_object_that_lost_its_label_is_read_and_relabeled() {
-        let (mut pod, mut claim) = (pod("Running"), claim("c-1", false));
-        let doubt =
-            |pod: &PodView, claim: Option<&PvcView>, started| in_doubt(&member(), Some(pod), claim, started);
+        let (mut pod, mut claim) = (pod("Running"), pvc("c-1", false));
+        let doubt = |pod: &PodView, claim: Option<&PvcView>, started| {
+            needs_live_read(&member(), Some(pod), claim, started)
+        };
         assert!(!doubt(&pod, Some(&claim), true) && !doubt(&pod, None, false));
         assert!(doubt(&pod, None, true), "the cache alone does not prove that a volume is lost");
         pod.identity.cluster = None;
@@ -178,11 +184,11 @@ mod tests {
             actions(Some(pod.clone()), Some(claim), true),
             [MemberPlan::LabelClaim, MemberPlan::LabelPod]
         );
-        let nameless = PvcView { cluster_uid: None, ..super::tests::claim("c-1", false) };
+        let nameless = PvcView { cluster_uid: None, ..super::tests::pvc("c-1", false) };
         assert_eq!(actions(None, Some(nameless), true), [MemberPlan::LabelClaim, MemberPlan::MakePod]);
         let foreign = PodView { owner: Some("other".into()), ..pod };
         assert!(doubt(&foreign, None, false), "no watch reports the deletion of this Pod");
-        assert_eq!(actions(Some(foreign), Some(super::tests::claim("c-1", false)), true), []);
+        assert_eq!(actions(Some(foreign), Some(super::tests::pvc("c-1", false)), true), []);
     }
 
     #[test]
@@ -191,6 +197,6 @@ mod tests {
         gone.object.spec.discarded = true;
         assert_eq!(decide(&gone, None, None, false), []);
         let foreign = PodView { owner: Some("other".into()), ..pod("Failed") };
-        assert_eq!(actions(Some(foreign), Some(claim("c-1", false)), true), []);
+        assert_eq!(actions(Some(foreign), Some(pvc("c-1", false)), true), []);
     }
 }

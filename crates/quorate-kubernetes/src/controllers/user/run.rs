@@ -41,7 +41,7 @@ pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client, eve
     let watches = join_all(namespaces.into_iter().map(|namespace| {
         let (scope, clusters_due) = (namespace.clone(), &clusters_due);
         let forms = &shared.secrets.forms;
-        let view = move |user: Extended<EtcdUser, added::User>| Entry::of(user, |user| forms.learn(user));
+        let view = move |user: Extended<EtcdUser, added::User>| Entry::of(user, |user| forms.record(user));
         follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {
             if let Change::Deleted(user) = &change {
                 forms.forget(user);

@@ -31,7 +31,7 @@ use crate::{
 /// How often all users are reconciled without an event.
 pub(super) const RESYNC_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a Secret is assumed to be unchanged after it was checked. Secrets are not watched.
-const TRUSTED_FOR: Duration = Duration::from_secs(600);
+const CHECK_TTL: Duration = Duration::from_secs(600);
 
 /// The reason and message for a user that is not ready, or `None` if its state is not known yet.
 type Unready = Option<(&'static str, String)>;
@@ -40,7 +40,7 @@ type Unready = Option<(&'static str, String)>;
 struct Checked {
     at: Instant,
     /// The user's generation, [`UserSource::mark`] and the user's password.
-    of: (Option<i64>, String, Option<Password>),
+    inputs: (Option<i64>, String, Option<Password>),
     expires: Result<Option<Timestamp>, String>,
 }
 
@@ -92,7 +92,7 @@ impl<'u> UserSecrets<'u> {
                         if let Some(event) = event(&user.status, &status) {
                             self.events.send(&regarding(&written), event);
                         }
-                        all.learn_entry(Entry::of(written, |user| shared.secrets.forms.learn(user)));
+                        all.learn_entry(Entry::of(written, |user| shared.secrets.forms.record(user)));
                     }
                     Err(error) => result = Err(error.into()),
                 }
@@ -140,14 +140,14 @@ impl Round {
         let source = self.source.as_ref().ok_or(None)?;
         let of = (user.generation, source.mark(), password.clone());
         let holds = |last: &Checked| {
-            last.of == of
-                && last.at.elapsed() < if last.expires.is_ok() { TRUSTED_FOR } else { RESYNC_INTERVAL }
+            last.inputs == of
+                && last.at.elapsed() < if last.expires.is_ok() { CHECK_TTL } else { RESYNC_INTERVAL }
         };
         let checked = match self.before.remove(&user.identity.uid).filter(holds) {
             Some(last) => last,
             None => Checked {
                 at: Instant::now(),
-                of,
+                inputs: of,
                 expires: certificates.ensure_user_secret(user, &form.secret, password, source).await,
             },
         };

@@ -35,7 +35,7 @@ pub fn data(facts: &Facts<'_>) -> Data {
     let present = match (facts.guard, facts.volume_gone) {
         (_, Some(_)) => false,
         // A PVC deletion cannot be canceled, and completes as soon as the Pod is gone.
-        _ if facts.claim.is_some_and(|claim| claim.identity.deleting) => false,
+        _ if facts.pvc.is_some_and(|claim| claim.identity.deleting) => false,
         (Some(guard), None) => guard.present,
         // Without the guard, assume that the data exists as long as the volume does.
         (None, None) => started && volume_exists(facts),
@@ -51,6 +51,6 @@ pub fn ephemeral(facts: &Facts<'_>) -> bool {
 fn volume_exists(facts: &Facts<'_>) -> bool {
     match ephemeral(facts) {
         true => facts.pod.is_some_and(|pod| !pod.identity.deleting),
-        false => facts.claim.is_some_and(|claim| !claim.identity.deleting && claim.phase != "Lost"),
+        false => facts.pvc.is_some_and(|claim| !claim.identity.deleting && claim.phase != "Lost"),
     }
 }

@@ -30,7 +30,7 @@ pub struct Facts<'a> {
     /// The member's Pod, if it exists.
     pub pod: Option<&'a PodView>,
     /// The member's PVC, if it exists.
-    pub claim: Option<&'a PvcView>,
+    pub pvc: Option<&'a PvcView>,
     /// The guard's state, if the guard responded in this pass.
     pub guard: Option<&'a GuardState>,
     /// What keeps the guard from starting etcd, if the planner treats it specially.

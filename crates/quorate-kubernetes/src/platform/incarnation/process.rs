@@ -141,7 +141,7 @@ fn invalid_restore(facts: &Facts<'_>) -> Option<Blocker> {
 /// Describes the state of the PVC, if it keeps a member from getting a Pod.
 fn volume_problem(facts: &Facts<'_>) -> Option<String> {
     let (name, spec) = (&facts.member.identity.name, &facts.member.object.spec);
-    Some(match facts.claim {
+    Some(match facts.pvc {
         _ if ephemeral(facts) => return None,
         Some(claim) if claim.identity.deleting => format!("its PVC {name} is being deleted"),
         Some(claim) if claim.is_of_another(&spec.cluster_uid) => {

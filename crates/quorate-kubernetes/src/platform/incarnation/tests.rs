@@ -21,13 +21,13 @@ fn at(text: &str) -> Timestamp {
 struct Fixture {
     member: MemberView,
     pod: Option<PodView>,
-    claim: Option<PvcView>,
+    pvc: Option<PvcView>,
     guard: Option<GuardState>,
     volume_gone: Option<String>,
     seen: Option<Timestamp>,
 }
 
-fn scene() -> Fixture {
+fn fixture() -> Fixture {
     let spec: EtcdMemberSpec = serde_json::from_value(serde_json::json!({
         "cluster": "demo", "clusterUid": "c", "serial": 4, "version": "3.6.16", "image": "etcd",
         "admission": { "state": "existing", "token": "t", "initialCluster": [{ "name": "demo-b", "url": "http://b" }] },
@@ -45,7 +45,7 @@ fn scene() -> Fixture {
             container: running,
             ..PodView::default()
         }),
-        claim: Some(PvcView { phase: "Bound".into(), ..PvcView::default() }),
+        pvc: Some(PvcView { phase: "Bound".into(), ..PvcView::default() }),
         guard: Some(GuardState {
             restored: None,
             phase: Phase::Running,
@@ -63,13 +63,13 @@ fn scene() -> Fixture {
 }
 
 /// Applies `change` to the default scene, and returns the planner's view of the member.
-fn seen(change: impl FnOnce(&mut Fixture)) -> Incarnation {
-    let mut scene = scene();
+fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
+    let mut scene = fixture();
     change(&mut scene);
     incarnation(&Facts {
         member: &scene.member,
         pod: scene.pod.as_ref(),
-        claim: scene.claim.as_ref(),
+        pvc: scene.pvc.as_ref(),
         guard: scene.guard.as_ref(),
         clock_offset: None,
         seen: scene.seen,
@@ -99,7 +99,7 @@ const LOST: Data = Data { started: true, present: false };
 
 #[test]
 fn a_member_that_runs() {
-    let member = seen(|_| {});
+    let member = observed(|_| {});
     assert_eq!(member.process, Process::Running { since: at("2026-01-01T00:00:00Z") });
     assert_eq!(member.data, INTACT);
     assert_eq!(member.peer_url, "http://demo-a.demo-peer.ns.svc.cluster.local:2380");
@@ -108,36 +108,36 @@ fn a_member_that_runs() {
 #[test]
 fn data_count_as_lost_only_when_that_is_certain() {
     let gone = |scene: &mut Fixture| (scene.pod, scene.guard) = (None, None);
-    assert_eq!(seen(gone).data, INTACT, "a Pod that is deleted leaves its volume");
+    assert_eq!(observed(gone).data, INTACT, "a Pod that is deleted leaves its volume");
     let silent = |scene: &mut Fixture| scene.guard = None;
-    assert_eq!(seen(silent).data, INTACT, "a guard that does not answer is no proof");
-    let claimless = |scene: &mut Fixture| (scene.pod, scene.claim, scene.guard) = (None, None, None);
-    assert_eq!(seen(claimless).data, LOST);
-    assert!(blocked(&seen(claimless)).contains("its PVC demo-a no longer exists"));
+    assert_eq!(observed(silent).data, INTACT, "a guard that does not answer is no proof");
+    let claimless = |scene: &mut Fixture| (scene.pod, scene.pvc, scene.guard) = (None, None, None);
+    assert_eq!(observed(claimless).data, LOST);
+    assert!(blocked(&observed(claimless)).contains("its PVC demo-a no longer exists"));
     let lost = |scene: &mut Fixture| {
         (scene.pod, scene.guard) = (None, None);
-        scene.claim = Some(PvcView { phase: "Lost".into(), ..PvcView::default() });
+        scene.pvc = Some(PvcView { phase: "Lost".into(), ..PvcView::default() });
     };
-    assert_eq!(seen(lost).data, LOST);
+    assert_eq!(observed(lost).data, LOST);
     let going = |scene: &mut Fixture| {
         let identity = Identity { deleting: true, ..Identity::default() };
-        scene.claim = Some(PvcView { identity, phase: "Bound".into(), ..PvcView::default() });
+        scene.pvc = Some(PvcView { identity, phase: "Bound".into(), ..PvcView::default() });
     };
-    assert_eq!(seen(going).data, LOST, "a PVC deletion cannot be canceled");
+    assert_eq!(observed(going).data, LOST, "a PVC deletion cannot be canceled");
     let foreign = |scene: &mut Fixture| {
         (scene.pod, scene.guard) = (None, None);
-        scene.claim.as_mut().unwrap().cluster_uid = Some("other".into());
+        scene.pvc.as_mut().unwrap().cluster_uid = Some("other".into());
     };
-    assert!(blocked(&seen(foreign)).contains("its PVC demo-a belongs to another cluster"));
+    assert!(blocked(&observed(foreign)).contains("its PVC demo-a belongs to another cluster"));
     let node_lost = |scene: &mut Fixture| scene.volume_gone = Some("its volume is on node x".into());
-    assert_eq!(seen(node_lost).data, LOST);
+    assert_eq!(observed(node_lost).data, LOST);
     let emptied = |scene: &mut Fixture| scene.guard.as_mut().unwrap().present = false;
-    assert_eq!(seen(emptied).data, LOST);
+    assert_eq!(observed(emptied).data, LOST);
 }
 
 #[test]
 fn a_new_process_may_not_have_created_its_files_yet() {
-    let young = seen(|scene| {
+    let young = observed(|scene| {
         let guard = scene.guard.as_mut().unwrap();
         (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:58Z")));
     });
@@ -147,7 +147,7 @@ fn a_new_process_may_not_have_created_its_files_yet() {
 #[test]
 fn the_pod_status_is_used_when_the_guard_does_not_respond() {
     let container = |change: fn(&mut PodView)| {
-        seen(|scene| {
+        observed(|scene| {
             scene.guard = None;
             let pod = scene.pod.as_mut().unwrap();
             pod.container = ContainerView::default();
@@ -171,7 +171,7 @@ fn the_pod_status_is_used_when_the_guard_does_not_respond() {
 #[test]
 fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
     let after = |ended: &str, waiting: &str| {
-        seen(|scene| {
+        observed(|scene| {
             let ended =
                 Termination { at: None, code: 137, reason: ended.into(), message: "a slow request".into() };
             let waiting = Some((waiting.into(), String::new()));
@@ -194,13 +194,13 @@ fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
     let gone = |scene: &mut Fixture| {
         (scene.volume_gone, scene.guard) = (Some("its volume is on node x".into()), None)
     };
-    let new = seen(|scene| {
+    let new = observed(|scene| {
         gone(scene);
         scene.member.object.status = None;
     });
-    assert_eq!((new.misplaced.as_deref(), new.data_fault()), (Some("its volume is on node x"), None));
+    assert_eq!((new.misplaced.as_deref(), new.data_loss_evidence()), (Some("its volume is on node x"), None));
     assert_eq!(
-        (seen(gone).misplaced, seen(gone).data_fault().as_deref()),
+        (observed(gone).misplaced, observed(gone).data_loss_evidence().as_deref()),
         (None, Some("its volume is on node x"))
     );
 }
@@ -209,7 +209,7 @@ fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
 fn drain_and_return_times_follow_pod_readiness() {
     let ready = |is, since: &str| Readiness { is, since: Some(at(since)), why: String::new() };
     let draining_seen = |ready: Readiness, witnessed: Option<Timestamp>| {
-        let member = seen(|scene| {
+        let member = observed(|scene| {
             scene.seen = witnessed;
             scene.member.object.spec.draining = Some("2026-01-01T00:00:55.400Z".into());
             scene.pod.as_mut().unwrap().ready = ready;
@@ -228,14 +228,14 @@ fn drain_and_return_times_follow_pod_readiness() {
             [witnessed, expected].map(|second| at(&format!("2026-01-01T00:00:{second}Z")));
         assert_eq!(draining_seen(ready(false, "2026-01-01T00:00:57Z"), Some(witnessed)), Some(expected));
     }
-    let silent = seen(|scene| {
+    let silent = observed(|scene| {
         scene.member.object.spec.draining = Some("2026-01-01T00:00:40Z".into());
         scene.pod.as_mut().unwrap().ready = ready(true, "2026-01-01T00:00:10Z");
     });
     assert_eq!(silent.draining.unwrap().spread, Some(at("2026-01-01T00:00:50Z")), "the wait times out");
 
     let returned = |ready: Readiness| {
-        let member = seen(|scene| {
+        let member = observed(|scene| {
             scene.member.object.spec.returned = Some("2026-01-01T00:00:55.400Z".into());
             let pod = scene.pod.as_mut().unwrap();
             (pod.ready, pod.in_service) = (ready, Some(true));
@@ -250,7 +250,7 @@ fn drain_and_return_times_follow_pod_readiness() {
 #[test]
 fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     let closed = |in_service, is, since: &str| {
-        seen(|scene| {
+        observed(|scene| {
             let pod = scene.pod.as_mut().unwrap();
             pod.in_service = in_service;
             let why = "containers with unready status: [sidecar]".to_owned();
@@ -263,7 +263,7 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     assert_eq!(closed(Some(true), true, long_ago), None);
     assert_eq!(closed(Some(false), false, long_ago), None, "the operator itself keeps clients away");
     assert_eq!(closed(Some(true), false, "2026-01-01T00:00:58Z"), None, "it may just be coming up");
-    let fresh = seen(|scene| {
+    let fresh = observed(|scene| {
         let pod = scene.pod.as_mut().unwrap();
         (pod.in_service, pod.in_service_since) = (Some(true), Some(at("2026-01-01T00:00:58Z")));
         pod.ready = Readiness { is: false, since: Some(at(long_ago)), why: String::new() };
@@ -274,7 +274,7 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
 
 #[test]
 fn a_replaced_pod_is_blocked_since_its_drain_began() {
-    let going = seen(|scene| {
+    let going = observed(|scene| {
         scene.member.object.spec.draining = Some("2026-01-01T00:00:55Z".into());
         let pod = scene.pod.as_mut().unwrap();
         (pod.identity.deleting, pod.created) = (true, Some(at("2026-01-01T00:00:00Z")));
@@ -285,7 +285,7 @@ fn a_replaced_pod_is_blocked_since_its_drain_began() {
 
 #[test]
 fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
-    let unfit = seen(|scene| {
+    let unfit = observed(|scene| {
         let guard = scene.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
         guard.unfit = Some("its peer certificates cannot be used".into());
@@ -296,9 +296,9 @@ fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
 
 #[test]
 fn a_terminating_or_foreign_pod_does_not_count_as_running() {
-    let going = seen(|scene| scene.pod.as_mut().unwrap().identity.deleting = true);
+    let going = observed(|scene| scene.pod.as_mut().unwrap().identity.deleting = true);
     assert!(blocked(&going).contains("is being deleted"));
-    let foreign = seen(|scene| scene.pod.as_mut().unwrap().owner = Some("other".into()));
+    let foreign = observed(|scene| scene.pod.as_mut().unwrap().owner = Some("other".into()));
     assert!(blocked(&foreign).contains("not managed by the operator"));
 }
 
@@ -309,6 +309,6 @@ fn a_guard_that_waits_has_not_started_once_its_peers_are_placed() {
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
         scene.member.object.status = None;
     };
-    let member = seen(waiting);
+    let member = observed(waiting);
     assert_eq!((member.process, member.data), (Process::NotStarted, Data { started: false, present: false }));
 }

@@ -33,7 +33,7 @@ pub(crate) fn origin(cluster: &EtcdCluster) -> String {
 }
 
 /// Returns the former cluster if Velero restored this EtcdCluster and it has not formed since.
-pub(crate) fn former(cluster: &EtcdCluster) -> Option<FormerCluster<'_>> {
+pub(crate) fn former_cluster(cluster: &EtcdCluster) -> Option<FormerCluster<'_>> {
     let restore = restore_of(cluster.labels()).filter(|_| formed(cluster).is_none())?;
     let annotation = |name: &str| cluster.annotations().get(name);
     let (uid, _) = annotation(labels::FORMED)?.split_once('/')?;
@@ -81,7 +81,7 @@ mod tests {
             ("formed since the restore", restore, Some("new/1a"), Some("prod"), None),
         ] {
             let expected = expected.map(|namespace| FormerCluster { uid: "old", namespace });
-            assert_eq!(former(&cluster(restore, formed, origin)), expected, "{case}");
+            assert_eq!(former_cluster(&cluster(restore, formed, origin)), expected, "{case}");
         }
     }
 
@@ -89,6 +89,6 @@ mod tests {
     fn the_recorded_origin_makes_a_copy_recognizable() {
         assert_eq!(origin(&cluster(None, None, None)), "prod");
         let recorded = origin(&cluster(Some("r1"), None, None));
-        assert_eq!(former(&cluster(Some("r1"), Some("old/1a"), Some(&recorded))), None);
+        assert_eq!(former_cluster(&cluster(Some("r1"), Some("old/1a"), Some(&recorded))), None);
     }
 }

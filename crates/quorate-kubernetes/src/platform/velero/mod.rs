@@ -36,7 +36,7 @@ use crate::{
 /// Returns whether the volumes are adopted although the spec does not ask for it. This requires a restore into
 /// the same namespace, and that no volume is from any other cluster.
 pub(crate) fn adopts(objects: &ClusterObjects, cluster: &EtcdCluster) -> bool {
-    evidence::former(cluster).is_some_and(|former| {
+    evidence::former_cluster(cluster).is_some_and(|former| {
         former.namespace == Some(&objects.namespace) && volumes(objects, &former).is_some()
     })
 }
@@ -48,7 +48,7 @@ pub(crate) fn is_ownerless(pod: &PodView) -> bool {
 
 /// Returns the PVCs of the former cluster, adopted or not. Returns `None` if there are also others.
 fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<Arc<PvcView>>> {
-    let mut claims = objects.claims();
+    let mut claims = objects.pvcs();
     claims.retain(|claim| !claim.identity.deleting);
     let known = |claim: &Arc<PvcView>| {
         claim.cluster_uid.as_ref().is_some_and(|uid| uid == former.uid || *uid == objects.uid)
@@ -62,7 +62,7 @@ fn is_adopted(member: &MemberView) -> bool {
 
 /// Returns the error that stops the pass before the planner runs, as for any other existing cluster that
 /// cannot be taken over. The status shows `why`.
-fn hold(why: String) -> KubernetesError {
+fn blocked_error(why: String) -> KubernetesError {
     JoinError(why).into()
 }
 
@@ -73,7 +73,7 @@ impl KubernetesPlatform {
     /// # Errors
     /// Fails, so that no cluster forms, as long as neither is possible.
     pub(super) async fn resume_restored(&self, cluster: &EtcdCluster) -> Result<(), KubernetesError> {
-        let (objects, former) = (&self.objects, evidence::former(cluster));
+        let (objects, former) = (&self.objects, evidence::former_cluster(cluster));
         let requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         let has_formed = formed(cluster).is_some();
         if has_formed || requested || former.is_some() {
@@ -85,10 +85,10 @@ impl KubernetesPlatform {
         }
         let Some(former) = former else { return Ok(()) };
         if let Some(namespace) = former.namespace.filter(|name| *name != objects.namespace && !requested) {
-            return Err(hold(format!(
+            return Err(blocked_error(format!(
                 "Velero restored the cluster from namespace {namespace}, and its members still have their \
                  addresses there; {}, with spec.bootstrap.from to restore a backup",
-                self.start_over()
+                self.reset_advice()
             )));
         }
         // Members that were not adopted are already bootstrapping from `spec.bootstrap.from`.
@@ -101,7 +101,7 @@ impl KubernetesPlatform {
             found.map(|(claim, _)| claim.identity.name.as_str()).collect::<Vec<_>>().join(", ")
         };
         match verdict::verdict(&contents) {
-            Verdict::Wait if members.is_empty() => Err(hold(format!(
+            Verdict::Wait if members.is_empty() => Err(blocked_error(format!(
                 "waiting for etcd to start in the Pods that Velero restored ({}); if Velero has finished and \
                  they cannot start, delete them",
                 names(Content::Awaited)
@@ -110,19 +110,19 @@ impl KubernetesPlatform {
             Verdict::Lost if render::first_data(cluster).is_some() => {
                 self.set_aside(cluster, contents.into_iter().zip(claims).collect()).await
             }
-            Verdict::Lost => Err(hold(format!(
+            Verdict::Lost => Err(blocked_error(format!(
                 "Velero restored the cluster without its data ({}), so it is not started; to restore a backup, \
                  set spec.bootstrap.from; to start empty, {}",
                 match claims.is_empty() {
                     true => "it has no PVCs".to_owned(),
                     false => format!("no keys in PVC {}", names(Content::Empty)),
                 },
-                self.start_over()
+                self.reset_advice()
             ))),
         }
     }
 
-    fn start_over(&self) -> String {
+    fn reset_advice(&self) -> String {
         format!(
             "delete the EtcdCluster and the Pods, PVCs and Secrets with the label {}={}, and create it again \
              from your own manifest",
@@ -150,9 +150,12 @@ impl KubernetesPlatform {
 
     async fn content(&self, claim: &PvcView) -> Content {
         let guards = &self.shared.guards;
-        let pod = self.objects.pod(&claim.identity.name).filter(|pod| !pod.identity.deleting && !pod.ended());
+        let pod = self
+            .objects
+            .pod(&claim.identity.name)
+            .filter(|pod| !pod.identity.deleting && !pod.has_terminated());
         let Some(pod) = pod else { return Content::Unknown };
-        let guard = guards.ask(&pod).await.map(|(guard, _)| guard);
+        let guard = guards.query(&pod).await.map(|(guard, _)| guard);
         match pod.owner {
             Some(_) => Content::in_own_pod(guard.as_ref()),
             None => Content::in_restored_pod(guard.as_ref(), guards.revision(&pod).await),
@@ -173,7 +176,7 @@ impl KubernetesPlatform {
         // The empty volumes go last, so that the verdict is the same after an interruption.
         volumes.sort_by_key(|(content, _)| *content);
         for (_, claim) in volumes {
-            writer.set_claim_aside(&claim.identity, name).await?;
+            writer.detach_pvc(&claim.identity, name).await?;
             info!(pvc = claim.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
         }
         for pod in writer.stores.pods.of_cluster(namespace, name).iter().filter(|pod| is_ownerless(pod)) {

@@ -32,7 +32,7 @@ pub enum Fit {
 pub fn fit(made: Option<&Storage>, claim: Option<&PvcView>, wanted: Option<&Storage>) -> Fit {
     let Some(wanted) = wanted else { return Fit::Fits };
     if let Some(template) = &wanted.volume_claim_template {
-        return claim.map_or(Fit::Fits, |claim| claim_fit(claim, &template.spec));
+        return claim.map_or(Fit::Fits, |claim| pvc_fit(claim, &template.spec));
     }
     let made = made.and_then(|made| made.empty_dir.as_ref());
     match (made, &wanted.empty_dir) {
@@ -49,7 +49,7 @@ pub fn volume_spec_differs(made: Option<&Storage>, wanted: Option<&Storage>) -> 
     made.map(volume) != wanted.map(volume)
 }
 
-fn claim_fit(claim: &PvcView, wanted: &ClaimSpec) -> Fit {
+fn pvc_fit(claim: &PvcView, wanted: &ClaimSpec) -> Fit {
     let class = claim.class.as_deref().unwrap_or_default();
     if let Some(other) = wanted.storage_class_name.as_deref().filter(|wanted| *wanted != class) {
         return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
@@ -120,7 +120,7 @@ mod tests {
     }
 
     /// Returns a 1 GiB PVC with the StorageClass `standard` and the default access mode.
-    fn claim() -> PvcView {
+    fn pvc() -> PvcView {
         PvcView {
             class: Some("standard".into()),
             access_modes: vec!["ReadWriteOnce".into()],
@@ -159,11 +159,11 @@ mod tests {
         ];
         for (fields, size, expected) in table {
             let wanted = template(fields, size);
-            assert_eq!(fit(None, Some(&claim()), Some(&wanted)), expected, "{fields}{size}");
+            assert_eq!(fit(None, Some(&pvc()), Some(&wanted)), expected, "{fields}{size}");
         }
         let wanted = template("storageClassName: fast, ", "2Gi");
         assert_eq!(fit(None, None, Some(&wanted)), Fit::Fits, "a missing PVC does not count as too small");
-        assert_eq!(fit(None, Some(&claim()), None), Fit::Fits, "the spec has no storage");
+        assert_eq!(fit(None, Some(&pvc()), None), Fit::Fits, "the spec has no storage");
     }
 
     #[test]
@@ -173,7 +173,7 @@ mod tests {
                 requested: Some(asked.into()),
                 requested_by_operator: by_operator,
                 capacity: has.map(str::to_owned),
-                ..claim()
+                ..pvc()
             };
             fit(None, Some(&claim), Some(&template("", wanted)))
         };

@@ -31,7 +31,7 @@ const CACHE_TTL: Duration = Duration::from_secs(20);
 /// Caches which volumes are lost and which StorageClasses do not allow expansion.
 #[derive(Debug, Default)]
 pub struct Volumes {
-    whereabouts: LookupCache<VolumeLocation>,
+    locations: LookupCache<VolumeLocation>,
     unexpandable: LookupCache<Option<String>>,
 }
 
@@ -39,7 +39,7 @@ pub struct Volumes {
 #[derive(Debug, Clone, Default)]
 pub struct VolumeLocation {
     /// Why the volume is permanently unreachable, or `None` if it may come back.
-    pub gone: Option<String>,
+    pub lost_reason: Option<String>,
     /// The node of a local volume.
     pub node: Option<String>,
 }
@@ -112,7 +112,7 @@ impl Volumes {
                 Ok(Some(found)) => found,
                 Ok(None) => {
                     let gone = Some(format!("the volume {volume} of its PVC no longer exists"));
-                    return Ok(VolumeLocation { gone, node: None });
+                    return Ok(VolumeLocation { lost_reason: gone, node: None });
                 }
                 Err(_) => return Ok(VolumeLocation::default()),
             };
@@ -125,9 +125,9 @@ impl Volumes {
             }
             let gone = nodes::lost_reason(&known).map(|why| format!("its volume {volume} is on node {why}"));
             let node = known.values().flatten().next().filter(|_| gone.is_none()).map(ResourceExt::name_any);
-            Ok(VolumeLocation { gone, node })
+            Ok(VolumeLocation { lost_reason: gone, node })
         };
-        self.whereabouts.get(volume, lookup).await.unwrap_or_default()
+        self.locations.get(volume, lookup).await.unwrap_or_default()
     }
 
     /// Applies the spec's deletion policy, PVC metadata and size to the PVCs. A PVC grows only if its
@@ -140,16 +140,17 @@ impl Volumes {
         claims: &[Arc<PvcView>],
     ) -> BTreeSet<String> {
         let mut refused = BTreeSet::new();
-        let goes = render::claims_go_with(cluster);
+        let goes = render::deletes_pvcs_with(cluster);
         for claim in claims.iter().filter(|claim| claim.goes_with_cluster != goes && !claim.identity.deleting)
         {
-            if let Err(error) = writer.tie_claim(&claim.identity, &render::waiting_owner(cluster), goes).await
+            if let Err(error) =
+                writer.set_pvc_owner(&claim.identity, &render::waiting_owner(cluster), goes).await
             {
                 let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
                 refused.insert(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
             }
         }
-        if let Some(more) = render::claim_metadata(cluster.spec.storage.as_ref()) {
+        if let Some(more) = render::pvc_metadata(cluster.spec.storage.as_ref()) {
             let mark = more.annotations.get(labels::FINGERPRINT);
             for claim in claims.iter().filter(|claim| claim.fingerprint.as_ref() != mark) {
                 let changed = writer

@@ -57,22 +57,26 @@ mod tests {
         serde_json::from_value(node).unwrap()
     }
 
-    fn why(nodes: &[(&str, &[Node])]) -> Option<String> {
+    fn lost_reason_of(nodes: &[(&str, &[Node])]) -> Option<String> {
         let place = |name: &str| (NODE_NAME_LABELS[0].to_owned(), name.to_owned());
         lost_reason(&nodes.iter().map(|(name, nodes)| (place(name), nodes.to_vec())).collect())
     }
 
     #[test]
     fn a_volume_is_lost_with_all_its_nodes() {
-        assert_eq!(why(&[]), None, "a volume that names no node may be anywhere");
-        assert_eq!(why(&[("a", &[node(None)])]), None);
-        assert_eq!(why(&[("a", &[node(Some("node.kubernetes.io/unreachable"))])]), None, "it may come back");
-        assert!(why(&[("a", &[])]).unwrap().contains("a, which no longer exists"));
+        assert_eq!(lost_reason_of(&[]), None, "a volume that names no node may be anywhere");
+        assert_eq!(lost_reason_of(&[("a", &[node(None)])]), None);
+        assert_eq!(
+            lost_reason_of(&[("a", &[node(Some("node.kubernetes.io/unreachable"))])]),
+            None,
+            "it may come back"
+        );
+        assert!(lost_reason_of(&[("a", &[])]).unwrap().contains("a, which no longer exists"));
         let out = || node(Some(OUT_OF_SERVICE));
-        assert!(why(&[("a", &[out()])]).unwrap().contains("out-of-service"));
-        assert_eq!(why(&[("a", &[out(), node(None)])]), None);
-        assert_eq!(why(&[("a", &[]), ("b", &[node(None)])]), None);
-        assert!(why(&[("a", &[]), ("b", &[out()])]).is_some());
+        assert!(lost_reason_of(&[("a", &[out()])]).unwrap().contains("out-of-service"));
+        assert_eq!(lost_reason_of(&[("a", &[out(), node(None)])]), None);
+        assert_eq!(lost_reason_of(&[("a", &[]), ("b", &[node(None)])]), None);
+        assert!(lost_reason_of(&[("a", &[]), ("b", &[out()])]).is_some());
     }
 
     fn placed(terms: Value) -> Vec<NodeLabel> {

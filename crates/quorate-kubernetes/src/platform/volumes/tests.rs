@@ -22,11 +22,11 @@ use crate::cache::{partial_types::PersistentVolumeClaim, watch::Stores};
 /// The mock API server's objects, and the requests that it received.
 #[derive(Default)]
 struct ServerState {
-    claims: BTreeMap<String, Value>,
+    pvcs: BTreeMap<String, Value>,
     classes_read: usize,
     changes: usize,
     /// The PVCs whose owner reference was added (`true`) or removed (`false`).
-    tied: Vec<(String, bool)>,
+    owner_changes: Vec<(String, bool)>,
     /// Whether reading a StorageClass is forbidden.
     forbids_classes: bool,
 }
@@ -57,8 +57,8 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
     let mut held = server.lock();
     if let Some(owner) = change["metadata"]["ownerReferences"].get(0) {
         assert_eq!(owner["uid"], "uid-of-demo");
-        held.tied.push((name.clone(), owner["$patch"] != "delete"));
-        let claim = held.claims.get_mut(&name).unwrap();
+        held.owner_changes.push((name.clone(), owner["$patch"] != "delete"));
+        let claim = held.pvcs.get_mut(&name).unwrap();
         claim["metadata"]["ownerReferences"] = match owner["$patch"] == "delete" {
             true => json!([]),
             false => json!([owner]),
@@ -66,7 +66,7 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
         return claim.to_string();
     }
     held.changes += 1;
-    let claim = held.claims.get_mut(&name).unwrap();
+    let claim = held.pvcs.get_mut(&name).unwrap();
     assert_eq!(
         change["metadata"]["uid"], claim["metadata"]["uid"],
         "the patch must not apply to another PVC with the same name"
@@ -79,7 +79,7 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
 
 /// Grows each volume to its requested size, as the storage driver eventually would.
 fn expand(server: &Server) {
-    for claim in server.lock().claims.values_mut() {
+    for claim in server.lock().pvcs.values_mut() {
         claim["status"]["capacity"] = claim["spec"]["resources"]["requests"].clone();
     }
 }
@@ -95,7 +95,7 @@ async fn server(class_name: &str) -> (Server, ApiWriter) {
         });
         (name.to_owned(), claim)
     };
-    let held = ServerState { claims: NAMES.map(claim).into(), ..ServerState::default() };
+    let held = ServerState { pvcs: NAMES.map(claim).into(), ..ServerState::default() };
     let server = Arc::new(Mutex::new(held));
     let routes = Router::new()
         .route("/apis/storage.k8s.io/v1/storageclasses/{name}", get(class))
@@ -131,18 +131,18 @@ async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, wante
     // Like a reconcile pass, skip `ensure` while the cluster is paused.
     let refused = match wanted.spec.paused {
         true => BTreeSet::new(),
-        false => volumes.ensure(writer, wanted, &members, &claims(server)).await,
+        false => volumes.ensure(writer, wanted, &members, &pvcs(server)).await,
     };
-    let mut storage = volumes.observe(writer, wanted, &members, &claims(server)).await;
+    let mut storage = volumes.observe(writer, wanted, &members, &pvcs(server)).await;
     storage.refused.extend(refused);
     storage
 }
 
-fn claims(server: &Server) -> Vec<Arc<PvcView>> {
+fn pvcs(server: &Server) -> Vec<Arc<PvcView>> {
     let view = |claim: &Value| {
         PvcView::of(serde_json::from_value::<PersistentVolumeClaim>(claim.clone()).unwrap()).into()
     };
-    server.lock().claims.values().map(view).collect()
+    server.lock().pvcs.values().map(view).collect()
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn a_size_that_was_never_reached_is_given_up_with_the_spec() {
     for _ in 0..2 {
         assert_eq!(settle(&volumes, &server, &writer, "1Gi").await, Storage::default());
     }
-    assert!(claims(&server).iter().all(|claim| claim.requested.as_deref() == Some("1073741825")));
+    assert!(pvcs(&server).iter().all(|claim| claim.requested.as_deref() == Some("1073741825")));
     assert_eq!(server.lock().changes, 6, "up and down once each");
 }
 
@@ -214,7 +214,7 @@ async fn owner_references_follow_the_deletion_policy() {
         ("Retain", false, Some(false)),
     ] {
         assert_eq!(settle_as(&volumes, &server, &writer, &wanted(policy, paused)).await, Storage::default());
-        let done = std::mem::take(&mut server.lock().tied);
+        let done = std::mem::take(&mut server.lock().owner_changes);
         let expected: Vec<_> =
             tied.iter().flat_map(|tied| NAMES.map(|name| (name.to_owned(), *tied))).collect();
         assert_eq!(done, expected, "{policy}");

@@ -14,7 +14,7 @@ use tokio::{io::BufReader, process::Command};
 use super::{Inspection, ssh};
 use crate::hosts::{
     error::{HostsError, Result},
-    host_dir::PROGRAMS,
+    host_dir::ETCD_BINARY_DIR,
 };
 
 /// A local binary and its installation path on the hosts.
@@ -23,7 +23,7 @@ pub(super) struct Binary {
     /// The CRC and size as printed by `cksum`. They distinguish builds and detect a truncated copy, and SSH
     /// provides integrity. A SHA-256 of all binaries would take seconds on each host at every `up`.
     sum: String,
-    pub place: String,
+    pub install_path: String,
 }
 
 impl Binary {
@@ -36,23 +36,23 @@ impl Binary {
             return Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr))).into());
         }
         let sum = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        Ok(Self { path: path.to_owned(), sum, place })
+        Ok(Self { path: path.to_owned(), sum, install_path: place })
     }
 
     /// Returns whether the host has this binary.
     pub fn is_on(&self, found: &Inspection) -> bool {
-        found.programs.get(&self.place) == Some(&self.sum)
+        found.binaries.get(&self.install_path) == Some(&self.sum)
     }
 
     /// Returns whether the host lacks this binary and can run it.
     pub fn is_due(&self, found: &Inspection) -> bool {
-        found.has_own_architecture() && !self.is_on(found)
+        found.has_same_architecture() && !self.is_on(found)
     }
 
     /// Copies an etcd binary or tool to `VERSION/NAME` in `dir`. Later commands need exactly this version to
     /// restore backups and to add hosts, even after a package upgrade has replaced the original.
     pub async fn keep_copy(&self, dir: &Path) -> Result<()> {
-        let Ok(name) = Path::new(&self.place).strip_prefix(PROGRAMS) else { return Ok(()) };
+        let Ok(name) = Path::new(&self.install_path).strip_prefix(ETCD_BINARY_DIR) else { return Ok(()) };
         let (copy, new) = (dir.join(name), dir.join(name).with_extension("new"));
         let is_file = copy.symlink_metadata().is_ok_and(|meta| meta.is_file());
         if is_file && Self::read(&copy, String::new()).await?.sum == self.sum {
@@ -76,7 +76,7 @@ impl Binary {
 
     /// Uploads the binary.
     pub async fn put(&self, host: &HostSpec) -> Result<()> {
-        let Self { path, sum, place } = self;
+        let Self { path, sum, install_path: place } = self;
         let file =
             tokio::fs::File::open(path).await.map_err(|error| FileError::io("reading", path, error))?;
         ssh::run(host, &["put", place, sum], BufReader::with_capacity(1 << 20, file)).await.map(drop)

@@ -7,7 +7,7 @@ use quorate_util::subprocess::quoted;
 use semver::Version;
 use tokio::process::Command;
 
-use super::{Binary, Inspection, OWN_PROGRAM, PROGRAM, ssh};
+use super::{BINARY, Binary, CURRENT_EXE, Inspection, ssh};
 use crate::hosts::error::{HostsError, Result};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -28,9 +28,9 @@ impl Build {
     }
 
     /// Asks the running binary, because the libraries do not know the commit.
-    pub async fn own() -> Result<Self> {
+    pub async fn current() -> Result<Self> {
         let failed = |why: String| HostsError::Failed(format!("cannot run `quorate version`: {why}"));
-        let output = Command::new(OWN_PROGRAM).arg("version").output().await;
+        let output = Command::new(CURRENT_EXE).arg("version").output().await;
         let output = output.map_err(|error| failed(error.to_string()))?;
         Self::read(String::from_utf8_lossy(&output.stdout).lines())
             .ok_or_else(|| failed("it printed no version".into()))
@@ -48,9 +48,9 @@ impl fmt::Display for Build {
 pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()> {
     let is_newer = |build: &&Build| Version::parse(VERSION).is_ok_and(|own| build.version > own);
     match found.build.as_ref().filter(is_newer) {
-        Some(build) if found.has_own_architecture() => Err(HostsError::Refused(format!(
+        Some(build) if found.has_same_architecture() => Err(HostsError::Refused(format!(
             "{} has Quorate {}, which is newer than {VERSION} on this machine: upgrade Quorate on this machine; to \
-             downgrade the host instead, run `ssh {} sudo rm {PROGRAM}` and then this command again",
+             downgrade the host instead, run `ssh {} sudo rm {BINARY}` and then this command again",
             host.name,
             build.version,
             quoted(ssh::destination(host))
@@ -70,8 +70,9 @@ pub(super) fn check_foreign(
     let differs =
         format!("{} has architecture {}, but this machine has {ARCH}", host.name, found.architecture);
     let is_usable =
-        |place: &&str| found.programs.contains_key(*place) && (*place != PROGRAM || found.build.is_some());
-    let needed = programs.iter().map(|one| one.place.as_str()).filter(|place| !place.ends_with("/etcdctl"));
+        |place: &&str| found.binaries.contains_key(*place) && (*place != BINARY || found.build.is_some());
+    let needed =
+        programs.iter().map(|one| one.install_path.as_str()).filter(|place| !place.ends_with("/etcdctl"));
     let missing: Vec<_> = needed.filter(|place| !is_usable(place)).collect();
     if !missing.is_empty() {
         return Err(HostsError::Refused(format!(
@@ -82,7 +83,7 @@ pub(super) fn check_foreign(
     Ok(found.build.as_ref().filter(|build| *build != own || own.commit.is_none()).map(|build| {
         format!(
             "{differs}, so the host keeps Quorate {build}: to run {own} there, install a matching build at \
-             {PROGRAM} on the host and run this command again"
+             {BINARY} on the host and run this command again"
         )
     }))
 }

@@ -12,7 +12,7 @@ use super::{Binary, Inspection, Installation, all, ssh};
 use crate::{
     hosts::{
         error::{HostsError, Result},
-        host_dir::PROGRAMS,
+        host_dir::ETCD_BINARY_DIR,
     },
     process::binaries::Binaries,
 };
@@ -20,7 +20,7 @@ use crate::{
 impl Installation {
     /// Returns the local binaries to install for `version`, which is one of `versions`. Returns none if this
     /// machine lacks the version and the hosts do not need it.
-    pub(super) async fn etcd_programs(
+    pub(super) async fn etcd_binaries(
         &self,
         binaries: &Binaries,
         version: EtcdVersion,
@@ -32,10 +32,10 @@ impl Installation {
             Some(etcd) => with_tools(etcd, version, report).await?,
             None => Vec::new(),
         };
-        let place = place(version, "etcd");
+        let place = install_path(version, "etcd");
         let on = async |(host, found): (&HostSpec, &Inspection)| {
             let local = programs.first();
-            if local.is_some_and(|local| local.is_on(found) || !found.programs.contains_key(&place)) {
+            if local.is_some_and(|local| local.is_on(found) || !found.binaries.contains_key(&place)) {
                 return Ok(());
             }
             let installed = installed(host, found, &place).await;
@@ -51,7 +51,7 @@ impl Installation {
             let is =
                 installed.map_or("is missing or does not run".into(), |other| format!("is etcd {other}"));
             let problem = format!("{place} on {} {is}", host.name);
-            let remedy = match (local.is_some(), found.has_own_architecture()) {
+            let remedy = match (local.is_some(), found.has_same_architecture()) {
                 (true, true) => {
                     report(&format!("warning: {problem}"));
                     return Ok(());
@@ -85,13 +85,13 @@ impl Installation {
     }
 }
 
-fn place(version: EtcdVersion, name: &str) -> String {
-    format!("{PROGRAMS}/{version}/{name}")
+fn install_path(version: EtcdVersion, name: &str) -> String {
+    format!("{ETCD_BINARY_DIR}/{version}/{name}")
 }
 
 /// Returns `etcd`, followed by the tools in its directory that have the same minor version.
 async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) -> Result<Vec<Binary>> {
-    let mut programs = vec![Binary::read(etcd, place(version, "etcd")).await?];
+    let mut programs = vec![Binary::read(etcd, install_path(version, "etcd")).await?];
     for name in ["etcdutl", "etcdctl"] {
         let path = etcd.with_file_name(name);
         // Backups report a missing etcdutl, and only administrators use etcdctl.
@@ -101,7 +101,7 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
         // The line is `etcdutl version: 3.6.16`.
         let line = version_line(&path, "version").unwrap_or_default();
         if line.split_once(" version: ").and_then(|(_, found)| Minor::of(found)) == Some(version.minor()) {
-            programs.push(Binary::read(&path, place(version, name)).await?);
+            programs.push(Binary::read(&path, install_path(version, name)).await?);
         } else {
             let (path, minor) = (path.display(), version.minor());
             report(&format!("warning: not installing {path}, because it is not {name} {minor}"));
@@ -112,7 +112,7 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
 
 /// Returns the version that the binary at `place` on a host reports.
 async fn installed(host: &HostSpec, found: &Inspection, place: &str) -> Option<EtcdVersion> {
-    found.programs.get(place)?;
+    found.binaries.get(place)?;
     let output = ssh::run(host, &[place, "--version"], empty()).await.ok()?;
     // The login shell may have printed something first.
     output.lines().find_map(version_in)?.parse().ok()

@@ -30,8 +30,8 @@ use crate::{
     process::binaries::Binaries,
 };
 
-const PROGRAM: &str = "/usr/local/bin/quorate";
-const OWN_PROGRAM: &str = "/proc/self/exe";
+const BINARY: &str = "/usr/local/bin/quorate";
+const CURRENT_EXE: &str = "/proc/self/exe";
 const UNIT: &str = include_str!("../../../../../../packaging/hosts/quorate.service");
 const SHUTDOWN_UNIT: &str = include_str!("../../../../../../packaging/hosts/quorate-shutdown.service");
 /// The clock skew at which a host is rejected. Certificates are backdated by only two hours. The limit is
@@ -44,9 +44,9 @@ struct Inspection {
     architecture: String,
     /// The installed Quorate, if there is one that runs.
     build: Option<Build>,
-    ahead: SignedDuration,
+    clock_offset: SignedDuration,
     /// The [`Binary::sum`] of each installed binary, by path.
-    programs: BTreeMap<String, String>,
+    binaries: BTreeMap<String, String>,
     /// The agent CA, if the host belongs to a cluster.
     pem: Option<SecretKey>,
     /// The data directory of a member, if the host has one.
@@ -55,7 +55,7 @@ struct Inspection {
 
 impl Inspection {
     /// Returns whether the host can run the binaries of this machine.
-    fn has_own_architecture(&self) -> bool {
+    fn has_same_architecture(&self) -> bool {
         self.architecture == ARCH
     }
 }
@@ -195,14 +195,14 @@ impl Installation {
         self.check_cluster(name, found)?;
         build::check_not_newer(host, found)?;
         let (minutes, direction) = (
-            (found.ahead.abs().as_secs() + 30) / 60,
-            if found.ahead.is_positive() { "ahead of" } else { "behind" },
+            (found.clock_offset.abs().as_secs() + 30) / 60,
+            if found.clock_offset.is_positive() { "ahead of" } else { "behind" },
         );
         let clock = format!(
             "the clock of {name} is {minutes} min {direction} the clock of this machine: synchronize the \
              clocks with NTP"
         );
-        match found.ahead.abs() {
+        match found.clock_offset.abs() {
             apart if apart >= MAX_CLOCK_SKEW => Err(HostsError::Refused(clock)),
             apart => Ok((apart > CLOCKS_DIFFER).then_some(clock)),
         }
@@ -220,7 +220,7 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        let programs = self.programs(binaries, versions, report).await?;
+        let programs = self.required_binaries(binaries, versions, report).await?;
         if !self.admin.folder.is_of_agent() {
             for program in &programs {
                 program.keep_copy(&self.admin.folder.links()).await?;
@@ -228,7 +228,7 @@ impl Installation {
         }
         let on = async |(host, found): (&HostSpec, &Inspection)| {
             for program in programs.iter().filter(|program| program.is_due(found)) {
-                report(&format!("installing {} on {}", program.place, host.name));
+                report(&format!("installing {} on {}", program.install_path, host.name));
                 program.put(host).await?;
             }
             ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], self.admin.pem.reveal().as_bytes()).await
@@ -246,30 +246,30 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        for program in self.programs(binaries, versions, report).await? {
+        for program in self.required_binaries(binaries, versions, report).await? {
             let due = self.reached().filter(|(_, found)| program.is_due(found));
             let hosts: Vec<_> = due.map(|(host, _)| host.name.as_str()).collect();
             if !hosts.is_empty() {
-                report(&format!("would install {} on {}", program.place, hosts.join(", ")));
+                report(&format!("would install {} on {}", program.install_path, hosts.join(", ")));
             }
         }
         Ok(())
     }
 
     /// Returns the binaries that the hosts must have, and checks that they can get them.
-    async fn programs(
+    async fn required_binaries(
         &self,
         binaries: &Binaries,
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<Vec<Binary>> {
-        let mut programs = vec![Binary::read(Path::new(OWN_PROGRAM), PROGRAM.into()).await?];
+        let mut programs = vec![Binary::read(Path::new(CURRENT_EXE), BINARY.into()).await?];
         for version in versions {
-            programs.extend(self.etcd_programs(binaries, *version, versions, report).await?);
+            programs.extend(self.etcd_binaries(binaries, *version, versions, report).await?);
         }
-        let foreign: Vec<_> = self.reached().filter(|(_, found)| !found.has_own_architecture()).collect();
+        let foreign: Vec<_> = self.reached().filter(|(_, found)| !found.has_same_architecture()).collect();
         if !foreign.is_empty() {
-            let own = Build::own().await?;
+            let own = Build::current().await?;
             let checked =
                 foreign.iter().map(|(host, found)| build::check_foreign(host, found, &programs, &own));
             all(checked)?.iter().flatten().for_each(|warning| report(&format!("warning: {warning}")));
@@ -321,8 +321,8 @@ async fn inspect(host: &HostSpec) -> Result<Inspection> {
     Ok(Inspection {
         architecture: values("processor ").collect(),
         build: Build::read(values("build ")),
-        ahead: time.duration_since(Timestamp::now()),
-        programs: programs.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
+        clock_offset: time.duration_since(Timestamp::now()),
+        binaries: programs.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
         data: values("data ").next().map(str::to_owned),
         pem: (!pem.is_empty()).then(|| SecretKey::new(pem)),
     })

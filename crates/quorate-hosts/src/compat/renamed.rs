@@ -1,0 +1,70 @@
+//! The released names of methods that have been renamed.
+
+use std::path::{Path, PathBuf};
+
+use quorate_plan::MemberTemplate;
+use quorate_plan::status::ClusterStatus;
+
+use crate::hosts::admin::{Admin, Survey};
+use crate::hosts::agent::Agent;
+use crate::hosts::stored_state::{HostEntry, Replica, StoredState};
+use crate::hosts::{ChangeRequest, HostsError};
+use crate::process::cluster_dir::ClusterDir;
+use crate::process::state::MemberFile;
+use crate::process::work_dir::WorkDir;
+use crate::process::{ProcessError, ProcessPlatform};
+
+impl Admin {
+    #[doc(hidden)]
+    pub async fn survey_patiently(&self) -> Result<Survey, HostsError> {
+        self.survey_with_retries().await
+    }
+
+    #[doc(hidden)]
+    pub fn hand_out(&self, replica: &Replica, status: &ClusterStatus) -> Result<(), HostsError> {
+        self.distribute_credentials(replica, status)
+    }
+
+    #[doc(hidden)]
+    pub async fn answers(&self, host: &HostEntry) -> bool {
+        self.responds(host).await
+    }
+
+    #[doc(hidden)]
+    pub async fn wish(&self, wish: ChangeRequest) -> Result<StoredState, HostsError> {
+        self.request_change(wish).await
+    }
+}
+
+impl Agent {
+    #[doc(hidden)]
+    pub async fn member_ended(&self) {
+        self.wait_for_member_exit().await
+    }
+}
+
+impl ProcessPlatform {
+    #[doc(hidden)]
+    pub fn folder(&self) -> &ClusterDir {
+        self.dir()
+    }
+}
+
+impl MemberFile {
+    #[doc(hidden)]
+    pub fn recipe(&self) -> MemberTemplate {
+        self.template()
+    }
+}
+
+impl WorkDir {
+    #[doc(hidden)]
+    pub async fn begin_in_turn(folder: PathBuf) -> Result<Self, ProcessError> {
+        Self::begin_when_unlocked(folder).await
+    }
+
+    #[doc(hidden)]
+    pub fn folder(&self) -> &Path {
+        self.path()
+    }
+}
