@@ -37,7 +37,7 @@ fn a_reused_pid_is_not_mistaken_for_a_member() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let name = up.follower();
-    let other = up.names().into_iter().find(|one| *one != name).unwrap();
+    let other = up.names().into_iter().find(|item| *item != name).unwrap();
     up.kill();
     // Point the member's PID file at a running process of another binary, with a different start time.
     let pid_file = up.member_dir(&name).join("pid");
@@ -163,10 +163,10 @@ fn a_copied_directory_does_not_affect_the_members(up: &Up) {
     let copy = up.dir().with_file_name("copy");
     assert!(Command::new("cp").arg("-a").args([up.dir(), copy.clone()]).status().unwrap().success());
     let output = command(&["up"], Some(&copy));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    for words in ["this directory is a copy", &up.dir().display().to_string(), "quorate down"] {
-        assert!(said.contains(words), "{words:?} is not in {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    for expected in ["this directory is a copy", &up.dir().display().to_string(), "quorate down"] {
+        assert!(stderr.contains(expected), "{expected:?} is not in {stderr}");
     }
     assert!(command(&["down", "--wipe"], Some(&copy)).status.success());
     assert_eq!(up.processes().len(), 3, "the original's members keep running");

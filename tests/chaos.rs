@@ -49,12 +49,12 @@ fn random_faults_lose_no_acknowledged_write() {
     let mut up = Up::start(&binary(minor), 3);
     up.wait_ready(3);
     let load = Load::start(&up.dir(), RATE);
-    let began = Instant::now();
+    let start = Instant::now();
     let mut size = 3;
-    while began.elapsed() < length {
+    while start.elapsed() < length {
         let names = up.names();
         let name = rng.pick(&names).to_owned();
-        let what = match rng.below(8) {
+        let description = match rng.below(8) {
             0 => {
                 signal(&up, &name, Signal::KILL);
                 format!("kill {name}")
@@ -93,7 +93,7 @@ fn random_faults_lose_no_acknowledged_write() {
                 "kill -9 of up".to_owned()
             }
         };
-        println!("{:5.1?} {what}", began.elapsed());
+        println!("{:5.1?} {description}", start.elapsed());
         std::thread::sleep(Duration::from_millis(200 + rng.below(2500) as u64));
     }
     println!("stopped injecting faults; the desired size is {size}");

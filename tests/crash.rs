@@ -186,10 +186,10 @@ fn roll([first, second, third]: &[Binary; 3], scenario: &mut Scenario) -> FinalS
         let member = |incarnation: &Incarnation| {
             (incarnation.report.as_ref().unwrap().version.clone(), flagged(&incarnation.name.0))
         };
-        let kept = |minor: &&str| up.dir().join(format!("snapshots/before-{minor}.db")).exists();
+        let is_kept = |minor: &&str| up.dir().join(format!("snapshots/before-{minor}.db")).exists();
         let rolled = Rolled {
             members: world.incarnations.iter().map(member).collect(),
-            snapshots: ["3.6", "3.7"].iter().all(kept),
+            snapshots: ["3.6", "3.7"].iter().all(is_kept),
         };
         FinalState::of(&up, &world, rolled).await
     })
@@ -278,10 +278,10 @@ fn crash_after_every_step<T: std::fmt::Debug + PartialEq + Sync>(
     run: impl Fn(&mut Scenario) -> FinalState<T> + Sync,
 ) {
     let expected = &FinalState::expected(expected);
-    let began = Instant::now();
+    let start = Instant::now();
     let mut baseline = Scenario::new(None);
     assert_eq!(run(&mut baseline), *expected);
-    println!("without crashes: {:?} in {:.0?}", baseline.phases, began.elapsed());
+    println!("without crashes: {:?} in {:.0?}", baseline.phases, start.elapsed());
     let effects: Vec<_> = baseline.phases.iter().map(Vec::len).collect();
     let (run, baseline) = (&run, &baseline);
     std::thread::scope(|scope| {
@@ -309,5 +309,5 @@ fn crash_after_every_step<T: std::fmt::Debug + PartialEq + Sync>(
             });
         }
     });
-    println!("crashed after each of {effects:?} steps; total time {:.0?}", began.elapsed());
+    println!("crashed after each of {effects:?} steps; total time {:.0?}", start.elapsed());
 }

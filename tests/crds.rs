@@ -28,9 +28,9 @@ fn the_checked_in_crds_match_the_types() {
 
 #[test]
 fn rendered_crds_round_trip() {
-    for (plural, definition) in api::crds::PLURALS.iter().zip(api::crds::all_crds().unwrap()) {
+    for (plural, crd) in api::crds::PLURALS.iter().zip(api::crds::all_crds().unwrap()) {
         let text = api::crds::render_one(plural).unwrap().unwrap();
-        assert_eq!(yaml::from_str::<CustomResourceDefinition>(&text).unwrap(), definition);
+        assert_eq!(yaml::from_str::<CustomResourceDefinition>(&text).unwrap(), crd);
         // kubectl reads YAML 1.1, which rejects tabs and allows long lines. Each CRD must be one document.
         assert_eq!(yaml::documents(&text).len(), 1);
         assert!(!text.contains('\t'));
@@ -39,9 +39,9 @@ fn rendered_crds_round_trip() {
 
 #[test]
 fn an_object_that_the_operator_has_not_seen_is_not_healthy() {
-    for definition in api::crds::all_crds().unwrap() {
-        let kind = &definition.spec.names.kind;
-        let schema = serde_json::to_value(&definition.spec.versions[0].schema).unwrap();
+    for crd in api::crds::all_crds().unwrap() {
+        let kind = &crd.spec.names.kind;
+        let schema = serde_json::to_value(&crd.spec.versions[0].schema).unwrap();
         let default = &schema["openAPIV3Schema"]["properties"]["status"]["default"];
         // Only the operator creates EtcdMembers, so no tool waits for them.
         let expected = (kind != "EtcdMember").then_some(-1);
@@ -52,8 +52,8 @@ fn an_object_that_the_operator_has_not_seen_is_not_healthy() {
 #[test]
 fn every_field_of_the_spec_is_described() {
     let mut bare = Vec::new();
-    for definition in api::crds::all_crds().unwrap() {
-        let schema = &definition.spec.versions[0].schema;
+    for crd in api::crds::all_crds().unwrap() {
+        let schema = &crd.spec.versions[0].schema;
         let schema = serde_json::to_value(schema.as_ref().unwrap().open_api_v3_schema.as_ref()).unwrap();
         find_undescribed("", &schema, &mut bare);
     }

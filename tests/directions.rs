@@ -34,12 +34,12 @@ fn paths(source: &str, module: &[String]) -> Vec<Vec<String>> {
 }
 
 /// Returns the dependencies between the modules in a directory, excluding tests.
-fn dependencies(root: &Path, folder: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let base: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
+fn dependencies(root: &Path, dir: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let base: Vec<_> = dir.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect();
     let mut found = BTreeMap::<_, BTreeSet<_>>::new();
-    for file in source::files(&root.join(folder)) {
-        let place = file.strip_prefix(root).unwrap().with_extension("");
-        let mut module: Vec<_> = place.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
+    for file in source::files(&root.join(dir)) {
+        let location = file.strip_prefix(root).unwrap().with_extension("");
+        let mut module: Vec<_> = location.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
         if module.iter().any(|part| ["tests", "bin", "deprecated"].contains(&part.as_str())) {
             continue;
         }
@@ -85,16 +85,17 @@ fn no_modules_depend_on_each_other_in_a_cycle() {
     let mut cycles = BTreeMap::new();
     for root in crates.chain([tree::path("src")]) {
         let files = source::files(&root);
-        let folders: BTreeSet<_> =
+        let dirs: BTreeSet<_> =
             files.iter().filter_map(|file| file.parent()?.strip_prefix(&root).ok()?.to_str()).collect();
-        for folder in folders {
-            let mut left = dependencies(&root, folder);
+        for dir in dirs {
+            let mut left = dependencies(&root, dir);
             // A module that uses none of the remaining modules is in no cycle.
-            while let Some(free) = left.iter().find(|(_, to)| !to.iter().any(|one| left.contains_key(one))) {
+            while let Some(free) = left.iter().find(|(_, to)| !to.iter().any(|item| left.contains_key(item)))
+            {
                 let free = free.0.clone();
                 left.remove(&free);
             }
-            cycles.extend((!left.is_empty()).then_some((root.join(folder), left)));
+            cycles.extend((!left.is_empty()).then_some((root.join(dir), left)));
         }
     }
     assert!(cycles.is_empty(), "there are cycles among {cycles:?}");

@@ -31,14 +31,14 @@ fn tamper(up: &mut Up) -> String {
     std::thread::sleep(Duration::from_secs(2));
     let path = up.member_dir(&victim).join("data/member/snap/db");
     let mut bytes = fs::read(&path).unwrap();
-    let places: Vec<_> = bytes
+    let offsets: Vec<_> = bytes
         .windows(TRUE_VALUE.len())
         .enumerate()
         .filter(|(_, part)| *part == TRUE_VALUE)
         .map(|(at, _)| at)
         .collect();
-    assert!(!places.is_empty(), "the value is in the database file");
-    for at in places {
+    assert!(!offsets.is_empty(), "the value is in the database file");
+    for at in offsets {
         bytes[at..at + FALSE_VALUE.len()].copy_from_slice(FALSE_VALUE);
     }
     fs::write(&path, bytes).unwrap();
@@ -64,10 +64,10 @@ fn divergence_is_reported_and_repaired_only_if_the_spec_allows_it() {
     let mut up = start(Minor::V3_5);
     let names = up.names();
     let victim = tamper(&mut up);
-    let took = up.wait("the divergence to be reported", Duration::from_secs(60), |status| {
+    let elapsed = up.wait("the divergence to be reported", Duration::from_secs(60), |status| {
         status.condition("Degraded").is_some_and(|condition| condition.reason == "DataDiverged")
     });
-    println!("reported after {took:.1?}");
+    println!("reported after {elapsed:.1?}");
     let message = up.status().condition("Degraded").unwrap().message.clone();
     assert!(names.iter().all(|name| message.contains(name.as_str())), "{message}");
     // The membership does not change, even if the desired size does.

@@ -72,11 +72,11 @@ async fn retry<T, F>(
 where
     F: Future<Output = Result<T, Failure>>,
 {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
         match call().await {
             Err(failure) => match seen.note(&failure) {
-                Class::RetryAfter(_) if began.elapsed() < limit => sleep(Duration::from_millis(50)).await,
+                Class::RetryAfter(_) if start.elapsed() < limit => sleep(Duration::from_millis(50)).await,
                 _ => return Err(failure),
             },
             done => return done,
@@ -139,11 +139,11 @@ async fn membership(seen: &mut RowCoverage) {
         let listed = list.iter().find(|entry| entry.name == member.name).unwrap();
         assert_eq!(listed.peer_urls, std::slice::from_ref(&member.peer_url));
     }
-    let mut hearsay = follower.unconfirmed_members().await.unwrap();
+    let mut unconfirmed_members = follower.unconfirmed_members().await.unwrap();
     let mut list = list;
-    hearsay.sort_by_key(|entry| entry.id);
+    unconfirmed_members.sort_by_key(|entry| entry.id);
     list.sort_by_key(|entry| entry.id);
-    assert_eq!(hearsay, list);
+    assert_eq!(unconfirmed_members, list);
 
     // The peer port is unreachable, as it is when peers accept only each other's certificates.
     let endpoint = Endpoint { peer_url: "http://127.0.0.1:1".into(), ..endpoint(&cluster.members[at]) };
@@ -271,8 +271,8 @@ async fn membership(seen: &mut RowCoverage) {
 async fn put_until_failure(url: String) -> Vec<etcd_client::Error> {
     let mut client = Client::connect([url], None).await.unwrap();
     let mut errors = Vec::new();
-    let began = Instant::now();
-    while began.elapsed() < SECONDS(20) && errors.len() < 3 {
+    let start = Instant::now();
+    while start.elapsed() < SECONDS(20) && errors.len() < 3 {
         match tokio::time::timeout(SECONDS(2), client.put("load", "value", None)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => errors.push(error),
@@ -414,15 +414,18 @@ async fn outages(seen: &mut RowCoverage) {
 }
 
 /// Waits until the member responds again, and prints how long that took.
-async fn recovers(client: &MemberClient, what: &str) {
-    let began = Instant::now();
+async fn recovers(client: &MemberClient, description: &str) {
+    let start = Instant::now();
     let mut tries = 0;
     while let Err(failure) = client.report().await {
         tries += 1;
-        assert!(began.elapsed() < HANG_TIMEOUT, "{what}: still failing after {tries} attempts: {failure}");
+        assert!(
+            start.elapsed() < HANG_TIMEOUT,
+            "{description}: still failing after {tries} attempts: {failure}"
+        );
         sleep(MILLIS(50)).await;
     }
-    println!("{what}: responded after {:?} and {tries} failed attempts", began.elapsed());
+    println!("{description}: responded after {:?} and {tries} failed attempts", start.elapsed());
 }
 
 /// Puts a key, with a longer timeout than `MemberClient` uses.

@@ -26,8 +26,8 @@ use common::etcd::{Binary, Etcd, binary, wait_until};
 /// A member with every option set starts, becomes ready, logs to the configured file and rotates it.
 fn starts_with_everything(minor: Minor, extra: &[(&str, &str)]) {
     let binary = binary(minor);
-    let folder = tempfile::tempdir().unwrap();
-    let mut etcd = Etcd::prepare(&binary, "demo-a", folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut etcd = Etcd::prepare(&binary, "demo-a", dir.path());
     let data = etcd.dir.join("data").display().to_string();
     let log = etcd.dir.join("log").display().to_string();
     let extra = extra.iter().chain(&[("max-txn-ops", "256")]);
@@ -164,8 +164,8 @@ impl SingleMember {
 /// Restarts a member on the same data with each set of options. Calls `check` whenever the member is ready.
 fn starts_with_each(minor: Minor, all: &[EtcdOptions], check: impl Fn(&Etcd, &EtcdOptions, &str)) {
     let binary = binary(minor);
-    let folder = tempfile::tempdir().unwrap();
-    let mut etcd = Etcd::prepare(&binary, "demo-a", folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut etcd = Etcd::prepare(&binary, "demo-a", dir.path());
     let data = etcd.dir.join("data").display().to_string();
     let member = SingleMember::new(&etcd);
     for (count, options) in all.iter().enumerate() {
@@ -235,7 +235,7 @@ fn skips_a_disabled_initial_check(minor: Minor) {
 /// Returns the names of the log file and its rotated copies.
 fn files(etcd: &Etcd) -> Vec<String> {
     let all = std::fs::read_dir(&etcd.dir).unwrap().flatten();
-    all.map(|one| one.file_name().display().to_string()).filter(|name| name.starts_with("log")).collect()
+    all.map(|item| item.file_name().display().to_string()).filter(|name| name.starts_with("log")).collect()
 }
 
 /// `unknown_flag` reports exactly the flags that the etcd binary rejects.

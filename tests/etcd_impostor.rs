@@ -33,10 +33,10 @@ where
 
 /// Awaits a call that must time out, and checks on the paused clock that the call ends at its deadline.
 async fn timed_out<T>(call: Call, future: impl Future<Output = Result<T, Failure>>) -> Failure {
-    let began = Instant::now();
+    let start = Instant::now();
     let failure = future.await.err().expect("the call fails");
     assert!(failure.message.starts_with("no response within"), "{failure}");
-    assert!(began.elapsed().abs_diff(call.deadline()) <= MILLIS(1), "{call:?}: {:?}", began.elapsed());
+    assert!(start.elapsed().abs_diff(call.deadline()) <= MILLIS(1), "{call:?}: {:?}", start.elapsed());
     failure
 }
 
@@ -68,9 +68,9 @@ async fn a_server_that_speaks_another_protocol() {
     assert!(read.to_string().contains("another process is listening on this port"), "{read}");
     let change = client.remove(MemberId(1)).await.unwrap_err();
     assert_eq!(change.class, Class::Ambiguous, "{change}");
-    let hearsay = client.unconfirmed_members().await.unwrap_err();
-    println!("{hearsay}");
-    assert_ne!(hearsay.class, Class::Ambiguous);
+    let unconfirmed_members = client.unconfirmed_members().await.unwrap_err();
+    println!("{unconfirmed_members}");
+    assert_ne!(unconfirmed_members.class, Class::Ambiguous);
 }
 
 #[tokio::test]

@@ -71,8 +71,8 @@ fn adding_the_same_learner_twice_is_idempotent() {
             }
         };
         let world = drive(&up, fast_policy(), CHANGE_TIMEOUT, stop, |_, _| false).await;
-        let place = world.incarnations.iter().find(|member| member.admission.is_none()).unwrap();
-        let step = Step::AddLearner { name: place.name.clone(), peer_url: place.peer_url.clone() };
+        let reserved = world.incarnations.iter().find(|member| member.admission.is_none()).unwrap();
+        let step = Step::AddLearner { name: reserved.name.clone(), peer_url: reserved.peer_url.clone() };
         let mut operator = engine(&up, fast_policy()).await;
         operator.ensure().await.unwrap();
         let (world, _) = operator.observe().await.unwrap();

@@ -40,19 +40,19 @@ fn temp_dir() -> tempfile::TempDir {
 fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     let (binary, dir) = (binary(minor), temp_dir());
     let mut guards: Vec<_> = ["a", "b", "c"].map(|name| Guard::prepare(&binary, name, dir.path())).into();
-    let founding = admission(ClusterState::New, &guards);
+    let initial = admission(ClusterState::New, &guards);
     for guard in &mut guards {
         guard.start();
         let state = guard.wait_phase(Phase::Waiting);
         assert!(!state.started && !state.present && state.since.is_none(), "{state:?}");
     }
     for guard in &guards[..2] {
-        assert_eq!(guard.request_start(&founding).0, 200);
+        assert_eq!(guard.request_start(&initial).0, 200);
     }
     for guard in &guards[..2] {
         guard.wait_ready();
     }
-    assert_eq!(guards[2].request_start(&founding).0, 200);
+    assert_eq!(guards[2].request_start(&initial).0, 200);
     guards[2].wait_ready();
     let state = guards[2].wait_phase(Phase::Running);
     assert!(state.started && state.present && state.since.is_some() && state.why.is_none(), "{state:?}");
@@ -64,17 +64,17 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
     guards.push(joiner);
     let joining = admission(ClusterState::Existing, &guards);
     let wait_for_reason = |guard: &Guard, expected: &str| {
-        let why = || guard.state().and_then(|state| state.why);
-        wait_until(expected, || why().is_some_and(|why| why == expected));
+        let reason = || guard.state().and_then(|state| state.why);
+        wait_until(expected, || reason().is_some_and(|reason| reason == expected));
     };
     let wrongly = admission(ClusterState::Existing, &guards[1..]);
     assert_eq!(guards[3].request_start(&wrongly).0, 200);
     wait_for_reason(&guards[3], "the responding peers do not list this member");
     runtime().block_on(async {
-        let began = Instant::now();
+        let start = Instant::now();
         // etcd rejects the request until its peer connections are five seconds old.
         while let Err(failure) = guards[0].client().add_learner(&peer_url).await {
-            assert!(began.elapsed() < HANG_TIMEOUT, "{failure}");
+            assert!(start.elapsed() < HANG_TIMEOUT, "{failure}");
             tokio::time::sleep(MILLIS(200)).await;
         }
     });
@@ -147,7 +147,7 @@ fn v3_7_forms_a_cluster_and_lets_a_member_join() {
 #[test]
 fn etcd_restarts_only_with_its_own_data() {
     let dir = temp_dir();
-    let (mut guards, founding) = cluster(&binary(Minor::V3_6), dir.path());
+    let (mut guards, initial) = cluster(&binary(Minor::V3_6), dir.path());
 
     // The guard exits when etcd is killed, and the next guard needs no start request.
     guards[0].signal_etcd(Signal::KILL);
@@ -161,11 +161,11 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::rename(guards[0].data(), &aside).unwrap();
     guards[0].start();
     let state = guards[0].wait_phase(Phase::Refused);
-    let why = state.why.unwrap();
+    let reason = state.why.unwrap();
     let lost = "the data directory is empty, but the member has started before";
-    assert!(why.starts_with(&format!("{lost}, according to the marker on its volume")), "{why}");
+    assert!(reason.starts_with(&format!("{lost}, according to the marker on its volume")), "{reason}");
     assert!(state.started && !state.present);
-    let (code, body) = guards[0].request_start(&founding);
+    let (code, body) = guards[0].request_start(&initial);
     assert!(code == 409 && body.contains(lost), "{code} {body}");
     fs::rename(&aside, guards[0].data()).unwrap();
     guards[0].wait_ready();
@@ -175,8 +175,8 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::remove_file(guards[0].volume.join("quorate.json")).unwrap();
     guards[0].forget_pod();
     guards[0].start();
-    let why = guards[0].wait_phase(Phase::Refused).why.unwrap();
-    assert!(why.contains("no record that this member ever started on it"), "{why}");
+    let reason = guards[0].wait_phase(Phase::Refused).why.unwrap();
+    assert!(reason.contains("no record that this member ever started on it"), "{reason}");
     guards[0].stop();
     guards[0].assignment.started = true;
     guards[0].start();
@@ -196,7 +196,7 @@ fn etcd_restarts_only_with_its_own_data() {
     fs::remove_file(guards[1].volume.join("quorate.json")).unwrap();
     guards[1].forget_pod();
     guards[1].start();
-    assert_eq!(guards[1].request_start(&founding).0, 200, "the guard has not queried its peers yet");
+    assert_eq!(guards[1].request_start(&initial).0, 200, "the guard has not queried its peers yet");
     let state = guards[1].wait_phase(Phase::Refused);
     assert!(state.why.unwrap().contains("according to its peers"));
     assert!(state.started && guards[1].etcd().is_none());
@@ -242,11 +242,11 @@ fn enable_tls(guard: &mut Guard, authorities: &Sides<Authority>) {
         // The last address is the one that all members share (`Assignment::peers`).
         let names = ["localhost", "127.0.0.1", "127.0.0.77"].map(str::to_owned).to_vec();
         let request = Request { common_name: guard.assignment.name.0.clone(), names };
-        let own = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
+        let issued = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
         let write = |name: &str, text: &str| fs::write(guard.certificates.join(name), text).unwrap();
         write(authorities_file(side), authority.certificate());
-        write(certificate_file(side), &own.certificate);
-        write(key_file(side), own.key.reveal());
+        write(certificate_file(side), &issued.certificate);
+        write(key_file(side), issued.key.reveal());
     }
 }
 
@@ -257,21 +257,21 @@ fn with_tls_the_guard_waits_for_certificates_and_transfers_leadership() {
     let generate = |name| Authority::generate(name, Timestamp::now(), YEAR).unwrap();
     let authorities = Sides { peer: generate("peers"), client: generate("clients") };
     guards.iter_mut().for_each(|guard| enable_tls(guard, &authorities));
-    let (there, away) = (guards[2].certificates.join("peer.crt"), dir.path().join("away"));
-    fs::rename(&there, &away).unwrap();
-    let founding = admission(ClusterState::New, &guards);
+    let (path, away) = (guards[2].certificates.join("peer.crt"), dir.path().join("away"));
+    fs::rename(&path, &away).unwrap();
+    let initial = admission(ClusterState::New, &guards);
     for guard in &mut guards {
         guard.start();
-        assert_eq!(guard.request_start(&founding).0, 200);
+        assert_eq!(guard.request_start(&initial).0, 200);
     }
     for guard in &guards[..2] {
         guard.wait_ready();
     }
     wait_until("member c to report the missing certificate", || {
         let state = guards[2].state().unwrap();
-        state.phase == Phase::Waiting && state.why.is_some_and(|why| why.contains("peer.crt"))
+        state.phase == Phase::Waiting && state.why.is_some_and(|reason| reason.contains("peer.crt"))
     });
-    fs::rename(&away, &there).unwrap();
+    fs::rename(&away, &path).unwrap();
     for guard in &guards {
         guard.wait_ready();
     }
@@ -299,7 +299,7 @@ fn invalid_and_late_requests_are_rejected() {
     let start_request = serde_json::json!({ "admission": alone }).to_string();
     let other = start_request.replace("localhost", "127.0.0.1");
     let (own, wrong) = (guard.bearer(), "Authorization: Bearer another".to_owned());
-    for (what, header, body, expected) in [
+    for (description, header, body, expected) in [
         ("POST /start", None, start_request.as_str(), 401),
         ("POST /start", Some(&wrong), &start_request, 401),
         ("POST /start", Some(&own), "", 400),
@@ -313,8 +313,8 @@ fn invalid_and_late_requests_are_rejected() {
         ("GET /ready", None, "", 503),
     ] {
         let headers: Vec<_> = header.iter().map(|header| header.as_str()).collect();
-        let (code, answer) = guard.request(what, &headers, body).unwrap();
-        assert_eq!(code, expected, "{what} {header:?} {}: {answer}", &body[..body.len().min(80)]);
+        let (code, response) = guard.request(description, &headers, body).unwrap();
+        assert_eq!(code, expected, "{description} {header:?} {}: {response}", &body[..body.len().min(80)]);
     }
     assert_eq!(
         guard.wait_phase(Phase::Waiting).why.unwrap(),
@@ -333,8 +333,8 @@ fn invalid_and_late_requests_are_rejected() {
         code == 200
     });
     assert_eq!(guard.request_start(&alone), (200, String::new()), "a repeated start request is accepted");
-    let (code, answer) = guard.request_start(&early);
-    assert!(code == 409 && answer.starts_with("member a is already running"), "{code} {answer}");
+    let (code, response) = guard.request_start(&early);
+    assert!(code == 409 && response.starts_with("member a is already running"), "{code} {response}");
     // A frozen etcd counts as not ready.
     let ready = || guard.request("GET /ready", &[], "").unwrap().0;
     crate::common::etcd::freeze(guard.etcd().unwrap());
@@ -356,8 +356,11 @@ fn the_volume_of_another_member_is_refused() {
     fs::write(guard.volume.join("quorate.json"), mark).unwrap();
     guard.assignment.started = true;
     guard.start();
-    let why = guard.wait_phase(Phase::Refused).why.unwrap();
-    assert!(why.starts_with("the volume belongs to member z (UID uid-of-z); empty the volume"), "{why}");
+    let reason = guard.wait_phase(Phase::Refused).why.unwrap();
+    assert!(
+        reason.starts_with("the volume belongs to member z (UID uid-of-z); empty the volume"),
+        "{reason}"
+    );
     let logged = "refusing to start etcd member=a reason=\"the volume belongs to member z";
     assert!(guard.log().contains(logged), "{}", guard.log());
     assert_eq!(fs::read_to_string(guard.volume.join("quorate.json")).unwrap(), mark);
@@ -413,16 +416,16 @@ fn the_last_volume_becomes_a_single_member_cluster() {
 
 #[test]
 fn install_copies_the_binary() {
-    let (dir, program) = (temp_dir(), env!("CARGO_BIN_EXE_quorate"));
+    let (dir, binary) = (temp_dir(), env!("CARGO_BIN_EXE_quorate"));
     let install = |to: &std::path::Path| {
-        Command::new(program).args(["member", "install", "--to"]).arg(to).output().unwrap()
+        Command::new(binary).args(["member", "install", "--to"]).arg(to).output().unwrap()
     };
     let copy = dir.path().join("quorate");
     for _ in 0..2 {
         let output = install(dir.path());
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o755);
-        assert_eq!(fs::metadata(&copy).unwrap().len(), fs::metadata(program).unwrap().len());
+        assert_eq!(fs::metadata(&copy).unwrap().len(), fs::metadata(binary).unwrap().len());
     }
     let mut names: Vec<_> =
         fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();

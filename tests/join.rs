@@ -20,7 +20,7 @@ use crate::common::{
 const RATE: u32 = 20;
 
 fn urls(old: &Cluster) -> Vec<String> {
-    old.members.iter().map(|one| one.client_url.clone()).collect()
+    old.members.iter().map(|member| member.client_url.clone()).collect()
 }
 
 fn joiner(old: &Cluster, endpoints: &[String], more: &str) -> Up {
@@ -41,8 +41,8 @@ fn finish_migration(up: &Up, how: &str) {
 }
 
 #[track_caller]
-fn refused(up: &Up, words: &str) {
-    assert_refused(&up.command(&["up", "--etcd", up.binary.path.to_str().unwrap()]), 3, words);
+fn refused(up: &Up, expected: &str) {
+    assert_refused(&up.command(&["up", "--etcd", up.binary.path.to_str().unwrap()]), 3, expected);
     assert_eq!(up.processes(), [0; 0]);
 }
 
@@ -62,15 +62,15 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     let up = join(&old, "");
     let status = up.status();
     assert!(status.is("Ready") && !status.is("Degraded") && status.ready == "5/5", "{status:#?}");
-    let told = String::from_utf8(command(&["inspect", &urls(&old)[0]], None).stdout).unwrap();
+    let reported = String::from_utf8(command(&["inspect", &urls(&old)[0]], None).stdout).unwrap();
     let sum = |column| {
-        let rows = told.lines().filter(|line| line.starts_with('m'));
+        let rows = reported.lines().filter(|line| line.starts_with('m'));
         rows.map(|row| row.split_whitespace().nth(column).unwrap().parse::<u32>().unwrap()).sum::<u32>()
     };
     let facts =
         ["alarms      none", "compacted   never", "peers       plain text", "leases      1", "\"load/\""];
-    assert!(facts.iter().all(|fact| told.contains(fact)), "{told}");
-    assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {told}");
+    assert!(facts.iter().all(|fact| reported.contains(fact)), "{reported}");
+    assert!(sum(6) > 0 && sum(7) == 1, "calls and a watch show that clients have not moved: {reported}");
     assert_undisturbed(load);
     watcher.finish();
 
@@ -90,8 +90,8 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
 fn a_single_member_with_a_password_is_left_as_it_was() {
     let old = Cluster::start(&binary(Minor::V3_5), 1, &[]);
     let root = Etcdctl::at(&old.binary, &urls(&old), "--user=root:sesame");
-    for words in ["user add root:sesame", "auth enable", "put /registry/a 1"] {
-        root.run(words);
+    for expected in ["user add root:sesame", "auth enable", "put /registry/a 1"] {
+        root.run(expected);
     }
     let state = || ["member list", "user list", "role list", "get --prefix /"].map(|words| root.run(words));
     let before = state();
@@ -101,12 +101,12 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     assert!(json["authEnabled"] == true && json["members"][0]["role"] == "leader", "{json}");
     assert_eq!(json["obstacles"], serde_json::json!([]));
-    let told = succeeded(inspect("root:sesame"));
+    let reported = succeeded(inspect("root:sesame"));
     assert!(
         ["leader  3.5", "auth        enabled", "probably Kubernetes", "Nothing blocks"]
             .iter()
-            .all(|words| told.contains(words)),
-        "{told}"
+            .all(|words| reported.contains(words)),
+        "{reported}"
     );
 
     fs::write(old.temp_dir.path().join("password"), "sesame\n").unwrap();
@@ -145,8 +145,8 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     refused(&newer, "cannot join source members");
 
     fs::write(keys.path().join("password"), "sesame").unwrap();
-    for words in ["user add root:sesame", "auth enable"] {
-        Etcdctl::at(&old.binary, &urls(&other), "").run(words);
+    for expected in ["user add root:sesame", "auth enable"] {
+        Etcdctl::at(&old.binary, &urls(&other), "").run(expected);
     }
     refused(
         &joiner(&other, &urls(&other), &format!("login: {{folder: {}}}", keys.path().display())),
@@ -186,18 +186,18 @@ fn the_source_ca_signs_until_it_is_rotated_and_the_cluster_is_exported() {
     old.members = ["a", "b", "c"].map(|name| old.prepare(name)).into();
     old.members
         .iter_mut()
-        .flat_map(|one| [&mut one.client_url, &mut one.peer_url])
+        .flat_map(|member| [&mut member.client_url, &mut member.peer_url])
         .for_each(|url| *url = url.replace("http", "https"));
     let of_peers = certificates("IP:127.0.0.1");
     let (peers, flags) =
         (Vec::from_iter(old.members.iter().map(Etcd::peer)), tls_flags(keys.path(), of_peers.path()));
     old.members
         .iter_mut()
-        .for_each(|one| one.start("new", &peers, &Vec::from_iter(flags.iter().map(String::as_str))));
+        .for_each(|member| member.start("new", &peers, &Vec::from_iter(flags.iter().map(String::as_str))));
     old.members.iter_mut().for_each(|one| _ = one.wait_ready());
     let files = format!("--cacert={0}/ca.crt --cert={0}/tls.crt --key={0}/tls.key", keys.path().display());
-    for words in ["user add root --no-password", "auth enable"] {
-        Etcdctl::at(&old.binary, &urls(&old), &files).run(words);
+    for expected in ["user add root --no-password", "auth enable"] {
+        Etcdctl::at(&old.binary, &urls(&old), &files).run(expected);
     }
     let inspect = format!("inspect {} {files}", urls(&old)[0]);
     assert_refused(
@@ -269,7 +269,7 @@ fn a_manually_replaced_source_member_is_found_and_users_are_kept() {
         list.split(',').filter_map(|peer| peer.split_once('=')).map(|(name, url)| (name.into(), url.into()));
     next.start("existing", &Vec::from_iter(peers), &[]);
     up.wait("the member is serving", SECONDS(60), |status| {
-        status.members.iter().any(|one| one.name == "m3" && one.ready)
+        status.members.iter().any(|member| member.name == "m3" && member.ready)
     });
     finish_migration(&up, "finish");
     up.wait_ready(3);
@@ -307,11 +307,14 @@ fn with_kills(of_old: bool, abandoned: bool) {
                 return AfterStep::Continue;
             }
             retired.extend(matches!(step, Step::Retire { .. }).then(|| step.member().to_owned()));
-            let new =
-                world.incarnations.iter().filter(|one| one.report.is_some()).max_by_key(|one| one.created);
+            let new = world
+                .incarnations
+                .iter()
+                .filter(|member| member.report.is_some())
+                .max_by_key(|member| member.created);
             all.lock()
                 .unwrap()
-                .extend(new.filter(|_| step.kind() == "Promote").map(|one| one.client_url.clone()));
+                .extend(new.filter(|_| step.kind() == "Promote").map(|member| member.client_url.clone()));
             // Killing a member after a step that restarts members would loop forever.
             if ["Reserve", "AddLearner", "Admit", "Promote", "RecordJoin", "Retire", "Remove", "MoveLeader"]
                 .contains(&step.kind())
@@ -320,10 +323,10 @@ fn with_kills(of_old: bool, abandoned: bool) {
                     true => old
                         .members
                         .iter_mut()
-                        .filter(|one| !retired.contains(&one.name))
+                        .filter(|member| !retired.contains(&member.name))
                         .take(1)
                         .for_each(Etcd::restart),
-                    false => new.into_iter().for_each(|one| up.signal_member(&one.name.0, Signal::KILL)),
+                    false => new.into_iter().for_each(|item| up.signal_member(&item.name.0, Signal::KILL)),
                 }
             }
             let again = steps.last() == Some(&step.kind());

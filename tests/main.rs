@@ -56,14 +56,14 @@ mod v2;
 /// Cargo and the compiler silently ignore a test file that no target or module declares.
 #[test]
 fn every_test_file_is_in_a_test_binary() {
-    let (programs, modules) = (include_str!("../Cargo.toml"), include_str!("main.rs"));
+    let (binaries, modules) = (include_str!("../Cargo.toml"), include_str!("main.rs"));
     for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests")).unwrap() {
         let path = entry.unwrap().path();
         let has_tests = path.extension().is_some_and(|kind| kind == "rs") || path.join("main.rs").exists();
         let name = path.file_stem().unwrap().to_str().unwrap();
         // A target needs an explicit path, or cargo fails without `tests/`, as in the Dockerfile.
-        let named = programs.contains(&format!("path = \"tests/{name}.rs\""))
-            || programs.contains(&format!("path = \"tests/{name}/main.rs\""))
+        let named = binaries.contains(&format!("path = \"tests/{name}.rs\""))
+            || binaries.contains(&format!("path = \"tests/{name}/main.rs\""))
             || modules.contains(&format!("mod {name};"));
         assert!(
             !has_tests || name == "main" || named,

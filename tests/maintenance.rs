@@ -129,7 +129,7 @@ fn a_stalled_snapshot_does_not_keep_the_database_full(minor: Minor) {
     // On a busy machine, the other members take so long that the wait is over when they are done.
     let restarting = format!("restarting {} to end a snapshot", sender.name);
     up.wait("the other members to be defragmented", LIMIT, |status| {
-        let waits = status.operation.as_ref().is_some_and(|one| one.reason.contains(&waiting));
+        let waits = status.operation.as_ref().is_some_and(|condition| condition.reason.contains(&waiting));
         status.ready_members == 3 && (waits || up.log().contains(&restarting))
     });
     wait_for_writes(&up);

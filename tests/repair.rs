@@ -54,9 +54,9 @@ fn lose_data(minor: Minor, fault: Fault) {
             up.signal_member(&victim, Signal::KILL);
         }
     }
-    let took = replaced(&up, &victim);
+    let elapsed = replaced(&up, &victim);
     let outcome = load.finish();
-    println!("{minor} {fault:?}: replaced after {took:.1?}; {outcome}");
+    println!("{minor} {fault:?}: replaced after {elapsed:.1?}; {outcome}");
     assert_eq!(outcome.lost, 0, "acknowledged writes were lost");
     let after = up.status();
     let fresh: Vec<_> = after.members.iter().filter(|member| !before.contains(&member.name)).collect();
@@ -158,9 +158,10 @@ fn two_of_three_killed_are_started_again() {
     for name in names.iter().take(2) {
         up.signal_member(name, Signal::KILL);
     }
-    let was: Vec<_> = names.iter().take(2).map(|name| up.member_pid(name)).collect();
+    let previous: Vec<_> = names.iter().take(2).map(|name| up.member_pid(name)).collect();
     up.wait("both members to restart", Duration::from_secs(30), |status| {
-        status.is("Ready") && names.iter().take(2).zip(&was).all(|(name, was)| up.member_pid(name) != *was)
+        status.is("Ready")
+            && names.iter().take(2).zip(&previous).all(|(name, previous)| up.member_pid(name) != *previous)
     });
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);

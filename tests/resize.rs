@@ -100,9 +100,9 @@ fn manifest_edits_are_applied_and_scale_keeps_comments() {
     up.succeed(&["scale", "5"]);
     let text = std::fs::read_to_string(up.dir().join("cluster.yaml")).unwrap();
     assert!(text.starts_with("# A comment that stays.\n") && text.contains("size: 5"), "{text}");
-    let took =
+    let elapsed =
         up.wait("the edit to be observed", HANG_TIMEOUT, |status| status.observed_generation == Some(2));
-    println!("observed after {took:.0?}");
+    println!("observed after {elapsed:.0?}");
     up.wait_ready(5);
     // An invalid edit is reported and changes nothing. The next valid edit is applied.
     up.write_manifest("{size: 4}");

@@ -50,28 +50,35 @@ fn generation(up: &Up) -> i64 {
 }
 
 /// Edits the spec under load and waits until it is applied. Prints the disruption and checks its limits.
-fn change(up: &Up, what: &str, size: u8, edit: &str) -> Outcome {
+fn change(up: &Up, description: &str, size: u8, edit: &str) -> Outcome {
     let before = up.status();
     let next_generation = generation(up) + 1;
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(Duration::from_secs(1));
     let watch = Watch::begin(up);
     up.write_manifest(edit);
-    let took = up.wait(what, CHANGE_TIMEOUT, applied(next_generation, i64::from(size)));
+    let elapsed = up.wait(description, CHANGE_TIMEOUT, applied(next_generation, i64::from(size)));
     let lowest = watch.lowest();
     std::thread::sleep(Duration::from_secs(1));
     let outcome = load.finish();
     let terms = up.status().term.unwrap() - before.term.unwrap();
-    println!("{what}: {took:.1?}, {outcome}, term +{terms}, {lowest}");
-    assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
-    outcome.assert_most_acknowledged(what);
-    assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
-    assert!(terms <= 2, "{what}: the term increased by {terms}");
+    println!("{description}: {elapsed:.1?}, {outcome}, term +{terms}, {lowest}");
+    assert_eq!(outcome.lost, 0, "{description}: acknowledged writes were lost");
+    outcome.assert_most_acknowledged(description);
+    assert!(
+        outcome.rejected * 100 < outcome.puts,
+        "{description}: {} failed after a retry",
+        outcome.rejected
+    );
+    assert!(terms <= 2, "{description}: the term increased by {terms}");
     let all_but_one = i64::from(size) - 1;
     // No member is ready while the disk is stalled.
-    let told = lowest.by_status == all_but_one || outcome.disk > DISK_STALL;
-    assert!(told && lowest.by_readyz >= all_but_one, "{what}: one member restarts at a time, {lowest}");
-    assert_eq!(ids(&before), ids(&up.status()), "{what}: no member was replaced");
+    let reported = lowest.by_status == all_but_one || outcome.disk > DISK_STALL;
+    assert!(
+        reported && lowest.by_readyz >= all_but_one,
+        "{description}: one member restarts at a time, {lowest}"
+    );
+    assert_eq!(ids(&before), ids(&up.status()), "{description}: no member was replaced");
     outcome
 }
 
@@ -102,9 +109,9 @@ fn a_flag_rolls_through_all_members_under_load() {
     let next_generation = generation(&up) + 1;
     let timing = "snapshotCount: 5000, heartbeatInterval: 400, electionTimeout: 4000";
     up.write_manifest(&spec(3, &version, timing));
-    let took = up.wait("the election timeout", CHANGE_TIMEOUT, applied(next_generation, 3));
+    let elapsed = up.wait("the election timeout", CHANGE_TIMEOUT, applied(next_generation, 3));
     let terms = up.status().term.unwrap() - before;
-    println!("electionTimeout 1000 → 4000, heartbeatInterval 100 → 400: {took:.1?}, term +{terms}");
+    println!("electionTimeout 1000 → 4000, heartbeatInterval 100 → 400: {elapsed:.1?}, term +{terms}");
     assert!(terms <= 3, "{terms}");
     assert_eq!(has_flag(&up, "--election-timeout=4000"), 3);
 }
@@ -116,7 +123,7 @@ fn from_3_5_to_3_7_and_back_under_load() {
     let up = start(&binaries, 3);
     let mut written = 0;
     for (from, to) in [(0, 1), (1, 2), (2, 1), (1, 0)] {
-        let what = format!("{} → {}", versions[from], versions[to]);
+        let description = format!("{} → {}", versions[from], versions[to]);
         if to == 2 {
             // A short raft log takes a different code path, which tests/crash.rs covers.
             let member =
@@ -125,16 +132,16 @@ fn from_3_5_to_3_7_and_back_under_load() {
             (0..4).for_each(|_| runtime.block_on(member.advance_log()).unwrap());
         }
         let log_offset = up.log().len();
-        let outcome = change(&up, &what, 3, &spec(3, &versions[to], ""));
+        let outcome = change(&up, &description, 3, &spec(3, &versions[to], ""));
         let status = up.status();
         assert_eq!(status.version.as_ref(), Some(&versions[to]));
         assert!(status.is("SpecApplied"), "{:?}", status.conditions);
         let minor = binaries[to].version.minor();
         let snapshot = up.dir().join(format!("snapshots/before-{minor}.db"));
-        let kept = SnapshotStatus::read(&binaries[from], &snapshot);
+        let retained = SnapshotStatus::read(&binaries[from], &snapshot);
         assert!(
-            kept.revision > written && kept.total_key > written,
-            "the snapshot contains all {written} puts from before the change: {kept:?}"
+            retained.revision > written && retained.total_key > written,
+            "the snapshot contains all {written} puts from before the change: {retained:?}"
         );
         written += outcome.acknowledged();
         // A downgrade uses etcd's downgrade API, which converts the data before the first member stops.
@@ -142,10 +149,10 @@ fn from_3_5_to_3_7_and_back_under_load() {
         let steps = |kind: &str| log.matches(&format!("step=\"{kind}\"")).count();
         let (enabled, cancelled) = (steps("EnableDowngrade"), steps("CancelDowngrade"));
         match (from, to) {
-            (0, 1) => assert_eq!((enabled, cancelled), (0, 0), "{what}"),
-            (1, 2) => assert!(enabled == 0 && steps("AdvanceLog") > 0, "{what}"),
+            (0, 1) => assert_eq!((enabled, cancelled), (0, 0), "{description}"),
+            (1, 2) => assert!(enabled == 0 && steps("AdvanceLog") > 0, "{description}"),
             // The step is idempotent and may be repeated.
-            _ => assert!(enabled > 0 && cancelled == 0, "{what}: {enabled} {cancelled}"),
+            _ => assert!(enabled > 0 && cancelled == 0, "{description}: {enabled} {cancelled}"),
         }
     }
 }
@@ -179,7 +186,7 @@ fn an_unsupported_version_change_restarts_no_member() {
     let binaries = [old, binary(Minor::V3_6), binary(Minor::V3_7)];
     let mut up = start(&binaries, 3);
     let pids = |up: &Up| up.names().iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();
-    let was = pids(&up);
+    let previous = pids(&up);
     let refused = |up: &Up, version: &str, expected: &str| {
         up.write_manifest(&spec(3, version, ""));
         up.wait(expected, CHANGE_TIMEOUT, |status| {
@@ -191,7 +198,7 @@ fn an_unsupported_version_change_restarts_no_member() {
     refused(&up, &binaries[2].version.to_string(), "go through 3.6 first");
     refused(&up, &binaries[1].version.to_string(), "requires 3.5.32 or later");
     refused(&up, "3.5.99", "no etcd binary found for version 3.5.99");
-    assert_eq!(pids(&up), was);
+    assert_eq!(pids(&up), previous);
     up.write_manifest(&spec(3, &binaries[0].version.to_string(), ""));
     up.wait_ready(3);
     // An invalid edit that was made while `up` was not running is not applied either.
@@ -199,7 +206,7 @@ fn an_unsupported_version_change_restarts_no_member() {
     up.write_manifest(&spec(3, &binaries[2].version.to_string(), ""));
     up.run();
     refused(&up, &binaries[2].version.to_string(), "go through 3.6 first");
-    assert_eq!(pids(&up), was);
+    assert_eq!(pids(&up), previous);
 }
 
 /// Creates a fake etcd binary that reports `version` and exits immediately when started.
@@ -234,7 +241,7 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     let load = Load::start(&up.dir(), RATE);
     let watch = Watch::begin(&up);
     up.write_manifest(&spec(3, &bad.version.to_string(), ""));
-    let took = up.wait("the upgrade to stop", CHANGE_TIMEOUT, |status| {
+    let elapsed = up.wait("the upgrade to stop", CHANGE_TIMEOUT, |status| {
         let stopped = status.condition("Progressing");
         stopped.is_some_and(|condition| {
             condition.reason == "RolloutStopped" && condition.message.contains("panic: not today")
@@ -251,7 +258,7 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
     let lowest = watch.lowest();
     let outcome = load.finish();
     println!(
-        "{}: stopped after {took:.1?}, recovered {recovered:.1?} after the rollback; {outcome}",
+        "{}: stopped after {elapsed:.1?}, recovered {recovered:.1?} after the rollback; {outcome}",
         bad.version
     );
     assert_eq!(outcome.lost, 0);
@@ -273,9 +280,11 @@ fn a_member_that_hangs_is_updated_first_and_quorum_is_kept() {
     let first =
         up.wait("the first member to be updated", CHANGE_TIMEOUT, |status| status.updated_members == 1);
     assert_ne!(up.member_pid(&hung), pid, "the frozen member was updated first");
-    let took = up.wait("the rolling update", CHANGE_TIMEOUT, applied(next_generation, 5));
+    let elapsed = up.wait("the rolling update", CHANGE_TIMEOUT, applied(next_generation, 5));
     let lowest = watch.lowest();
-    println!("one of five members frozen: first updated after {first:.1?}, all after {took:.1?}; {lowest}");
+    println!(
+        "one of five members frozen: first updated after {first:.1?}, all after {elapsed:.1?}; {lowest}"
+    );
     assert!(lowest.by_status >= 3 && lowest.by_readyz >= 3, "{lowest}");
 }
 
@@ -328,12 +337,12 @@ fn pausing_halts_an_update_and_restart_all_is_rolling() {
     up.wait("the remaining members to be updated", CHANGE_TIMEOUT, applied(4, 3));
 
     let pids = |up: &Up| up.names().iter().map(|name| up.member_pid(name).unwrap()).collect::<Vec<_>>();
-    let (was, term) = (pids(&up), up.status().term.unwrap());
+    let (previous, term) = (pids(&up), up.status().term.unwrap());
     let watch = Watch::begin(&up);
     up.succeed(&["restart", "--all", "--wait", "--timeout", "240"]);
     let lowest = watch.lowest();
     let now = pids(&up);
-    assert!(was.iter().all(|pid| !now.contains(pid)), "{was:?} {now:?}");
+    assert!(previous.iter().all(|pid| !now.contains(pid)), "{previous:?} {now:?}");
     assert!(lowest.by_status == 2 && lowest.by_readyz >= 2, "{lowest}");
     assert!(up.status().term.unwrap() - term <= 2);
 }

@@ -39,8 +39,8 @@ fn up_and_down(minor: Minor) {
             lead_by_youngest(&up);
         }
         up.succeed(&["scale", &size.to_string()]);
-        let took = up.wait_ready(size);
-        println!("{minor}: {present} → {size} in {took:.1?}");
+        let elapsed = up.wait_ready(size);
+        println!("{minor}: {present} → {size} in {elapsed:.1?}");
         for name in up.names().into_iter().filter(|name| !seen.contains(name)).collect::<Vec<_>>() {
             seen.insert(name);
         }

@@ -68,29 +68,33 @@ fn urls(up: &Up) -> Vec<String> {
 
 /// Runs `act` under load, and checks that the resulting rolling updates (at most two) restart one member at a
 /// time and lose no write.
-fn under_load(up: &Up, what: &str, done: impl Fn(&ClusterStatus) -> bool, act: impl FnOnce(&Up)) {
+fn under_load(up: &Up, description: &str, done: impl Fn(&ClusterStatus) -> bool, act: impl FnOnce(&Up)) {
     let before = up.status();
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(SECONDS(1));
     let watch = Watch::begin(up);
     act(up);
-    let took = up.wait(what, CHANGE_TIMEOUT, done);
+    let elapsed = up.wait(description, CHANGE_TIMEOUT, done);
     let lowest = watch.lowest();
     std::thread::sleep(SECONDS(1));
     let outcome = load.finish();
     let terms = up.status().term.unwrap() - before.term.unwrap();
-    println!("{what}: {took:.1?}, {outcome}, term +{terms}, {lowest}");
-    assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
-    outcome.assert_most_acknowledged(what);
-    assert!(outcome.rejected * 100 < outcome.puts, "{what}: {} failed after a retry", outcome.rejected);
-    assert!(terms <= 2, "{what}: the term increased by {terms}");
+    println!("{description}: {elapsed:.1?}, {outcome}, term +{terms}, {lowest}");
+    assert_eq!(outcome.lost, 0, "{description}: acknowledged writes were lost");
+    outcome.assert_most_acknowledged(description);
+    assert!(
+        outcome.rejected * 100 < outcome.puts,
+        "{description}: {} failed after a retry",
+        outcome.rejected
+    );
+    assert!(terms <= 2, "{description}: the term increased by {terms}");
     assert!(
         lowest.by_status == 2 && lowest.by_readyz >= 2,
-        "{what}: one member restarts at a time, {lowest}"
+        "{description}: one member restarts at a time, {lowest}"
     );
     let ids =
         |status: &ClusterStatus| status.members.iter().map(|member| member.id.clone()).collect::<Vec<_>>();
-    assert_eq!(ids(&before), ids(&up.status()), "{what}: no member was replaced");
+    assert_eq!(ids(&before), ids(&up.status()), "{description}: no member was replaced");
 }
 
 fn read(path: impl AsRef<Path>) -> String {

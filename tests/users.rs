@@ -23,7 +23,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const ACCESS: &str = "{prefix: /billing/, may: ReadWrite}, {from: /shared/a, to: /shared/m, may: Read}";
 
 /// Builds an etcdctl command that uses only the files in a user's directory.
-fn etcdctl(up: &Up, dir: &Path, words: &str) -> Command {
+fn etcdctl(up: &Up, dir: &Path, expected: &str) -> Command {
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
     command.current_dir(dir).args(["--command-timeout=30s", "--dial-timeout=30s"]);
     let read = |name| fs::read_to_string(dir.join(name)).unwrap();
@@ -31,7 +31,10 @@ fn etcdctl(up: &Up, dir: &Path, words: &str) -> Command {
         true => command.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key"]),
         false => command.env("ETCDCTL_USER", format!("{}:{}", read("username"), read("password"))),
     };
-    command.arg("--endpoints").arg(fs::read_to_string(dir.join("endpoints")).unwrap()).args(words.split(' '));
+    command
+        .arg("--endpoints")
+        .arg(fs::read_to_string(dir.join("endpoints")).unwrap())
+        .args(expected.split(' '));
     command
 }
 
@@ -55,8 +58,8 @@ fn a_user_has_its_permissions_until_it_is_deleted(minor: Minor) {
     up.apply("auth: {mode: Enabled}", &both);
     wait(&up, 2, "Enabled");
     let [billing, audit] = ["billing", "audit"].map(|name| up.dir().join("users").join(name));
-    let may = |up: &Up, dir: &Path, words: &str| {
-        let output = etcdctl(up, dir, words).output().unwrap();
+    let may = |up: &Up, dir: &Path, expected: &str| {
+        let output = etcdctl(up, dir, expected).output().unwrap();
         assert!(
             output.status.success() || String::from_utf8_lossy(&output.stderr).contains("permission denied"),
             "{output:?}"

@@ -36,20 +36,22 @@ fn quorates_validation_gives_the_expected_verdicts() {
 
 #[test]
 fn the_crd_gives_the_expected_verdicts() {
-    let definition = Crd::new();
-    check_all_cases(|case| definition.verdict(case), |verdict| matches!(verdict, Verdict::Refused(_)));
+    let crd = Crd::new();
+    check_all_cases(|case| crd.verdict(case), |verdict| matches!(verdict, Verdict::Refused(_)));
 }
 
 #[test]
 fn every_crd_rule_rejects_some_case() {
-    let definition = Crd::new();
-    let heard: BTreeSet<String> = cases::all().iter().flat_map(|case| definition.verdict(case)).collect();
+    let crd = Crd::new();
+    let reported: BTreeSet<String> = cases::all().iter().flat_map(|case| crd.verdict(case)).collect();
     let mut messages = BTreeSet::new();
-    collect_messages(&definition.schema, &mut messages);
+    collect_messages(&crd.schema, &mut messages);
     // An API server identifies objects by name, so the table has no rename. The next test covers it.
     messages.retain(|message| !message.starts_with("metadata.name cannot be changed"));
-    let silent: Vec<_> =
-        messages.iter().filter(|message| !heard.iter().any(|one| one.contains(message.as_str()))).collect();
+    let silent: Vec<_> = messages
+        .iter()
+        .filter(|message| !reported.iter().any(|item| item.contains(message.as_str())))
+        .collect();
     assert!(silent.is_empty(), "no case is refused with: {silent:#?}");
 }
 
@@ -63,10 +65,10 @@ fn a_cluster_cannot_be_renamed() {
         "{}",
         problems[0]
     );
-    let definition = Crd::new();
+    let crd = Crd::new();
     let object = |name| yaml::from_str(&sample(name, "{size: 3}")).unwrap();
-    let said = definition.validate(&object("two"), Some(&object("one")));
-    assert!(said.iter().any(|message| message.contains("metadata.name cannot be changed")), "{said:?}");
+    let error = crd.validate(&object("two"), Some(&object("one")));
+    assert!(error.iter().any(|message| message.contains("metadata.name cannot be changed")), "{error:?}");
 }
 
 #[test]
@@ -79,14 +81,14 @@ fn a_volume_size_that_was_not_applied_can_be_reverted() {
         }]});
         object
     };
-    let definition = Crd::new();
-    let judge = |reason| definition.validate(&object("1Gi", reason), Some(&object("100Ti", reason)));
+    let crd = Crd::new();
+    let judge = |reason| crd.validate(&object("1Gi", reason), Some(&object("100Ti", reason)));
     assert!(judge("NotApplied").is_empty(), "{:?}", judge("NotApplied"));
     assert!(judge("Applied").concat().contains("a volume cannot shrink"));
     let mut unobserved = object("1Gi", "");
-    unobserved["status"] = definition.schema["properties"]["status"]["default"].clone();
-    let said = definition.validate(&unobserved, Some(&object("100Ti", "")));
-    assert!(said.concat().contains("a volume cannot shrink"), "{said:?}");
+    unobserved["status"] = crd.schema["properties"]["status"]["default"].clone();
+    let error = crd.validate(&unobserved, Some(&object("100Ti", "")));
+    assert!(error.concat().contains("a volume cannot shrink"), "{error:?}");
 }
 
 #[test]
@@ -157,10 +159,10 @@ fn any_spec() -> impl Strategy<Value = String> {
     };
     let entry = |key: BoxedStrategy<String>| key.prop_map(|key| format!("{{{key:?}: x}}")).boxed();
     let field = |name: &'static str, value: BoxedStrategy<String>| {
-        let said = value.prop_map(move |value| format!("{name}: {value}, "));
-        prop_oneof![1 => Just(String::new()), 2 => said].boxed()
+        let error = value.prop_map(move |value| format!("{name}: {value}, "));
+        prop_oneof![1 => Just(String::new()), 2 => error].boxed()
     };
-    let flags: Vec<_> = REFUSED_FLAGS.iter().flat_map(|one| one.flags).copied().collect();
+    let flags: Vec<_> = REFUSED_FLAGS.iter().flat_map(|item| item.flags).copied().collect();
     let retentions = ["'1'", "'10'", "1h", "1m30s", "1.5h", "h", "m", "1s1", "'99999999'"];
     let etcd = vec![
         field("heartbeatInterval", number(-2..60, 0..12_000)),
@@ -170,7 +172,7 @@ fn any_spec() -> impl Strategy<Value = String> {
         field("extraArgs", entry(prop_oneof!["[a-z=_ -]{0,4}", some(&flags)].boxed())),
         field("extraEnv", entry(prop_oneof!["[A-Z0-9=_. -]{0,4}", some(&["ETCD_DATA_DIR"])].boxed())),
     ];
-    let claims = ["1Gi", "2Gi", "1G", "0", "x", "1500M", "1e9"].map(cases::pvc);
+    let pvcs = ["1Gi", "2Gi", "1G", "0", "x", "1500M", "1e9"].map(cases::pvc);
     let others = some(&["{emptyDir: {}}", "{}", "{emptyDir: {medium: x}}"]);
     let tls = [
         "{peer: {mode: Managed}}",
@@ -180,7 +182,7 @@ fn any_spec() -> impl Strategy<Value = String> {
     let sizes = some(&["3", "3", "5", "7", "9", "4", "1", "11", "-5"]);
     let parts = vec![
         field("version", some(&["3.5.35", "3.5.10", "3.6.16", "3.7.3", "v3", "3.8.1"])),
-        field("storage", prop_oneof![1 => others, 3 => select(claims.to_vec())].boxed()),
+        field("storage", prop_oneof![1 => others, 3 => select(pvcs.to_vec())].boxed()),
         field("bootstrap", some(&["{token: a}", "{token: b}", "{}", "{token: '!'}"])),
         field("tls", some(&tls)),
         field("etcd", etcd.prop_map(|fields| format!("{{{}}}", fields.concat())).boxed()),
@@ -193,16 +195,16 @@ fn any_spec() -> impl Strategy<Value = String> {
 fn check_all_cases(judge: impl Fn(&Case) -> Errors, checks_message: impl Fn(Verdict) -> bool) {
     let mut wrong = Vec::new();
     for case in cases::all() {
-        let said = judge(&case).join("\n");
+        let error = judge(&case).join("\n");
         let right = match case.verdict {
-            Verdict::Accepted => said.is_empty(),
+            Verdict::Accepted => error.is_empty(),
             Verdict::Refused(words) | Verdict::Malformed(words) | Verdict::Dropped(words) => {
-                !said.is_empty() && (said.contains(words) || !checks_message(case.verdict))
+                !error.is_empty() && (error.contains(words) || !checks_message(case.verdict))
             }
         };
         if !right {
             wrong.push(format!(
-                "{} {:?} -> {}\n  {:?}\n  {said}",
+                "{} {:?} -> {}\n  {:?}\n  {error}",
                 case.name, case.before, case.after, case.verdict
             ));
         }

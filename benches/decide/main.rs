@@ -60,8 +60,8 @@ fn nanoseconds(world: &World) -> u64 {
     let now = worlds::second(worlds::NOW);
     let mut count = 1;
     loop {
-        let took = sample(world, now, count);
-        if took >= SAMPLE {
+        let elapsed = sample(world, now, count);
+        if elapsed >= SAMPLE {
             break;
         }
         count *= 2;
@@ -72,11 +72,11 @@ fn nanoseconds(world: &World) -> u64 {
 }
 
 fn sample(world: &World, now: jiff::Timestamp, count: u32) -> Duration {
-    let began = Instant::now();
+    let start = Instant::now();
     for _ in 0..count {
         black_box(decide(black_box(world), black_box(now)));
     }
-    began.elapsed()
+    start.elapsed()
 }
 
 /// Summarizes a decision, so that the report shows whether each state matches its name.

@@ -19,20 +19,15 @@ pub const ALL: [(&str, WorldBuilder); 9] = [
     ("no quorum", without_quorum),
 ];
 
-fn bootstrapping(size: u64, founder: impl Fn(u64) -> Incarnation) -> World {
-    let founders = (1..=size).map(|serial| Incarnation { created: ago(1), ..founder(serial) });
+fn bootstrapping(size: u64, initial_member: impl Fn(u64) -> Incarnation) -> World {
+    let initial_members = (1..=size).map(|serial| Incarnation { created: ago(1), ..initial_member(serial) });
     let record = Record { serial: size, ..Record::default() };
-    World { record, incarnations: founders.collect(), ..none(size.cast_signed()) }
+    World { record, incarnations: initial_members.collect(), ..none(size.cast_signed()) }
 }
 
 fn starting(serial: u64, size: u64) -> Incarnation {
-    let told = Some(admission(ClusterState::New, 1..=size));
-    Incarnation {
-        admission: told,
-        process: Process::Running { since: ago(1) },
-        report: None,
-        ..member(serial, 1)
-    }
+    let admission = Some(admission(ClusterState::New, 1..=size));
+    Incarnation { admission, process: Process::Running { since: ago(1) }, report: None, ..member(serial, 1) }
 }
 
 /// Returns a cluster with `count` healthy voters and the desired size `size`.
@@ -43,9 +38,9 @@ fn formed(count: u64, size: u64) -> World {
 /// Returns a cluster whose last member is a learner that has applied `applied_index` of 1,000 entries.
 fn joining(size: u64, applied_index: u64) -> World {
     let mut world = formed(size - 1, size);
-    let (listed, mut one) = learner(size);
-    one.report.as_mut().unwrap().applied_index = applied_index;
-    world.incarnations.push(one);
+    let (listed, mut member) = learner(size);
+    member.report.as_mut().unwrap().applied_index = applied_index;
+    world.incarnations.push(member);
     if let Membership::Known(list) = &mut world.membership {
         list.push(listed);
     }
@@ -63,8 +58,8 @@ fn replacing(size: u64) -> World {
 
 fn without_quorum(size: u64) -> World {
     let mut world = formed(size, size);
-    world.incarnations.iter_mut().for_each(|one| one.report = None);
-    let hearsay = (1..=size).map(listed).collect();
-    world.membership = Membership::Unknown { why: "request timed out".into(), hearsay };
+    world.incarnations.iter_mut().for_each(|member| member.report = None);
+    let unconfirmed_members = (1..=size).map(listed).collect();
+    world.membership = Membership::Unknown { why: "request timed out".into(), hearsay: unconfirmed_members };
     world
 }

@@ -46,9 +46,9 @@ const IDLE: Duration = Duration::from_secs(60);
 
 fn main() {
     // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
-    if std::env::args().any(|one| one == "--bench") {
+    if std::env::args().any(|arg| arg == "--bench") {
         let mut report = Report::open();
-        if std::env::args().all(|one| one != "reboot") {
+        if std::env::args().all(|arg| arg != "reboot") {
             measure(&mut report);
         }
         reboot::measure(&mut report);
@@ -58,11 +58,11 @@ fn main() {
 fn measure(report: &mut Report) -> Option<()> {
     let hosts = Hosts::prepare(5);
     report.paragraph("### Hosts");
-    let began = Instant::now();
+    let start = Instant::now();
     succeeded(hosts.try_up("size: 3", 3, 60));
     report.paragraph(&format!(
         "`quorate up` on three hosts that already have the binaries: {}.",
-        s(began.elapsed())
+        s(start.elapsed())
     ));
     footprint(report, &hosts);
     let with_agents: Vec<_> = (0..RUNS)
@@ -115,13 +115,13 @@ const HEAD: [&str; 5] =
     ["change", "duration", "longest gap", "failed first attempts", "failed after a retry"];
 
 fn change(hosts: &Hosts, name: &str, work: impl FnOnce()) -> Vec<String> {
-    let began = Instant::now();
+    let start = Instant::now();
     hosts.begin_load(RATE);
     work();
-    let (took, outcome) = (began.elapsed(), hosts.finish_load(name));
+    let (elapsed, outcome) = (start.elapsed(), hosts.finish_load(name));
     vec![
         name.into(),
-        s(took),
+        s(elapsed),
         ms(outcome.longest_gap()),
         outcome.first_failed.to_string(),
         outcome.failed.to_string(),
@@ -182,7 +182,8 @@ fn agent(hosts: &Hosts, host: usize) -> u32 {
     let mut pids =
         fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     let is_agent = |pid: &u32| {
-        fs::read_link(format!("/proc/{pid}/ns/pid")).is_ok_and(|own| own.as_os_str() == &*namespace)
+        fs::read_link(format!("/proc/{pid}/ns/pid"))
+            .is_ok_and(|own_namespace| own_namespace.as_os_str() == &*namespace)
             && fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"quorate\n")
     };
     pids.find(is_agent).unwrap()

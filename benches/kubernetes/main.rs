@@ -49,7 +49,7 @@ const SECTIONS: [(&str, Section); 6] = [
 ];
 
 fn main() {
-    let (flags, chosen): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|one| one.starts_with('-'));
+    let (flags, chosen): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
     // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
     if !flags.iter().any(|flag| flag == "--bench") {
         return;
@@ -57,7 +57,7 @@ fn main() {
     let mut report = Report::open();
     report.paragraph("### The operator on Kubernetes");
     for (name, section) in SECTIONS {
-        if chosen.is_empty() || chosen.iter().any(|one| one == name) {
+        if chosen.is_empty() || chosen.iter().any(|item| item == name) {
             until_all_gone();
             section(&mut report);
         }

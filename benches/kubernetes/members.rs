@@ -74,9 +74,14 @@ fn managed(spec: &str) -> Duration {
     start.elapsed()
 }
 
-fn row(what: &str, times: &[Duration], stateful_set: &[Duration]) -> Vec<String> {
+fn row(description: &str, times: &[Duration], stateful_set: &[Duration]) -> Vec<String> {
     let ratio = quantile(times, 0.5).as_secs_f64() / quantile(stateful_set, 0.5).as_secs_f64();
-    vec![what.to_owned(), format_durations(times), format_durations(stateful_set), format!("{ratio:.2}")]
+    vec![
+        description.to_owned(),
+        format_durations(times),
+        format_durations(stateful_set),
+        format!("{ratio:.2}"),
+    ]
 }
 
 pub fn start(report: &mut Report) {

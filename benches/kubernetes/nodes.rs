@@ -51,14 +51,14 @@ fn named(report: &mut Report, namespace: &TestNamespace) {
     nodes(&["off", &node]);
     namespace.kubectl.must(&["wait", "node", &node, "--for=condition=Ready=Unknown", "--timeout=180s"], "");
     let message = |status: &ClusterStatus| {
-        status.condition("Degraded").map(|one| one.message.clone()).unwrap_or_default()
+        status.condition("Degraded").map(|condition| condition.message.clone()).unwrap_or_default()
     };
-    let took =
+    let elapsed =
         namespace.wait("demo", "the node is named", SECONDS(60), |status| message(status).contains("silent"));
     let message = message(&namespace.status("demo"));
     report.paragraph(&format!(
         "A dead node is named {} after it is NotReady (target: 15 s): {message}",
-        s(took)
+        s(elapsed)
     ));
 }
 

@@ -20,20 +20,20 @@ pub fn measure(report: &mut Report) {
     let before = process::used();
     home.apply("demo", &format!("{spec}\npaused: true"));
     home.kubectl.must(&["create", "--filename", "-"], &many(USERS));
-    let began = Instant::now();
+    let start = Instant::now();
     home.apply("demo", spec);
     let in_etcd = home.wait("demo", "all users exist in etcd", LIMIT, |status| {
         status.is("AuthReady") && status.observed_generation == Some(3)
     });
     let reasons = ["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[*].reason}"];
     while home.kubectl.must(&reasons, "").matches("Granted").count() < USERS {
-        assert!(began.elapsed() < LIMIT, "some users have no Secret");
+        assert!(start.elapsed() < LIMIT, "some users have no Secret");
         std::thread::sleep(Duration::from_secs(3));
     }
     report.paragraph(&format!(
         "{USERS} users are in etcd after {} and have their Secrets after {}. Peak memory grew from {} to {}.",
         s(in_etcd),
-        s(began.elapsed()),
+        s(start.elapsed()),
         mib(before.peak),
         mib(process::used().peak)
     ));

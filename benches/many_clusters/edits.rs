@@ -44,8 +44,8 @@ impl Edits<'_> {
     pub async fn none(&self) -> Vec<Duration> {
         let api = self.api::<ConfigMap>();
         let name = "edited";
-        let made = ConfigMap { metadata: meta(name), ..ConfigMap::default() };
-        api.create(&PostParams::default(), &made).await.unwrap();
+        let created = ConfigMap { metadata: meta(name), ..ConfigMap::default() };
+        api.create(&PostParams::default(), &created).await.unwrap();
         let mut times = Vec::new();
         for count in 0..EDITS {
             tokio::time::sleep(PAUSE).await;
@@ -143,7 +143,9 @@ impl Edits<'_> {
         for _ in 0..3_000 {
             let cluster = self.watches.get("EtcdCluster", name).expect("the cluster does not exist");
             let conditions = cluster.data["status"]["conditions"].as_array().cloned().unwrap_or_default();
-            let ready = conditions.iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
+            let ready = conditions
+                .iter()
+                .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
             if ready && cluster.data["status"]["size"] == size {
                 return;
             }

@@ -52,15 +52,15 @@ impl Etcd {
     /// Starts a member that was already added, sets its name, and returns its ID.
     pub fn join(&mut self, name: &str, peer_url: &str) -> u64 {
         if let Some(member) =
-            self.members.iter_mut().find(|one| one.peer_urls.iter().any(|url| url == peer_url))
+            self.members.iter_mut().find(|member| member.peer_urls.iter().any(|url| url == peer_url))
         {
             member.name = name.to_owned();
         }
         self.start(|member| member.name == name)
     }
 
-    fn start(&mut self, which: impl Fn(&Member) -> bool) -> u64 {
-        let Some(member) = self.members.iter_mut().find(|one| which(one)) else { return 0 };
+    fn start(&mut self, filter: impl Fn(&Member) -> bool) -> u64 {
+        let Some(member) = self.members.iter_mut().find(|member| filter(member)) else { return 0 };
         member.client_urls = vec!["http://acted:2379".into()];
         let id = member.id;
         self.running.insert(id);
@@ -86,13 +86,13 @@ impl Etcd {
 
     /// Returns the member list that a peer URL serves, which does not require a quorum.
     pub fn peer_members(&self) -> serde_json::Value {
-        let member = |one: &Member| {
+        let member = |member: &Member| {
             serde_json::json!({
-                "id": one.id,
-                "name": one.name,
-                "peerURLs": one.peer_urls,
-                "clientURLs": one.client_urls,
-                "isLearner": one.learner,
+                "id": member.id,
+                "name": member.name,
+                "peerURLs": member.peer_urls,
+                "clientURLs": member.client_urls,
+                "isLearner": member.learner,
             })
         };
         self.members.iter().map(member).collect()
@@ -100,8 +100,8 @@ impl Etcd {
 
     /// Updates the leader. A running leader stays in place, and there is no leader without a quorum.
     fn elect(&mut self) {
-        let voters = || self.members.iter().filter(|one| !one.learner);
-        let up: Vec<_> = voters().map(|one| one.id).filter(|id| self.running.contains(id)).collect();
+        let voters = || self.members.iter().filter(|member| !member.learner);
+        let up: Vec<_> = voters().map(|voter| voter.id).filter(|id| self.running.contains(id)).collect();
         if up.len() * 2 <= voters().count() {
             self.leader = 0;
         } else if !up.contains(&self.leader) {
@@ -114,13 +114,13 @@ impl Etcd {
         Member { id: self.id ^ self.allocated, name, peer_urls: vec![url], client_urls: Vec::new(), learner }
     }
 
-    /// Handles a gRPC request to the member `own`.
-    pub fn handle(&mut self, own: u64, path: &str, request: &[u8]) -> Result<Vec<u8>, GrpcError> {
+    /// Handles a gRPC request to the member `own_id`.
+    pub fn handle(&mut self, own_id: u64, path: &str, request: &[u8]) -> Result<Vec<u8>, GrpcError> {
         let header =
-            Some(Header { cluster_id: self.id, member_id: own, revision: REVISION, raft_term: TERM });
+            Some(Header { cluster_id: self.id, member_id: own_id, revision: REVISION, raft_term: TERM });
         let bare = || Ok(Members { header: header.clone(), members: Vec::new() }.encode_to_vec());
         if path == "/etcdserverpb.Maintenance/Status" {
-            let learner = self.members.iter().any(|one| one.id == own && one.learner);
+            let learner = self.members.iter().any(|member| member.id == own_id && member.learner);
             return Ok(Status {
                 header,
                 version: "3.6.16".into(),
@@ -143,9 +143,9 @@ impl Etcd {
             "/etcdserverpb.Maintenance/HashKV" => {
                 return Ok(HashKv { header, hash: HASH, compact_revision: -1 }.encode_to_vec());
             }
-            "/etcdserverpb.Maintenance/MoveLeader" if own == self.leader => {
+            "/etcdserverpb.Maintenance/MoveLeader" if own_id == self.leader => {
                 let to = target(request)?.id;
-                self.leader = if self.running.contains(&to) { to } else { own };
+                self.leader = if self.running.contains(&to) { to } else { own_id };
                 return bare();
             }
             "/etcdserverpb.Maintenance/MoveLeader" => return Err(NOT_LEADER),
@@ -161,7 +161,7 @@ impl Etcd {
             "/etcdserverpb.Cluster/MemberRemove" => {
                 let id = target(request)?.id;
                 let before = self.members.len();
-                self.members.retain(|one| one.id != id);
+                self.members.retain(|member| member.id != id);
                 if self.members.len() == before {
                     return Err(NOT_FOUND);
                 }
@@ -170,7 +170,7 @@ impl Etcd {
             "/etcdserverpb.Cluster/MemberPromote" => {
                 let id = target(request)?.id;
                 let ready = self.running.contains(&id);
-                let member = self.members.iter_mut().find(|one| one.id == id).ok_or(NOT_FOUND)?;
+                let member = self.members.iter_mut().find(|member| member.id == id).ok_or(NOT_FOUND)?;
                 if !ready {
                     return Err(NOT_READY);
                 }
@@ -178,7 +178,8 @@ impl Etcd {
             }
             "/etcdserverpb.Cluster/MemberUpdate" => {
                 let Target { id, peer_urls } = target(request)?;
-                self.members.iter_mut().find(|one| one.id == id).ok_or(NOT_FOUND)?.peer_urls = peer_urls;
+                self.members.iter_mut().find(|member| member.id == id).ok_or(NOT_FOUND)?.peer_urls =
+                    peer_urls;
             }
             _ => return Err(UNKNOWN),
         }

@@ -38,7 +38,7 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>
     let node: Node = serde_json::from_value(json!({ "metadata": { "name": NODE } })).unwrap();
     Api::all(client.clone()).create(&PostParams::default(), &node).await.unwrap();
     let simulated = Arc::new(Pods::default());
-    let (pods, claims) = (api::<Pod>(&client), api::<PersistentVolumeClaim>(&client));
+    let (pods, pvcs) = (api::<Pod>(&client), api::<PersistentVolumeClaim>(&client));
     let mut running: HashMap<String, RunningPod> = HashMap::new();
     let mut allocated: u16 = 0;
     let mut writes = JoinSet::new();
@@ -85,7 +85,7 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>
                 let bound = json!({
                     "phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": { "storage": size },
                 });
-                writes.spawn(status(claims.clone(), name, bound));
+                writes.spawn(status(pvcs.clone(), name, bound));
             }
             _ => {}
         }
@@ -103,9 +103,11 @@ where
 /// Returns a Pod's cluster name and the guard's assignment.
 fn assignment(seen: &WatchEvent) -> (String, Assignment) {
     let environment = seen.field("/spec/containers/0/env").and_then(Value::as_array).into_iter().flatten();
-    let told = environment.filter(|one| one["name"] == ASSIGNMENT).find_map(|one| one["value"].as_str());
+    let reported = environment
+        .filter(|variable| variable["name"] == ASSIGNMENT)
+        .find_map(|variable| variable["value"].as_str());
     let assignment =
-        serde_json::from_str(told.expect("the Pod has no assignment")).expect("invalid assignment");
+        serde_json::from_str(reported.expect("the Pod has no assignment")).expect("invalid assignment");
     (seen.object.labels()[labels::CLUSTER].clone(), assignment)
 }
 

@@ -44,17 +44,17 @@ const SCALES: [usize; 3] = [1, 100, 300];
 
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
-    if !arguments.iter().any(|one| one == "--bench") {
+    if !arguments.iter().any(|argument| argument == "--bench") {
         println!("this benchmark takes several minutes; run it with `cargo bench`");
         return;
     }
     let mut report = Report::open();
     report.paragraph("### Many clusters on Kubernetes");
-    let programs = match ServerBinaries::find() {
-        Ok(programs) => programs,
-        Err(why) => return report.paragraph(&format!("not measured: {why}")),
+    let binaries = match ServerBinaries::find() {
+        Ok(binaries) => binaries,
+        Err(error) => return report.paragraph(&format!("not measured: {error}")),
     };
-    let mut scales: Vec<usize> = arguments.iter().filter_map(|one| one.parse().ok()).collect();
+    let mut scales: Vec<usize> = arguments.iter().filter_map(|argument| argument.parse().ok()).collect();
     if scales.is_empty() {
         scales.extend(SCALES);
     }
@@ -69,7 +69,7 @@ fn main() {
     for count in scales {
         eprintln!("{count} cluster(s) …");
         // Use a thread, so that a panic at one scale does not abort the other scales.
-        let run = || runtime.block_on(scale::measure(&programs, count));
+        let run = || runtime.block_on(scale::measure(&binaries, count));
         match std::thread::scope(|scope| scope.spawn(run).join()) {
             Ok(one) => measured.push(one),
             Err(_) => report.paragraph(&format!("{count} cluster(s): not measured, see stderr.")),

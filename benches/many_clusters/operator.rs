@@ -50,9 +50,9 @@ impl Operator {
     pub async fn start(server: &Server) -> Self {
         let [port] = free_ports();
         let address = format!("127.0.0.1:{port}");
-        let program = std::env::var_os(BINARY).unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
+        let binary = std::env::var_os(BINARY).unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
         let child = spawn(
-            Command::new(program)
+            Command::new(binary)
                 .args(["operator", "--image", "quorate:bench", "--cluster-domain", "cluster.local"])
                 .args(["--no-leader-election", "--identity", "bench", "--http", &address])
                 .env("KUBECONFIG", server.kubeconfig())
@@ -62,9 +62,9 @@ impl Operator {
         );
         let log = server.dir().join("operator.log");
         let operator = Self { child, http: Http::new(), address, log };
-        let began = Instant::now();
+        let start = Instant::now();
         while operator.get("/readyz").await.is_none() {
-            assert!(began.elapsed() < READY_TIMEOUT, "the operator is not ready: {}", operator.log());
+            assert!(start.elapsed() < READY_TIMEOUT, "the operator is not ready: {}", operator.log());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         operator

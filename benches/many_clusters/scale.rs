@@ -49,8 +49,8 @@ pub struct Measured {
 }
 
 /// Runs all measurements with `count` clusters.
-pub async fn measure(programs: &ServerBinaries, count: usize) -> Measured {
-    let server = Server::start(programs).await;
+pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
+    let server = Server::start(binaries).await;
     let client = server.client().await;
     prepare(&client).await;
     // Dropped after the operator, because members outlive their operator. The watches end with the API
@@ -63,11 +63,11 @@ pub async fn measure(programs: &ServerBinaries, count: usize) -> Measured {
     let names: Vec<_> = (1..=count).map(|number| format!("cluster-{number}")).collect();
 
     let before = operator.reading().await;
-    let began = Instant::now();
+    let start = Instant::now();
     let applied = stream::iter(&names).map(|name| apply(&client, name)).buffer_unordered(CONCURRENT_APPLIES);
     applied.collect::<Vec<_>>().await;
     let until = async |condition| match watches.until(condition, count).await {
-        Some(at) => at.saturating_duration_since(began),
+        Some(at) => at.saturating_duration_since(start),
         None => panic!("{} of {count} are {condition}; {}", watches.count(condition), operator.log()),
     };
     let available = until("Available").await;
@@ -111,9 +111,9 @@ pub async fn measure(programs: &ServerBinaries, count: usize) -> Measured {
 
 /// Creates the CRDs and the namespace.
 async fn prepare(client: &Client) {
-    let definitions = Api::<CustomResourceDefinition>::all(client.clone());
-    for definition in crds::all_crds().unwrap() {
-        definitions.create(&PostParams::default(), &definition).await.unwrap();
+    let crd_api = Api::<CustomResourceDefinition>::all(client.clone());
+    for crd in crds::all_crds().unwrap() {
+        crd_api.create(&PostParams::default(), &crd).await.unwrap();
     }
     let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": NAMESPACE } })).unwrap();
     Api::all(client.clone()).create(&PostParams::default(), &namespace).await.unwrap();

@@ -33,14 +33,14 @@ impl ServerBinaries {
             .map(PathBuf::from)
             .or_else(|| std::env::home_dir().map(|home| home.join(".cache")))
             .unwrap_or_default();
-        let program = |name: &str| {
+        let binary = |name: &str| {
             let path = cache.join("quorate/bin").join(name);
             if path.is_file() { Ok(path) } else { Err(format!("{} does not exist", path.display())) }
         };
         if Command::new("openssl").arg("version").stdout(Stdio::null()).status().is_err() {
             return Err("openssl is not installed".into());
         }
-        Ok(Self { etcd: program("etcd")?, api_server: program("kube-apiserver")? })
+        Ok(Self { etcd: binary("etcd")?, api_server: binary("kube-apiserver")? })
     }
 }
 
@@ -63,13 +63,13 @@ pub struct Server {
 
 impl Server {
     /// Starts etcd and the API server, and waits until they are ready.
-    pub async fn start(programs: &ServerBinaries) -> Self {
+    pub async fn start(binaries: &ServerBinaries) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let at = dir.path();
         let [client, peer, port] = free_ports();
         let (etcd_url, peer_url) = (format!("http://127.0.0.1:{client}"), format!("http://127.0.0.1:{peer}"));
         let etcd = spawn(
-            Command::new(&programs.etcd)
+            Command::new(&binaries.etcd)
                 .args(["--unsafe-no-fsync", "--data-dir", "etcd"])
                 .args(["--listen-client-urls", &etcd_url, "--advertise-client-urls", &etcd_url])
                 .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
@@ -86,7 +86,7 @@ impl Server {
             "openssl failed to generate a key"
         );
         let api_server = spawn(
-            Command::new(&programs.api_server)
+            Command::new(&binaries.api_server)
                 .args(["--etcd-servers", &etcd_url, "--bind-address", "127.0.0.1"])
                 .args(["--secure-port", &port.to_string(), "--cert-dir", "certificates"])
                 .args(["--token-auth-file", "tokens.csv", "--authorization-mode", "AlwaysAllow"])
@@ -108,8 +108,8 @@ impl Server {
     /// Waits until the API server is ready. A client needs the certificate that the server creates at
     /// startup.
     async fn ready(&mut self) {
-        let began = Instant::now();
-        while began.elapsed() < READY_TIMEOUT {
+        let start = Instant::now();
+        while start.elapsed() < READY_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(200)).await;
             if let Some(status) = self.api_server.0.try_wait().unwrap() {
                 panic!("kube-apiserver exited with {status}: {}", self.log("kube-apiserver"));

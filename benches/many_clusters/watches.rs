@@ -56,7 +56,7 @@ impl WatchEvent {
 
 fn has_condition(object: &DynamicObject, condition: &str) -> bool {
     let conditions = object.data.pointer("/status/conditions").and_then(|list| list.as_array());
-    conditions.into_iter().flatten().any(|one| one["type"] == condition && one["status"] == "True")
+    conditions.into_iter().flatten().any(|item| item["type"] == condition && item["status"] == "True")
 }
 
 /// The watches, and the latest version of each object.
@@ -133,9 +133,9 @@ impl Watches {
 
     /// Waits until a condition is True for `count` EtcdClusters. Returns `None` on timeout.
     pub async fn until(&self, condition: &str, count: usize) -> Option<Instant> {
-        let began = Instant::now();
+        let start = Instant::now();
         while self.count(condition) < count {
-            if began.elapsed() > CREATE_TIMEOUT {
+            if start.elapsed() > CREATE_TIMEOUT {
                 return None;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -151,7 +151,7 @@ impl Watches {
         matches: impl Fn(&WatchEvent) -> bool,
     ) -> Option<Duration> {
         let mut events = self.events.subscribe();
-        let began = Instant::now();
+        let start = Instant::now();
         edit.await.expect("the edit was rejected");
         let first = async {
             loop {
@@ -163,7 +163,7 @@ impl Watches {
             }
         };
         match tokio::time::timeout(EDIT_TIMEOUT, first).await {
-            Ok(at) => Some(at.saturating_duration_since(began)),
+            Ok(at) => Some(at.saturating_duration_since(start)),
             Err(_) => {
                 eprintln!("no matching event within {EDIT_TIMEOUT:?} of an edit");
                 None

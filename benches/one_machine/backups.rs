@@ -57,24 +57,24 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 }
 
 fn plain(report: &mut Report, binary: &Binary) {
-    let given = std::env::var("QUORATE_BENCH_MIB").ok();
-    let size = given.map_or(MIB, |text| text.parse().expect("QUORATE_BENCH_MIB must be a number"));
-    let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
+    let configured = std::env::var("QUORATE_BENCH_MIB").ok();
+    let size = configured.map_or(MIB, |text| text.parse().expect("QUORATE_BENCH_MIB must be a number"));
+    let location = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
     report.paragraph("### Backups");
     report.paragraph(&format!(
-        "etcd {}, three members with {size} MiB, backup store in {place}. Before: {}.",
+        "etcd {}, three members with {size} MiB, backup store in {location}. Before: {}.",
         binary.version,
         machine::busy()
     ));
-    let folder = tempfile::tempdir().unwrap();
-    let away = tempfile::tempdir_in(place).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let away = tempfile::tempdir_in(location).unwrap();
     let cloud = Cloud::versitygw(LOOPBACK, away.path());
     let mut up = prepare(binary);
     up.environment = cloud.settings();
     up.run();
     up.wait_ready(3);
-    let (store, half) = (away.path().join("backups/store"), folder.path().join("half"));
-    let saved = folder.path().join("by-hand.db");
+    let (store, half) = (away.path().join("backups/store"), dir.path().join("half"));
+    let saved = dir.path().join("by-hand.db");
     let (in_dir, in_s3) = (text(&store), "s3://backups/store".to_owned());
     let clear = || {
         quorate_util::files::create_empty_dir(&store).unwrap();
@@ -102,13 +102,13 @@ fn plain(report: &mut Report, binary: &Binary) {
         clear();
         let manual = save(&up, &saved, put);
         clear();
-        let (took, _) = back_up(&up, store, &["--skip-verification"]);
+        let (elapsed, _) = back_up(&up, store, &["--skip-verification"]);
         clear();
         let (verified, peak) = back_up(&up, store, &[]);
         rows.push(vec![
             name.into(),
             s(manual),
-            with_ratio(took, manual),
+            with_ratio(elapsed, manual),
             with_ratio(verified, manual),
             mib(peak),
             mib(small),
@@ -154,22 +154,23 @@ fn gaps(name: &str, up: &Up, clear: impl Fn(), work: impl Fn()) -> Vec<String> {
     let (mut times, mut with, mut without) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..runs() {
         clear();
-        let (took, outcome, _) = under_load(up, |_| work());
+        let (elapsed, outcome, _) = under_load(up, |_| work());
         sleep(PAUSE);
-        let (_, quiet, _) = under_load(up, |_| sleep(took));
+        let (_, quiet, _) = under_load(up, |_| sleep(elapsed));
         eprintln!("{name}: {outcome}\nbaseline: {quiet}");
-        times.push(took);
+        times.push(elapsed);
         with.push(outcome);
         without.push(quiet);
     }
     let at = |part| {
-        let [own, quiet] = [&with, &without]
-            .map(|all| quantile(&all.iter().map(|one| quantile(&one.gaps(), part)).collect::<Vec<_>>(), 0.5));
-        format!("{}, baseline {} ({:.1}×)", ms(own), ms(quiet), own.div_duration_f64(quiet))
+        let [measured, quiet] = [&with, &without].map(|all| {
+            quantile(&all.iter().map(|item| quantile(&item.gaps(), part)).collect::<Vec<_>>(), 0.5)
+        });
+        format!("{}, baseline {} ({:.1}×)", ms(measured), ms(quiet), measured.div_duration_f64(quiet))
     };
     let sum = |of: fn(&Outcome) -> usize| with.iter().map(of).sum::<usize>();
-    let failed = format!("{} / {}", sum(|one| one.first_failed), sum(|one| one.failed));
-    vec![name.into(), format_durations(&times), at(0.99), at(1.0), failed, sum(|one| one.lost).to_string()]
+    let failed = format!("{} / {}", sum(|item| item.first_failed), sum(|item| item.failed));
+    vec![name.into(), format_durations(&times), at(0.99), at(1.0), failed, sum(|item| item.lost).to_string()]
 }
 
 fn prepare(binary: &Binary) -> Up {
@@ -181,8 +182,8 @@ fn prepare(binary: &Binary) -> Up {
     up
 }
 
-fn with_ratio(took: Duration, manual: Duration) -> String {
-    format!("{} ({:.2}×)", s(took), took.as_secs_f64() / manual.as_secs_f64())
+fn with_ratio(elapsed: Duration, manual: Duration) -> String {
+    format!("{} ({:.2}×)", s(elapsed), elapsed.as_secs_f64() / manual.as_secs_f64())
 }
 
 fn text(path: &Path) -> String {
@@ -195,9 +196,9 @@ pub async fn fill(url: &str, numbers: Range<usize>) {
     for number in numbers {
         // Make every value different, in case some layer deduplicates data.
         value.rotate_left(1);
-        let began = Instant::now();
+        let start = Instant::now();
         while let Err(error) = client.put(format!("large-{number}"), value.clone(), None).await {
-            assert!(began.elapsed() < SECONDS(60), "{error}");
+            assert!(start.elapsed() < SECONDS(60), "{error}");
         }
     }
 }
@@ -228,13 +229,13 @@ fn upload(cloud: &Cloud, file: &Path) {
 
 /// Takes a manual backup: saves a snapshot to a local file, then copies it to the store.
 fn save(up: &Up, file: &Path, put: &dyn Fn(&Path)) -> Duration {
-    let began = Instant::now();
+    let start = Instant::now();
     let mut command = Command::new(up.binary.path.with_file_name("etcdctl"));
     command.args(["snapshot", "save", &text(file), "--endpoints", &endpoints(&up.dir())[0]]);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     put(file);
-    began.elapsed()
+    start.elapsed()
 }
 
 /// Runs `quorate backup`, and returns its duration and peak memory in KiB.
@@ -244,7 +245,7 @@ fn back_up(up: &Up, store: &str, flags: &[&str]) -> (Duration, u64) {
 
 /// Runs a command, and returns its duration and peak memory in KiB.
 fn timed(up: &Up, arguments: &[&str]) -> (Duration, u64) {
-    let began = Instant::now();
+    let start = Instant::now();
     let mut command = up.prepared(arguments);
     command.envs(up.environment.iter().cloned());
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
@@ -253,7 +254,7 @@ fn timed(up: &Up, arguments: &[&str]) -> (Duration, u64) {
         peak = peak.max(try_peak_kib(child.id()).unwrap_or_default());
         if let Some(status) = child.try_wait().unwrap() {
             assert!(status.success());
-            return (began.elapsed(), peak);
+            return (start.elapsed(), peak);
         }
         sleep(Duration::from_millis(20));
     }
@@ -267,8 +268,8 @@ fn run_restore(new: &Up, store: &str) -> String {
 
 /// Returns the peak memory, in KiB, of a guard that restores its member from a backup.
 fn guard_memory(binary: &Binary, store: &Path) -> u64 {
-    let folder = tempfile::tempdir().unwrap();
-    let mut guard = Guard::prepare(binary, "a", folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut guard = Guard::prepare(binary, "a", dir.path());
     guard.assignment.restores =
         Some(Source { own: "demo".into(), url: text(store), cluster: None, at: None, seen: None });
     guard.start();
@@ -280,15 +281,15 @@ fn guard_memory(binary: &Binary, store: &Path) -> u64 {
 /// Restores one member with `etcdutl snapshot restore`, then adds two more members as learners and promotes
 /// them.
 fn restore_manually(binary: &Binary, file: &Path) -> Duration {
-    let folder = tempfile::tempdir().unwrap();
-    let [mut first, mut others @ ..] = ["a", "b", "c"].map(|name| Etcd::prepare(binary, name, folder.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let [mut first, mut others @ ..] = ["a", "b", "c"].map(|name| Etcd::prepare(binary, name, dir.path()));
     let flags = ["--unsafe-no-fsync=false", &format!("--quota-backend-bytes={QUOTA}")];
     let serves = |one: &Etcd| {
         wait_until("the member is ready", || {
             http_status(&format!("{}/readyz", one.metrics_url)) == Some(200)
         });
     };
-    let began = Instant::now();
+    let start = Instant::now();
     let mut command = Command::new(binary.path.with_file_name("etcdutl"));
     command.args([
         "snapshot",
@@ -310,47 +311,47 @@ fn restore_manually(binary: &Binary, file: &Path) -> Duration {
     serves(&first);
     let runtime = runtime();
     let mut client = runtime.block_on(Client::connect([&first.client_url], None)).unwrap();
-    for one in &mut others {
+    for other in &mut others {
         let mut id = None;
         wait_until("the learner is added", || {
             let added =
-                client.member_add([one.peer_url.clone()], Some(MemberAddOptions::new().with_is_learner()));
+                client.member_add([other.peer_url.clone()], Some(MemberAddOptions::new().with_is_learner()));
             id = runtime.block_on(added).ok().map(|added| added.member().unwrap().id());
             id.is_some()
         });
-        peers.push(one.peer());
-        one.start("existing", &peers, &flags);
+        peers.push(other.peer());
+        other.start("existing", &peers, &flags);
         wait_until("the learner is promoted", || {
             runtime.block_on(client.member_promote(id.unwrap())).is_ok()
         });
-        serves(one);
+        serves(other);
     }
-    began.elapsed()
+    start.elapsed()
 }
 
 fn restore(report: &mut Report, binary: &Binary, store: &Path, file: &Path) {
     let manual = restore_manually(binary, file);
     let mut new = prepare(binary);
-    let began = Instant::now();
+    let start = Instant::now();
     run_restore(&new, &text(store));
     new.run();
     new.wait("the first member is ready", SECONDS(300), |status| status.ready_members >= 1);
-    let serves = began.elapsed();
+    let serves = start.elapsed();
     new.wait("all members are ready", SECONDS(600), |status| status.ready_members == 3 && status.is("Ready"));
     let head = [
         "`etcdutl snapshot restore` and joins",
         "`quorate restore`, until one member is ready",
         "… until three voters are ready",
     ];
-    report.table(&head, &[vec![s(manual), s(serves), with_ratio(began.elapsed(), manual)]]);
+    report.table(&head, &[vec![s(manual), s(serves), with_ratio(start.elapsed(), manual)]]);
 }
 
 /// Measures the overhead of `spec.backup.continuous` under 1,000 puts per second.
 fn record(report: &mut Report, binary: &Binary) {
     let up = Up::start(binary, 3);
     up.wait_ready(3);
-    let folder = tempfile::tempdir().unwrap();
-    let store = text(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let store = text(dir.path());
     let run = |name: &str| {
         let used = || {
             let members = up.processes().into_iter().map(|pid| cpu(pid.cast_unsigned()));
@@ -359,7 +360,9 @@ fn record(report: &mut Report, binary: &Binary) {
         let (load, before) = (Load::start(&up.dir(), 1000), used());
         sleep(RECORDED);
         let after = used();
-        let share = |at: usize| format!("{:.1} %", 100.0 * (after[at] - before[at]) / RECORDED.as_secs_f64());
+        let share = |index: usize| {
+            format!("{:.1} %", 100.0 * (after[index] - before[index]) / RECORDED.as_secs_f64())
+        };
         let outcome = load.finish();
         let (puts, gap) = (outcome.acknowledged().to_string(), ms(outcome.longest_gap()));
         vec![name.to_owned(), puts, gap, share(0), share(1), mib(peak_kib(up.pid()))]
@@ -379,8 +382,8 @@ fn record(report: &mut Report, binary: &Binary) {
     report.table(&head, &[without, run("recorded")]);
     // The recorder buffers the last changes for up to ten seconds.
     sleep(SECONDS(11));
-    let began = Instant::now();
+    let start = Instant::now();
     let output = run_restore(&Up::prepare(binary, 3), &store);
     assert!(output.contains("plus the change log"), "{output}");
-    report.paragraph(&format!("A restore that replayed the whole change log took {}.", s(began.elapsed())));
+    report.paragraph(&format!("A restore that replayed the whole change log took {}.", s(start.elapsed())));
 }

@@ -60,33 +60,33 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     ));
     let rows = FIGURES.iter().enumerate().map(|(row, name)| {
         let [(other, range), (today, todays)] =
-            figures.each_ref().map(|all| median(all.iter().map(|one| one[row])));
+            figures.each_ref().map(|all| median(all.iter().map(|item| item[row])));
         vec![(*name).to_owned(), range, todays, format!("{:.2}", today / other)]
     });
     report.table(&["", "other build", "this build", "ratio"], &rows.collect::<Vec<_>>());
 }
 
 /// Runs one round: creates a cluster, leaves it idle, then changes it under load.
-fn run_round(binary: &Binary, program: &Path) -> [f64; FIGURES.len()] {
+fn run_round(binary: &Binary, executable: &Path) -> [f64; FIGURES.len()] {
     let mut up = Up::prepare(binary, 3);
-    up.quorate = program.to_owned();
-    let began = Instant::now();
+    up.quorate = executable.to_owned();
+    let start = Instant::now();
     up.run();
     up.wait_ready(3);
-    let ready = began.elapsed();
+    let ready = start.elapsed();
     sleep(SECONDS(5));
     let before = cpu(up.pid());
     sleep(IDLE);
     let (idle, idle_kib) = (cpu(up.pid()) - before, peak_kib(up.pid()));
 
     let load = Load::start(&up.dir(), RATE);
-    let began = Instant::now();
+    let start = Instant::now();
     for size in [5, 3] {
         up.succeed(&["scale", &size.to_string()]);
         up.wait_ready(size);
     }
     up.succeed(&["restart", "--all", "--wait"]);
-    let changed = began.elapsed();
+    let changed = start.elapsed();
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);
     let mib = |kib: u64| kib as f64 / 1024.0;

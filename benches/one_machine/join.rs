@@ -35,22 +35,22 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     );
     runtime().block_on(fill(&old.members[0].client_url, 0..size));
     let (old, urls) = with_defaults(old);
-    let leads = async |one: &Etcd| {
-        let status = connect(&one.client_url).await?.status().await.ok()?;
-        one.pid().filter(|_| status.header().is_some_and(|header| header.member_id() == status.leader()))
+    let leads = async |member: &Etcd| {
+        let status = connect(&member.client_url).await?.status().await.ok()?;
+        member.pid().filter(|_| status.header().is_some_and(|header| header.member_id() == status.leader()))
     };
-    let leader = old.members.iter().find_map(|one| runtime().block_on(leads(one))).unwrap();
+    let leader = old.members.iter().find_map(|member| runtime().block_on(leads(member))).unwrap();
     let endpoints = urls.clone();
     let endpoints = Arc::new(move || endpoints.clone());
     let mut rows = Vec::new();
-    let mut row = |what: &str, load: Load, work: &mut dyn FnMut()| {
-        let (began, before) = (Instant::now(), cpu(leader));
+    let mut row = |description: &str, load: Load, work: &mut dyn FnMut()| {
+        let (start, before) = (Instant::now(), cpu(leader));
         work();
-        let (took, used, outcome) = (began.elapsed(), cpu(leader) - before, load.finish());
-        eprintln!("{what}: {took:.1?}, {outcome}");
+        let (elapsed, used, outcome) = (start.elapsed(), cpu(leader) - before, load.finish());
+        eprintln!("{description}: {elapsed:.1?}, {outcome}");
         rows.push(vec![
-            what.into(),
-            s(took),
+            description.into(),
+            s(elapsed),
             format!("{used:.1} s"),
             ms(outcome.longest_gap()),
             outcome.failed.to_string(),
@@ -98,7 +98,8 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     up.run();
     let voters = |count| {
         _ = up.wait("another voter", LIMIT, |status| {
-            status.members.iter().filter(|one| one.name.starts_with("demo") && one.ready).count() >= count
+            status.members.iter().filter(|member| member.name.starts_with("demo") && member.ready).count()
+                >= count
         })
     };
     row("first learner", at_old(), &mut || voters(1));
@@ -116,10 +117,10 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
 /// Restarts the members without the flags used for filling them, and returns their client URLs.
 fn with_defaults(mut old: Cluster) -> (Cluster, Vec<String>) {
     let peers = Vec::from_iter(old.members.iter().map(Etcd::peer));
-    old.members.iter_mut().for_each(|one| one.start("existing", &peers, &FLAGS));
+    old.members.iter_mut().for_each(|member| member.start("existing", &peers, &FLAGS));
     wait_until("all members are healthy", || {
-        old.members.iter().all(|one| http_status(&format!("{}/health", one.client_url)) == Some(200))
+        old.members.iter().all(|member| http_status(&format!("{}/health", member.client_url)) == Some(200))
     });
-    let urls = old.members.iter().map(|one| one.client_url.clone()).collect();
+    let urls = old.members.iter().map(|member| member.client_url.clone()).collect();
     (old, urls)
 }

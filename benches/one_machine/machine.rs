@@ -12,7 +12,7 @@ use super::{
 
 /// Writes a table of the machine's properties to the report.
 pub fn describe(report: &mut Report, versions: &[Binary]) {
-    let versions: Vec<_> = versions.iter().map(|one| one.version.to_string()).collect();
+    let versions: Vec<_> = versions.iter().map(|version| version.version.to_string()).collect();
     let rows = [
         ("measured", Timestamp::now().strftime("%F %R UTC").to_string()),
         ("Quorate", format!("{}, release profile", env!("CARGO_PKG_VERSION"))),
@@ -25,7 +25,8 @@ pub fn describe(report: &mut Report, versions: &[Binary]) {
         ("before the start", busy()),
     ];
     report.paragraph("### Machine");
-    report.table(&["property", "value"], &rows.map(|(what, value)| vec![what.to_owned(), value]));
+    report
+        .table(&["property", "value"], &rows.map(|(description, value)| vec![description.to_owned(), value]));
 }
 
 fn cores() -> usize {
@@ -40,10 +41,10 @@ fn memory() -> String {
 
 /// Returns the file system of the temporary directory, found by the longest matching mount point.
 fn file_system() -> String {
-    let folder = fs::canonicalize(std::env::temp_dir()).unwrap();
+    let dir = fs::canonicalize(std::env::temp_dir()).unwrap();
     let mounts = read("/proc/self/mounts");
     let mounts = mounts.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-    let above = mounts.filter(|mount| mount.len() > 3 && folder.starts_with(mount[1]));
+    let above = mounts.filter(|mount| mount.len() > 3 && dir.starts_with(mount[1]));
     let found = above.max_by_key(|mount| mount[1].len());
     found.map_or_else(|| "?".into(), |mount| format!("{} on {}", mount[2], mount[0]))
 }
@@ -53,10 +54,10 @@ fn synced() -> String {
     let mut file = tempfile::tempfile().unwrap();
     let times: Vec<_> = (0..200)
         .map(|_| {
-            let began = Instant::now();
+            let start = Instant::now();
             file.write_all(&[0x5a; 4096]).unwrap();
             file.sync_data().unwrap();
-            began.elapsed()
+            start.elapsed()
         })
         .collect();
     format!("p50 {}, p99 {}", ms(quantile(&times, 0.5)), ms(quantile(&times, 0.99)))

@@ -57,19 +57,19 @@ use report::Report;
 
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
-    if !arguments.iter().any(|one| one == "--bench") {
+    if !arguments.iter().any(|argument| argument == "--bench") {
         // `cargo test --all-targets` also runs benchmarks, but without `--bench`.
         println!("this benchmark takes several minutes; run it with `cargo bench`");
         return;
     }
-    let sections: Vec<_> = arguments.into_iter().filter(|one| !one.starts_with('-')).collect();
+    let sections: Vec<_> = arguments.into_iter().filter(|argument| !argument.starts_with('-')).collect();
     let mut versions = binaries().to_vec();
-    versions.sort_by_key(|one| one.version);
+    versions.sort_by_key(|version| version.version);
     let mut report = Report::open();
     let mut budget = budget::Budget::default();
     machine::describe(&mut report, &versions);
     for (name, section) in SECTIONS {
-        if sections.is_empty() || sections.iter().any(|one| one == name) {
+        if sections.is_empty() || sections.iter().any(|item| item == name) {
             eprintln!("section {name} …");
             section(&mut report, &versions, &mut budget);
         }
@@ -96,6 +96,6 @@ const SECTIONS: [(&str, Section); 11] = [
 
 /// Returns the number of runs for each change and fault.
 fn runs() -> usize {
-    let given = std::env::var("QUORATE_BENCH_RUNS").ok();
-    given.map_or(1, |text| text.parse().expect("QUORATE_BENCH_RUNS must be a number"))
+    let configured = std::env::var("QUORATE_BENCH_RUNS").ok();
+    configured.map_or(1, |text| text.parse().expect("QUORATE_BENCH_RUNS must be a number"))
 }

@@ -50,7 +50,7 @@ pub fn defragment(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let outcome = under_load(&up, |up| {
         apply(up, "Automatic");
         up.wait("the databases shrink", LIMIT, |status| {
-            status.is("Ready") && status.members.iter().all(|one| one.db_size < Some(700 << 20))
+            status.is("Ready") && status.members.iter().all(|member| member.db_size < Some(700 << 20))
         });
     });
     rows.add("defragment three members", outcome);
@@ -71,14 +71,14 @@ pub fn users(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let up = start();
     let before = peak_kib(up.pid());
     up.apply("auth: {mode: Enabled}", &many(USERS));
-    let took =
+    let elapsed =
         up.wait("all users", LIMIT, |status| status.observed_generation == Some(2) && status.is("Ready"));
     assert_eq!(fs::read_dir(up.dir().join("users")).unwrap().count(), USERS);
     let after = peak_kib(up.pid());
     drop(up);
 
     let up = start();
-    let (url, began) = (endpoints(&up.dir()).remove(0), Instant::now());
+    let (url, started) = (endpoints(&up.dir()).remove(0), Instant::now());
     for call in [
         "role add uN",
         "role grant-permission uN readwrite /N/ --prefix",
@@ -102,6 +102,6 @@ pub fn users(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     report.paragraph("### 1,000 users");
     report.table(
         &["`quorate up`", "etcdctl", "VmHWM before", "VmHWM after"],
-        &[vec![s(took), s(began.elapsed()), mib(before), mib(after)]],
+        &[vec![s(elapsed), s(started.elapsed()), mib(before), mib(after)]],
     );
 }

@@ -31,12 +31,12 @@ pub type Run = (Duration, Outcome, Impact);
 pub fn under_load(up: &Up, change: impl FnOnce(&Up)) -> Run {
     let (load, meter) = (Load::start(&up.dir(), RATE), Meter::open(up));
     sleep(LOAD_MARGIN);
-    let began = Instant::now();
+    let start = Instant::now();
     change(up);
-    let took = began.elapsed();
+    let elapsed = start.elapsed();
     sleep(LOAD_MARGIN);
     let impact = meter.close(up);
-    (took, load.finish(), impact)
+    (elapsed, load.finish(), impact)
 }
 
 /// A table with a baseline row and a row for each kind of change.
@@ -58,11 +58,11 @@ impl Rows {
     /// Adds a run to the named row, creating the row if necessary.
     pub fn add(&mut self, name: &str, run: Run) {
         eprintln!("{name}: {}", run.1);
-        let at = self.changes.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
+        let index = self.changes.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
             self.changes.push((name.to_owned(), Measurements::default()));
             self.changes.len() - 1
         });
-        self.changes[at].1.add(run);
+        self.changes[index].1.add(run);
     }
 
     pub fn write(&self, report: &mut Report, title: &str) {
@@ -111,8 +111,8 @@ impl Meter {
 }
 
 impl Measurements {
-    fn add(&mut self, (took, outcome, impact): Run) {
-        self.durations.push(took);
+    fn add(&mut self, (elapsed, outcome, impact): Run) {
+        self.durations.push(elapsed);
         self.impacts.push(impact);
         self.gaps.extend(outcome.gaps());
         self.puts += outcome.puts;
@@ -128,8 +128,8 @@ impl Measurements {
 
     /// Returns the name and the columns of [`HEAD`], with each gap compared with the baseline.
     fn row(&self, name: &str, baseline: &Self) -> Vec<String> {
-        let beside = |own: Duration, quiet: Duration| {
-            format!("{} ({:.1}×)", ms(own), own.as_secs_f64() / quiet.as_secs_f64().max(1e-6))
+        let beside = |measured: Duration, quiet: Duration| {
+            format!("{} ({:.1}×)", ms(measured), measured.as_secs_f64() / quiet.as_secs_f64().max(1e-6))
         };
         let at = |part| beside(quantile(&self.gaps, part), quantile(&baseline.gaps, part));
         let worst = |of: fn(&Impact) -> i64| self.impacts.iter().map(of).min().unwrap_or_default();

@@ -103,10 +103,10 @@ pub fn upgrade(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
 }
 
 fn to_version(up: &Up, to: &Binary) {
-    let wanted = to.version.to_string();
-    up.write_manifest(&format!("{{size: 3, version: {wanted}}}"));
+    let expected = to.version.to_string();
+    up.write_manifest(&format!("{{size: 3, version: {expected}}}"));
     up.wait("the upgrade", SECONDS(180), |status| {
-        let all = status.members.iter().all(|one| one.version.as_deref() == Some(wanted.as_str()));
+        let all = status.members.iter().all(|member| member.version.as_deref() == Some(expected.as_str()));
         all && status.updated_members == 3 && status.is("Ready")
     });
 }
@@ -133,21 +133,21 @@ fn renewal(binary: &Binary) -> Run {
     let policy = || Policy { leaf_life: LIFETIME, ..fast_policy() };
     let go_on = |_: &_, _: &_, _: &_| AfterStep::Continue;
     let term = |world: &World| {
-        let reports = world.incarnations.iter().filter_map(|one| one.report.as_ref());
+        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
         reports.map(|report| report.term).max().unwrap_or_default()
     };
     let runtime = runtime();
     let before = runtime.block_on(drive(&up, policy(), SECONDS(90), go_on, settled(3)));
-    let urls: Vec<_> = before.incarnations.iter().map(|one| one.client_url.clone()).collect();
+    let urls: Vec<_> = before.incarnations.iter().map(|member| member.client_url.clone()).collect();
     let load = Load::secured(Arc::new(move || urls.clone()), up.dir().join("tls"), RATE);
     let watch = Watch::begin(&up);
-    let began = Instant::now();
-    let ended = |_: &World, _: &Decision| began.elapsed() > LIFETIME + LOAD_MARGIN;
-    let after = runtime.block_on(drive(&up, policy(), LIFETIME * 3, go_on, ended));
-    let took = began.elapsed();
+    let start = Instant::now();
+    let finished = |_: &World, _: &Decision| start.elapsed() > LIFETIME + LOAD_MARGIN;
+    let after = runtime.block_on(drive(&up, policy(), LIFETIME * 3, go_on, finished));
+    let elapsed = start.elapsed();
     let terms = i64::try_from(term(&after) - term(&before)).unwrap_or_default();
     let impact = Impact { terms, ready: watch.lowest().by_readyz };
-    (took, load.finish(), impact)
+    (elapsed, load.finish(), impact)
 }
 
 fn scale(up: &Up, size: i64) {
@@ -168,7 +168,7 @@ fn set_tls(up: &Up, mode: &str, scheme: &str) {
     let version = up.binary.version;
     up.write_spec(&format!("{{size: 3, version: {version}, tls: {tls}, etcd: {{snapshotCount: 5000}}}}"));
     up.wait("the TLS change", SECONDS(180), |status| {
-        let mut urls = status.members.iter().flat_map(|one| [&one.peer_url, &one.client_url]);
+        let mut urls = status.members.iter().flat_map(|member| [&member.peer_url, &member.client_url]);
         urls.all(|url| url.starts_with(scheme)) && status.updated_members == 3 && status.is("Ready")
     });
 }
@@ -192,7 +192,9 @@ fn rotate(up: &Up) {
 fn replace(up: &Up, name: &str) {
     up.succeed(&["replace", name]);
     up.wait("the replacement", SECONDS(90), |status| {
-        status.is("Ready") && status.ready_members == 3 && status.members.iter().all(|one| one.name != name)
+        status.is("Ready")
+            && status.ready_members == 3
+            && status.members.iter().all(|member| member.name != name)
     });
 }
 

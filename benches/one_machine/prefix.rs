@@ -51,9 +51,9 @@ fn run(binary: &Binary, size: usize) -> Vec<String> {
     let (store, url) = (store.path().to_str().unwrap(), up.member(&up.leader()).unwrap().client_url);
     let runtime = runtime();
     let mut client = runtime.block_on(Client::connect([url], None)).unwrap();
-    let began = Instant::now();
+    let start = Instant::now();
     let revision = runtime.block_on(write(&mut client, size)).to_string();
-    let baseline = began.elapsed();
+    let baseline = start.elapsed();
     up.succeed(&["backup", "--skip-verification", "--to", store]);
 
     runtime.block_on(delete(&mut client));
@@ -93,13 +93,13 @@ async fn delete(client: &mut Client) -> i64 {
 /// Returns the duration of a restore and the peak memory of its process in KiB.
 fn restore(up: &Up, flags: &[&str]) -> (Duration, u64) {
     let mut command = up.prepared(&["restore", "--prefix", PREFIX, "--yes"]);
-    let (began, mut peak) = (Instant::now(), 0);
+    let (start, mut peak) = (Instant::now(), 0);
     let mut child = command.args(flags).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     while child.try_wait().unwrap().is_none() {
         peak = try_peak_kib(child.id()).unwrap_or(peak);
         sleep(MILLIS(10));
     }
-    let (took, output) = (began.elapsed(), child.wait_with_output().unwrap());
+    let (elapsed, output) = (start.elapsed(), child.wait_with_output().unwrap());
     assert!(output.status.success(), "{output:?}");
-    (took, peak)
+    (elapsed, peak)
 }

@@ -43,19 +43,19 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         starts.sort_by_key(|start| start.total);
         let times = |of: fn(&Start) -> Duration| starts.iter().map(of).collect::<Vec<_>>();
         let part = |of| format!("{} ({})", s(quantile(&times(of), 0.5)), s(quantile(&times(of), 1.0)));
-        let whole = times(|start| start.total);
-        let all: Vec<_> = whole.iter().map(|time| format!("{:.1}", time.as_secs_f64())).collect();
+        let total = times(|start| start.total);
+        let all: Vec<_> = total.iter().map(|time| format!("{:.1}", time.as_secs_f64())).collect();
         rows.push(vec![
             binary.version.to_string(),
-            s(quantile(&whole, 0.5)),
-            format!("{} – {}", s(whole[0]), s(whole[RUNS - 1])),
+            s(quantile(&total, 0.5)),
+            format!("{} – {}", s(total[0]), s(total[RUNS - 1])),
             part(|start| start.first_campaign),
             part(|start| start.election),
             part(|start| start.ready),
             starts.iter().filter(|start| start.election > SPLIT).count().to_string(),
             all.join(" "),
         ]);
-        budget.three_ready.extend(whole);
+        budget.three_ready.extend(total);
     }
     let head = [
         "etcd",
@@ -72,18 +72,18 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
 
 fn once(binary: &Binary) -> Start {
     let mut up = Up::prepare(binary, 3);
-    let began = Timestamp::now();
+    let start = Timestamp::now();
     up.run();
     up.wait_ready(3);
     let ready = Timestamp::now();
     let logs = up.names().into_iter().map(|name| up.member_dir(&name).join("etcd.log"));
     let text: String = logs.map(|path| fs::read_to_string(path).unwrap()).collect();
     let first = |needle| text.lines().filter(|line| line.contains(needle)).map(time).min().expect(needle);
-    let (stood, won) = (first(" is starting a new election at term "), first(" became leader at term "));
+    let (campaigned, won) = (first(" is starting a new election at term "), first(" became leader at term "));
     Start {
-        total: elapsed(began, ready),
-        first_campaign: elapsed(began, stood),
-        election: elapsed(stood, won),
+        total: elapsed(start, ready),
+        first_campaign: elapsed(start, campaigned),
+        election: elapsed(campaigned, won),
         ready: elapsed(won, ready),
     }
 }

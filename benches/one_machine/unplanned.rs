@@ -77,7 +77,7 @@ fn inject(up: &Up, fault: &Fault, victim: &str) {
     up.wait("the cluster recovers", SECONDS(90), |status| {
         status.is("Ready")
             && status.ready_members == 3
-            && status.members.iter().all(|one| one.name != victim) == fault.replaces
+            && status.members.iter().all(|member| member.name != victim) == fault.replaces
     });
 }
 

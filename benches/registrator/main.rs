@@ -54,27 +54,27 @@ impl Bench {
             self.engine.put(&Run::new(&format!("base{number}"), 8000));
         }
         let named = std::env::var("QUORATE_REGISTRATOR").ok();
-        let program = named.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-registrator"));
+        let binary = named.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate-registrator"));
         let uri =
             format!("etcd://{}/registrator", self.etcd.members[0].client_url.trim_start_matches("http://"));
-        let began = Instant::now();
+        let start = Instant::now();
         self.registrator = Some(RegistratorProcess::start(
-            program,
+            binary,
             self.etcd.temp_dir.path(),
             &self.engine.host(),
             &[&uri],
             &[],
         ));
-        let there = async || {
+        let present = async || {
             let options = etcd_client::GetOptions::new().with_prefix().with_count_only();
             let found = self.registry.client.kv_client().get(PREFIX, Some(options)).await.unwrap();
             found.count() == containers as i64
         };
-        eventually("all keys are registered", there).await;
-        let took = began.elapsed();
+        eventually("all keys are registered", present).await;
+        let elapsed = start.elapsed();
         // Wait for the event subscription and the second sync that follows it, which are part of startup.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        took
+        elapsed
     }
 
     fn memory(&self) -> String {
@@ -103,10 +103,10 @@ async fn sizes(report: &mut Report) {
         (1000, "1.8 to 2.0 s", "30.5 to 31.7 MB"),
     ] {
         let mut bench = Bench::new().await;
-        let took = bench.start(containers).await;
+        let elapsed = bench.start(containers).await;
         let row = [
             containers.to_string(),
-            format!("{:.2} s", took.as_secs_f64()),
+            format!("{:.2} s", elapsed.as_secs_f64()),
             time.into(),
             bench.memory(),
             memory.into(),
@@ -130,12 +130,13 @@ async fn latency(report: &mut Report) {
         let starts =
             timed(&watcher, count, pause, |number| bench.engine.run(&Run::new(&name(number), 9000))).await;
         let dies = timed(&watcher, count, pause, |number| bench.engine.die(&id_of(&name(number)), 0)).await;
-        for (what, (times, lost), original) in [("start → put", starts, start), ("die → delete", dies, die)]
+        for (description, (times, lost), original) in
+            [("start → put", starts, start), ("die → delete", dies, die)]
         {
             let figures = [0.5, 0.99].map(|part| ms(quantile(&times, part)));
             let most = ms(quantile(&times, 1.0));
             rows.push(vec![
-                format!("{what}, {rate}/s"),
+                format!("{description}, {rate}/s"),
                 figures[0].clone(),
                 figures[1].clone(),
                 most,
@@ -197,7 +198,7 @@ async fn bursts(report: &mut Report) {
                 bench.engine.die(&id_of(&format!("c{old}")), 0);
             }
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let expected: Vec<String> =
             (rounds - 20..rounds).map(|number| format!("/registrator/web/host1:c{number}:80")).collect();
         let mut figures;
@@ -208,7 +209,7 @@ async fn bursts(report: &mut Report) {
                 - (keys.len() - of_burst.len());
             let stale = of_burst.iter().filter(|key| !expected.contains(key)).count();
             figures = (missing, stale);
-            if figures == (0, 0) || began.elapsed() > Duration::from_secs(1) {
+            if figures == (0, 0) || start.elapsed() > Duration::from_secs(1) {
                 break;
             }
         }
@@ -217,7 +218,7 @@ async fn bursts(report: &mut Report) {
             format!("{staying} long-running containers"),
             missing.to_string(),
             stale.to_string(),
-            s(began.elapsed()),
+            s(start.elapsed()),
             bench.memory(),
             original.into(),
         ]);

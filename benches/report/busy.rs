@@ -16,8 +16,8 @@ pub fn busy() -> String {
     let load: Vec<_> = read("/proc/loadavg").split(' ').take(3).map(str::to_owned).collect();
     format!(
         "other processes use {:.1} % of the CPU, steal time {:.1} %, load average {}",
-        share(|one| one.busy),
-        share(|one| one.stolen),
+        share(|item| item.busy),
+        share(|item| item.stolen),
         load.join(" ")
     )
 }

@@ -35,12 +35,12 @@ fn start(settings: Settings) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let ended = runtime.block_on(async {
+    let result = runtime.block_on(async {
         let mut signals = shutdown::StopSignals::listen()
             .map_err(|error| format!("cannot install signal handlers: {error}"))?;
         run(settings, async move { signals.received().await }).await.map_err(|error| error.to_string())
     });
-    match ended {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");

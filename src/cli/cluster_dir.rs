@@ -16,35 +16,35 @@ use super::{
 
 /// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec.
 pub(super) fn open(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     (text, manifest): &(String, Manifest),
     file: Option<&Path>,
 ) -> Result<(Lock, RecordFile), CommandError> {
-    let named = file.map_or_else(|| folder.manifest(), Path::to_owned);
-    if !folder.record().exists() {
+    let named = file.map_or_else(|| dir.manifest(), Path::to_owned);
+    if !dir.record().exists() {
         manifest::check_new(text, manifest, &named)?;
     }
     manifest::warn(manifest, &named);
-    std::fs::create_dir_all(folder.root())
-        .map_err(|source| CommandError::failed(files::FileError::io("creating", folder.root(), source)))?;
-    let lock = Lock::take(folder)?;
-    let record = setup::prepare(folder, manifest)?;
-    Ok((lock, accept(folder, record, text, manifest, file)?))
+    std::fs::create_dir_all(dir.root())
+        .map_err(|source| CommandError::failed(files::FileError::io("creating", dir.root(), source)))?;
+    let lock = Lock::take(dir)?;
+    let record = setup::prepare(dir, manifest)?;
+    Ok((lock, accept(dir, record, text, manifest, file)?))
 }
 
 /// Reads the manifest in `file`, or else the manifest in the cluster directory. If that one is unusable, a formed
 /// cluster gets its last accepted spec, so that a bad edit does not keep the members from starting after a reboot.
 pub(super) fn read_manifest(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     file: Option<&Path>,
 ) -> Result<(String, Manifest), CommandError> {
     if let Some(file) = file {
         return manifest::read(file);
     }
-    let Some(record) = formed_record(folder) else { return read_own_manifest(folder) };
-    let checked = read_own_manifest(folder).and_then(|(text, wanted)| match follow(&record, &wanted) {
-        Ok(_) => Ok((text, wanted)),
-        Err(problems) => Err(manifest::refused(&text, &folder.manifest(), &problems)),
+    let Some(record) = formed_record(dir) else { return read_own_manifest(dir) };
+    let checked = read_own_manifest(dir).and_then(|(text, desired)| match follow(&record, &desired) {
+        Ok(_) => Ok((text, desired)),
+        Err(problems) => Err(manifest::refused(&text, &dir.manifest(), &problems)),
     });
     Ok(checked.unwrap_or_else(|error| {
         error.to_string().lines().for_each(|line| exit::note(&format!("warning: {line}")));
@@ -57,14 +57,14 @@ pub(super) fn read_manifest(
 }
 
 /// Returns the cluster record if the directory holds a cluster that has formed.
-pub(super) fn formed_record(folder: &ClusterDir) -> Option<RecordFile> {
-    let record = files::read_yaml::<RecordFile>(&folder.record()).ok().flatten();
+pub(super) fn formed_record(dir: &ClusterDir) -> Option<RecordFile> {
+    let record = files::read_yaml::<RecordFile>(&dir.record()).ok().flatten();
     record.filter(|record| record.record.cluster_id.is_some())
 }
 
 /// Reads the manifest in the cluster directory.
-pub(super) fn read_own_manifest(folder: &ClusterDir) -> Result<(String, Manifest), CommandError> {
-    let inside = folder.manifest();
+pub(super) fn read_own_manifest(dir: &ClusterDir) -> Result<(String, Manifest), CommandError> {
+    let inside = dir.manifest();
     if !inside.exists() {
         let path = inside.display();
         let message =
@@ -76,7 +76,7 @@ pub(super) fn read_own_manifest(folder: &ClusterDir) -> Result<(String, Manifest
 
 /// Checks that the manifest is a valid update of the last accepted spec, and copies it into the directory.
 fn accept(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     record: RecordFile,
     text: &str,
     manifest: &Manifest,
@@ -86,30 +86,30 @@ fn accept(
         let message = format!(
             "directory {} belongs to cluster {}, but the manifest is for cluster {}; choose another directory \
              with --dir",
-            folder.root().display(),
+            dir.root().display(),
             record.name,
             manifest.name
         );
         return Err(CommandError::new(ExitCode::Refused, message));
     }
-    let inside = folder.manifest();
+    let inside = dir.manifest();
     let refused = |problems: Vec<_>| manifest::refused(text, file.unwrap_or(&inside), &problems);
     let spec = follow(&record, manifest).map_err(refused)?;
-    let there = std::fs::read(&inside).ok();
+    let current = std::fs::read(&inside).ok();
     // Without -f, the manifest came from this file, so a difference is a newer edit that must be kept.
-    if file.is_some() && there.as_deref() != Some(text.as_bytes()) {
-        if there.is_some() {
+    if file.is_some() && current.as_deref() != Some(text.as_bytes()) {
+        if current.is_some() {
             exit::note(&format!("overwriting {} with the manifest from -f, which differs", inside.display()));
         }
         files::write(&inside, text)?;
     }
-    files::remove(&folder.down_request())?;
+    files::remove(&dir.down_request())?;
     Ok(RecordFile { spec, ..record })
 }
 
 /// Fails if a local mode directory holds no cluster.
-pub(super) fn existing(folder: &ClusterDir) -> Result<&ClusterDir, CommandError> {
-    if folder.record().exists() { Ok(folder) } else { Err(CommandError::no_cluster(folder)) }
+pub(super) fn existing(dir: &ClusterDir) -> Result<&ClusterDir, CommandError> {
+    if dir.record().exists() { Ok(dir) } else { Err(CommandError::no_cluster(dir)) }
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn an_edit_during_startup_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = ClusterDir::new(dir.path());
+        let cluster_dir = ClusterDir::new(dir.path());
         let text = |size| {
             format!(
                 "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: {size}}}\n"
@@ -139,10 +139,10 @@ mod tests {
             restored: None,
             record: Record::default(),
         };
-        files::write(&folder.manifest(), &text(3)).unwrap();
+        files::write(&cluster_dir.manifest(), &text(3)).unwrap();
         for (file, size) in [(None, 3), (Some(Path::new("wanted.yaml")), 5)] {
-            accept(&folder, record.clone(), &text(5), &read, file).unwrap();
-            assert_eq!(files::read(&folder.manifest()).unwrap(), Some(text(size)), "{file:?}");
+            accept(&cluster_dir, record.clone(), &text(5), &read, file).unwrap();
+            assert_eq!(files::read(&cluster_dir.manifest()).unwrap(), Some(text(size)), "{file:?}");
         }
     }
 }

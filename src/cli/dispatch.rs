@@ -57,21 +57,21 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     match cli.command {
         Command::Up(args) => Box::pin(up(args, cli.log_format)).await,
         Command::Host(command) => Box::pin(hosts::run(command, cli.log_format)).await,
-        Command::Status { which, all_namespaces: true, output } => {
-            kubernetes::status_of_all(&which.target, output).await
+        Command::Status { which: cluster_args, all_namespaces: true, output } => {
+            kubernetes::status_of_all(&cluster_args.target, output).await
         }
-        Command::Status { which, output, .. } => {
-            exit::print(&status::status_text(&status_of(&which).await?, output)?)
+        Command::Status { which: cluster_args, output, .. } => {
+            exit::print(&status::status_text(&status_of(&cluster_args).await?, output)?)
         }
-        Command::Member(MemberCommand::List { which, output }) => {
-            exit::print(&status::list_text(&status_of(&which).await?, output)?)
+        Command::Member(MemberCommand::List { which: cluster_args, output }) => {
+            exit::print(&status::list_text(&status_of(&cluster_args).await?, output)?)
         }
         Command::Member(MemberCommand::Run(args)) => guard::run(*args, cli.log_format).await,
         Command::Member(MemberCommand::Install(args)) => guard::install(&args),
-        Command::Scale { which, size, wait } => {
+        Command::Scale { which: cluster_args, size, wait } => {
             let size = ClusterSize::new(size)
                 .map_err(|error| CommandError::refused(&[format!("spec.size: {error}")]))?;
-            request(&which, Request::Scale(size), &wait).await
+            request(&cluster_args, Request::Scale(size), &wait).await
         }
         Command::Replace(AskArgs { target, name, wait }) => {
             requests::run(&target, None, Request::Replace(MemberName(name)), &wait).await
@@ -80,8 +80,8 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
             let (cluster, member) = if all { (name, None) } else { (None, name.map(MemberName)) };
             requests::run(&target, cluster.as_deref(), Request::Restart(member), &wait).await
         }
-        Command::RotateCertificates { which, wait } => {
-            request(&which, Request::RotateCertificates, &wait).await
+        Command::RotateCertificates { which: cluster_args, wait } => {
+            request(&cluster_args, Request::RotateCertificates, &wait).await
         }
         Command::Join(JoinCommand::Finish(args)) => {
             request(&args.which, Request::Join(JoinRequest::Finish), &args.wait).await
@@ -101,36 +101,38 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Diff(args) => Box::pin(on_keys(KeyCommand::Diff(&args))).await,
         Command::ReadBackup(args) => Box::pin(keys::pod::run(&args)).await,
         Command::Recover(args) => match args.which.target.location() {
-            Local(folder) if !folder.record().exists() => Err(CommandError::no_cluster(&folder)),
-            Local(folder) => {
-                let wanted = cluster_dir::read_manifest(&folder, None)?;
-                Box::pin(recover::run(LocalRestorer::new(folder, wanted, None, &args.place), &args)).await
+            Local(dir) if !dir.record().exists() => Err(CommandError::no_cluster(&dir)),
+            Local(dir) => {
+                let desired = cluster_dir::read_manifest(&dir, None)?;
+                Box::pin(recover::run(LocalRestorer::new(dir, desired, None, &args.place), &args)).await
             }
-            Hosts(folder) => {
-                let admin = Admin::open(folder)?;
+            Hosts(dir) => {
+                let admin = Admin::open(dir)?;
                 Box::pin(recover::run(HostsRestorer::open(&admin, &args.place.etcd).await?, &args)).await
             }
             Kubernetes => Box::pin(recover::run(KubernetesRestorer::open(&args.which).await?, &args)).await,
         },
-        Command::Explain { which, output } => match which.target.location() {
-            Local(folder) => explain::run(existing(&folder)?, output).await,
-            Hosts(folder) => explain::run(&Admin::open(folder)?, output).await,
-            Kubernetes => kubernetes::explain(&which.target, which.cluster.as_deref(), output).await,
+        Command::Explain { which: cluster_args, output } => match cluster_args.target.location() {
+            Local(dir) => explain::run(existing(&dir)?, output).await,
+            Hosts(dir) => explain::run(&Admin::open(dir)?, output).await,
+            Kubernetes => {
+                kubernetes::explain(&cluster_args.target, cluster_args.cluster.as_deref(), output).await
+            }
         },
         Command::Report(args) => Box::pin(report::run(&args, build)).await,
         Command::Inspect(args) => Box::pin(inspect::run(&args)).await,
-        Command::Export { which, to } => match which.target.location() {
-            Local(folder) => Box::pin(export::of_local(existing(&folder)?)).await?.write(&to),
-            Hosts(folder) => Box::pin(export::of_hosts(&Admin::open(folder)?)).await?.write(&to),
-            Kubernetes => {
-                Box::pin(kubernetes::export(&which.target, which.cluster.as_deref())).await?.write(&to)
-            }
+        Command::Export { which: cluster_args, to } => match cluster_args.target.location() {
+            Local(dir) => Box::pin(export::of_local(existing(&dir)?)).await?.write(&to),
+            Hosts(dir) => Box::pin(export::of_hosts(&Admin::open(dir)?)).await?.write(&to),
+            Kubernetes => Box::pin(kubernetes::export(&cluster_args.target, cluster_args.cluster.as_deref()))
+                .await?
+                .write(&to),
         },
         Command::Validate { file, output } => manifest::validate(&file, output),
         Command::Crds { plural } => crds(plural.as_deref()),
         Command::Operator(args) => Box::pin(operator::run(args, cli.log_format)).await,
         Command::Down { dir, wipe, yes } => match dir.location() {
-            Hosts(folder) => hosts::down(&Admin::open(folder)?, wipe, yes).await,
+            Hosts(directory) => hosts::down(&Admin::open(directory)?, wipe, yes).await,
             _ => down::run(&dir, wipe, yes).await,
         },
         Command::Completions { shell } => {
@@ -145,20 +147,20 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
     }
 }
 
-async fn status_of(which: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
-    which.target.client(which.cluster.as_deref()).await?.status().await
+async fn status_of(cluster_args: &ClusterArgs) -> Result<ClusterStatus, CommandError> {
+    cluster_args.target.client(cluster_args.cluster.as_deref()).await?.status().await
 }
 
-async fn request(which: &ClusterArgs, request: Request, wait: &WaitArgs) -> Result<(), CommandError> {
-    requests::run(&which.target, which.cluster.as_deref(), request, wait).await
+async fn request(cluster_args: &ClusterArgs, request: Request, wait: &WaitArgs) -> Result<(), CommandError> {
+    requests::run(&cluster_args.target, cluster_args.cluster.as_deref(), request, wait).await
 }
 
 async fn on_keys(command: KeyCommand<'_>) -> Result<(), CommandError> {
     let which = command.cluster_args();
     match which.target.location() {
-        Local(folder) => keys::run(Direct::new(existing(&folder)?, folder.root()), command).await,
-        Hosts(folder) => {
-            let admin = Admin::open(folder)?;
+        Local(dir) => keys::run(Direct::new(existing(&dir)?, dir.root()), command).await,
+        Hosts(dir) => {
+            let admin = Admin::open(dir)?;
             keys::run(Direct::new(&admin, admin.folder.root()), command).await
         }
         Kubernetes => {
@@ -174,32 +176,32 @@ async fn up(args: UpArgs, format: LogFormat) -> Result<(), CommandError> {
     if on_hosts && file.is_none() {
         return hosts::up(&args, None).await;
     }
-    let folder = ClusterDir::new(&args.dir.dir);
-    let wanted = match file {
+    let dir = ClusterDir::new(&args.dir.dir);
+    let desired = match file {
         // A dry run checks the manifest itself, so no earlier spec stands in for it.
-        None if args.dry_run => cluster_dir::read_own_manifest(&folder)?,
-        file => cluster_dir::read_manifest(&folder, file)?,
+        None if args.dry_run => cluster_dir::read_own_manifest(&dir)?,
+        file => cluster_dir::read_manifest(&dir, file)?,
     };
-    match on_hosts || manifest::hosts(&wanted.0, file.unwrap_or(Path::new("cluster.yaml")))?.is_some() {
-        true => hosts::up(&args, Some(wanted)).await,
-        false if args.dry_run => up::dry_run(&args, &wanted),
-        false => up::run(args, wanted, format).await,
+    match on_hosts || manifest::hosts(&desired.0, file.unwrap_or(Path::new("cluster.yaml")))?.is_some() {
+        true => hosts::up(&args, Some(desired)).await,
+        false if args.dry_run => up::dry_run(&args, &desired),
+        false => up::run(args, desired, format).await,
     }
 }
 
 /// Runs `quorate restore` in local mode or on hosts. For a new cluster, the manifest selects the platform.
 async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
-    if let (Hosts(folder), None) = (dir.location(), &args.file) {
-        let admin = Admin::open(folder)?;
+    if let (Hosts(directory), None) = (dir.location(), &args.file) {
+        let admin = Admin::open(directory)?;
         return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
     }
-    let wanted = cluster_dir::read_manifest(&ClusterDir::new(&dir.dir), args.file.as_deref())?;
+    let desired = cluster_dir::read_manifest(&ClusterDir::new(&dir.dir), args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
-    match matches!(dir.location(), Hosts(_)) || manifest::hosts(&wanted.0, file)?.is_some() {
-        true => hosts::restore_new(dir, args, file, &wanted).await,
+    match matches!(dir.location(), Hosts(_)) || manifest::hosts(&desired.0, file)?.is_some() {
+        true => hosts::restore_new(dir, args, file, &desired).await,
         false => {
             restore::run(
-                LocalRestorer::new(ClusterDir::new(&dir.dir), wanted, args.file.as_deref(), &args.place),
+                LocalRestorer::new(ClusterDir::new(&dir.dir), desired, args.file.as_deref(), &args.place),
                 args,
             )
             .await

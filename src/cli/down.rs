@@ -28,29 +28,29 @@ pub(super) const DURING_MIGRATION: &str = "a migration is in progress: these mem
                                            to remove them";
 
 pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandError> {
-    let folder = ClusterDir::new(&dir.dir);
-    if !folder.record().exists() && !folder.members().exists() {
-        return Err(CommandError::no_cluster(&folder));
+    let cluster_dir = ClusterDir::new(&dir.dir);
+    if !cluster_dir.record().exists() && !cluster_dir.members().exists() {
+        return Err(CommandError::no_cluster(&cluster_dir));
     }
-    if wipe && status::read(&folder).is_ok_and(|status| status.join.is_some_and(|join| join.is_open())) {
+    if wipe && status::read(&cluster_dir).is_ok_and(|status| status.join.is_some_and(|join| join.is_open())) {
         confirm(&format!("all members and their data will be DELETED\n{DURING_MIGRATION}"), yes)?;
     }
-    if Lock::is_held(&folder) {
-        requests::write_request(&folder.down_request(), Timestamp::now())?;
+    if Lock::is_held(&cluster_dir) {
+        requests::write_request(&cluster_dir.down_request(), Timestamp::now())?;
     }
-    let _lock = take_lock(&folder).await?;
+    let _lock = take_lock(&cluster_dir).await?;
     // If `quorate up` was killed, its members are still running.
-    Members::new(folder.clone(), Binaries::default()).stop_all().await?;
-    restore::clear_abandoned(&folder);
+    Members::new(cluster_dir.clone(), Binaries::default()).stop_all().await?;
+    restore::clear_abandoned(&cluster_dir);
     if wipe {
-        setup::wipe(&folder)?;
+        setup::wipe(&cluster_dir)?;
         return exit::print("stopped all members and deleted their data; cluster.yaml was kept\n");
     }
     exit::print("stopped all members and kept their data; run `quorate up` to start them again\n")
 }
 
-async fn take_lock(folder: &ClusterDir) -> Result<Lock, CommandError> {
-    let take = async || match Lock::take(folder) {
+async fn take_lock(dir: &ClusterDir) -> Result<Lock, CommandError> {
+    let take = async || match Lock::take(dir) {
         Err(LockError::Held { .. }) => {
             Ok(ControlFlow::Continue("`quorate up` has not exited; check its log".into()))
         }

@@ -29,22 +29,22 @@ pub fn become_etcdctl(mut args: impl Iterator<Item = OsString>) -> Result<(), Co
     }
     let missing =
         || CommandError::new(ExitCode::NotFound, "cannot find etcdctl in PATH; run it by its full path");
-    let program = find_etcdctl().ok_or_else(missing)?;
-    let error = command(&program, &args.collect::<Vec<_>>()).exec();
-    Err(CommandError::failed(format!("cannot run {}: {error}", program.display())))
+    let binary = find_etcdctl().ok_or_else(missing)?;
+    let error = command(&binary, &args.collect::<Vec<_>>()).exec();
+    Err(CommandError::failed(format!("cannot run {}: {error}", binary.display())))
 }
 
 /// Returns the first etcdctl in `PATH` that is not this binary.
 fn find_etcdctl() -> Option<PathBuf> {
     let file = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
-    let own = file(Path::new("/proc/self/exe"));
+    let current_exe = file(Path::new("/proc/self/exe"));
     env::split_paths(&env::var_os("PATH")?)
         .map(|dir| dir.join(NAME))
-        .find(|path| path.is_file() && file(path) != own)
+        .find(|path| path.is_file() && file(path) != current_exe)
 }
 
-fn command(program: &Path, args: &[OsString]) -> Command {
-    let mut command = Command::new(program);
+fn command(binary: &Path, args: &[OsString]) -> Command {
+    let mut command = Command::new(binary);
     command.args(args);
     let flags = args.iter().take_while(|arg| *arg != "--").filter_map(|arg| arg.to_str()?.strip_prefix("--"));
     for flag in flags {

@@ -347,10 +347,12 @@ pub(super) fn for_plugin(command: Command) -> Command {
     let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     let Some(body) = help.strip_prefix(HEADING) else { return command };
     let on_kubernetes = |text: &str| text.split_whitespace().any(|word| word == "-n" || word == "-A");
-    let kept: Vec<_> =
+    let retained: Vec<_> =
         body.split("\n\n").filter(|example| on_kubernetes(example) || !on_kubernetes(body)).collect();
-    command
-        .after_help(format!("{HEADING}{}", kept.join("\n\n").replace("\n  quorate ", "\n  kubectl quorate ")))
+    command.after_help(format!(
+        "{HEADING}{}",
+        retained.join("\n\n").replace("\n  quorate ", "\n  kubectl quorate ")
+    ))
 }
 
 #[cfg(test)]

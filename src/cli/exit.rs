@@ -79,8 +79,8 @@ impl CommandError {
         Self::new(ExitCode::Failed, message.to_string())
     }
 
-    pub(super) fn no_cluster(folder: &ClusterDir) -> Self {
-        let root = folder.root().display();
+    pub(super) fn no_cluster(dir: &ClusterDir) -> Self {
+        let root = dir.root().display();
         let message = format!("no cluster found in {root}; specify the cluster directory with --dir");
         Self::new(ExitCode::NotFound, message)
     }

@@ -24,15 +24,15 @@ use super::{
 
 pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<(), CommandError> {
     let explanation = of(cluster).await?;
-    cluster.missing_reconciler().await.iter().for_each(|why| exit::warn(why));
+    cluster.missing_reconciler().await.iter().for_each(|reason| exit::warn(reason));
     exit::print(&explanation.text(output))
 }
 
 /// Observes a cluster and explains the decision that follows.
 pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandError> {
-    let (observed, shown) = cluster.observed_and_shown().await?;
+    let (observed, reported) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
-    let compared = shown.map(|status| compared(&status));
+    let compared = reported.map(|status| compared(&status));
     let mut world = observe_world(observed, &mut clients, Policy::default(), compared).await;
     plan::server_only::restrict(&mut world);
     let now = Timestamp::now();
@@ -62,8 +62,8 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
 }
 
 /// Reconstructs the result of the last data comparison from the status that the reconciler published.
-fn compared(shown: &ClusterStatus) -> Divergence {
-    let outcome = if shown.data_differ() { Outcome::Differ(Vec::new()) } else { Outcome::Agree };
+fn compared(reported: &ClusterStatus) -> Divergence {
+    let outcome = if reported.data_differ() { Outcome::Differ(Vec::new()) } else { Outcome::Agree };
     Divergence { at: Timestamp::now(), took: Duration::ZERO, voters: BTreeSet::new(), outcome }
 }
 
@@ -94,10 +94,10 @@ pub(super) struct DecidingRule {
 
 impl DecidingRule {
     pub fn named(name: &str) -> Self {
-        let why = RULES.iter().find(|rule| rule.name == name).map(|rule| rule.why);
+        let reason = RULES.iter().find(|rule| rule.name == name).map(|rule| rule.why);
         Self {
             name: name.to_owned(),
-            why: why.unwrap_or("this rule is only known to the operator's version of Quorate"),
+            why: reason.unwrap_or("this rule is only known to the operator's version of Quorate"),
         }
     }
 }
@@ -162,8 +162,8 @@ impl Explanation {
         if let Some(as_of) = &self.as_of {
             text.push_str(&format!("{as_of}\n"));
         }
-        if let Some(DecidingRule { name, why }) = &self.rule {
-            text.push_str(&format!("rule {name}: {why}\n"));
+        if let Some(DecidingRule { name, why: reason }) = &self.rule {
+            text.push_str(&format!("rule {name}: {reason}\n"));
         }
         for (n, Planned { step, member }) in self.steps.iter().enumerate() {
             text.push_str(&format!("  {}. {step} {member}\n", n + 1));

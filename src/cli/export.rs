@@ -102,8 +102,8 @@ impl Export {
     }
 
     /// Appends a step to `steps.sh`: a comment followed by its commands.
-    pub fn step(&mut self, what: &str, commands: &[String]) {
-        self.steps += &format!("\n# {what}\n{}\n", commands.join("\n"));
+    pub fn step(&mut self, description: &str, commands: &[String]) {
+        self.steps += &format!("\n# {description}\n{}\n", commands.join("\n"));
     }
 
     /// Creates the directory `to` and writes the files into it, readable only by the owner.
@@ -120,12 +120,10 @@ impl Export {
 }
 
 /// Builds the export of a cluster in local mode.
-pub(super) async fn of_local(folder: &ClusterDir) -> Result<Export, CommandError> {
-    let authorities = Sides {
-        peer: read_authorities(folder, Side::Peer)?,
-        client: read_authorities(folder, Side::Client)?,
-    };
-    build(folder, folder, authorities, BTreeMap::new(), false).await
+pub(super) async fn of_local(dir: &ClusterDir) -> Result<Export, CommandError> {
+    let authorities =
+        Sides { peer: read_authorities(dir, Side::Peer)?, client: read_authorities(dir, Side::Client)? };
+    build(dir, dir, authorities, BTreeMap::new(), false).await
 }
 
 /// Builds the export of a cluster on hosts.
@@ -139,11 +137,11 @@ pub(super) async fn of_hosts(admin: &Admin) -> Result<Export, CommandError> {
     build(admin, &ClusterDir::new(AGENT), Sides::each(|side| replica.authorities(side)), hosts, logs_in).await
 }
 
-/// Builds an export. `folder` holds the members' directories, and `hosts` has the SSH command for each host.
+/// Builds an export. `dir` holds the members' directories, and `hosts` has the SSH command for each host.
 /// `logs_in` tells whether an adoption has created the admin user.
 async fn build(
     cluster: &impl Direct,
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     authorities: Sides<Authorities>,
     hosts: BTreeMap<String, String>,
     logs_in: bool,
@@ -156,7 +154,7 @@ async fn build(
     match hosts.is_empty() {
         true => export.step(
             "Kill `quorate up` and leave the members running. Ctrl-C would stop them too.",
-            &[format!("flock -n {0} true || kill -9 \"$(cat {0})\"", quoted(folder.lock().display()))],
+            &[format!("flock -n {0} true || kill -9 \"$(cat {0})\"", quoted(dir.lock().display()))],
         ),
         false => export.step(
             "Stop the agents and leave the members running. All SSH commands in this file need root.",
@@ -171,20 +169,20 @@ async fn build(
             .get(&member.name)
             .and_then(|at| at.metrics_url.as_ref())
             .ok_or_else(changed)?;
-        let home = quoted(folder.member(&member.name).root().display());
+        let home = quoted(dir.member(&member.name).root().display());
         let stop = format!(
             "pid=$(grep ^pid: {home}/pid | cut -c6-); kill $pid; while [ -e /proc/$pid/cwd ]; do sleep 0.1; done"
         );
         let start = format!("setsid -f sh {home}/start.sh </dev/null >>{home}/stderr.log 2>&1");
-        let (program, mut commands) = match hosts.get(&member.node) {
+        let (binary, mut commands) = match hosts.get(&member.node) {
             None => (cluster.etcd(member)?, vec![format!("cp {name}.sh {home}/start.sh"), stop, start]),
             Some(ssh) => {
-                let there = |command: String| format!("{ssh} {}", quoted(command));
-                let copy = there(format!("install -o quorate /dev/stdin {home}/start.sh"));
-                let start = there(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
+                let remote = |command: String| format!("{ssh} {}", quoted(command));
+                let copy = remote(format!("install -o quorate /dev/stdin {home}/start.sh"));
+                let start = remote(format!("setpriv --reuid=quorate --regid=quorate --clear-groups {start}"));
                 (
                     format!("{ETCD_BINARY_DIR}/{}/etcd", member.version).into(),
-                    vec![format!("{copy} <{name}.sh"), there(stop), start],
+                    vec![format!("{copy} <{name}.sh"), remote(stop), start],
                 )
             }
         };
@@ -194,7 +192,7 @@ async fn build(
         ));
         export.files.insert(
             format!("{name}.sh"),
-            start_script(member, &home, &program, &cluster.flags_of(member).await?.ok_or_else(changed)?),
+            start_script(member, &home, &binary, &cluster.flags_of(member).await?.ok_or_else(changed)?),
         );
         export.step(
             &format!("Restart {name}. From now on, have systemd or another supervisor run its start.sh."),
@@ -204,9 +202,9 @@ async fn build(
     Ok(export)
 }
 
-fn start_script(member: &Incarnation, home: &str, program: &Path, flags: &[String]) -> String {
+fn start_script(member: &Incarnation, home: &str, binary: &Path, flags: &[String]) -> String {
     let variables = member.options.extra_env.iter().map(|(name, value)| format!("{name}={value}"));
     let words: Vec<_> =
-        variables.chain([program.display().to_string()]).chain(flags.iter().cloned()).map(quoted).collect();
+        variables.chain([binary.display().to_string()]).chain(flags.iter().cloned()).map(quoted).collect();
     format!("#!/bin/sh\ncd {home} && exec env {}\n", words.join(" \\\n  "))
 }

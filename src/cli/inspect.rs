@@ -80,18 +80,18 @@ impl InspectArgs {
             );
         }
         // Accept USER:PASSWORD, as etcdctl does.
-        let given = self.user.splitn(2, ':').map(str::to_owned).chain(std::env::var("ETCDCTL_PASSWORD"));
-        access.0.extend(["username".into(), "password".into()].into_iter().zip(given));
+        let configured = self.user.splitn(2, ':').map(str::to_owned).chain(std::env::var("ETCDCTL_PASSWORD"));
+        access.0.extend(["username".into(), "password".into()].into_iter().zip(configured));
         Ok(access)
     }
 }
 
 pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     let scheme = if args.cacert.is_some() { "https" } else { "http" };
-    let whole = |url: &String| {
+    let full_url = |url: &String| {
         if url.contains("://") { url.trim_end_matches('/').into() } else { format!("{scheme}://{url}") }
     };
-    let endpoints: Vec<_> = args.endpoints.iter().map(whole).collect();
+    let endpoints: Vec<_> = args.endpoints.iter().map(full_url).collect();
     if !endpoints.iter().all(|url| is_client_url(url)) {
         let message = "invalid endpoint: expected a URL such as https://10.9.17.201:2379";
         return Err(CommandError::new(ExitCode::Refused, message));
@@ -104,7 +104,7 @@ pub(super) async fn run(args: &InspectArgs) -> Result<(), CommandError> {
     }
     if !description.obstacles.is_empty() {
         let lines: Vec<_> =
-            description.obstacles.iter().map(|why| format!("cannot migrate: {why}")).collect();
+            description.obstacles.iter().map(|reason| format!("cannot migrate: {reason}")).collect();
         return Err(CommandError::refused(&lines));
     }
     if args.output == Format::Json {
@@ -167,14 +167,14 @@ struct Member {
 }
 
 impl Member {
-    async fn of(Inspected { listed, answer }: &Inspected) -> Self {
+    async fn of(Inspected { listed, answer: response }: &Inspected) -> Self {
         let mut traffic = None;
-        if let Some((client, _)) = answer {
+        if let Some((client, _)) = response {
             let before = client.traffic().await.ok();
             tokio::time::sleep(Duration::from_secs(SECONDS)).await;
             traffic = before.zip(client.traffic().await.ok());
         }
-        let report = answer.as_ref().map(|(_, report)| report);
+        let report = response.as_ref().map(|(_, report)| report);
         Self {
             name: listed.name.clone(),
             id: listed.id.to_string(),
@@ -189,7 +189,7 @@ impl Member {
             calls_per_second: traffic
                 .map(|((before, _), (after, _))| after.saturating_sub(before).div_ceil(SECONDS)),
             watches: traffic.map(|(_, (_, watches))| watches),
-            client_url: answer.as_ref().map(|(client, _)| client.endpoint().client_url.clone()),
+            client_url: response.as_ref().map(|(client, _)| client.endpoint().client_url.clone()),
             peer_urls: listed.peer_urls.clone(),
         }
     }
@@ -281,7 +281,7 @@ impl Description {
             (true, false) => "TLS, client certificate optional (new members will require one)",
         };
         let named = |prefix: &String| match KNOWN.iter().find(|(known, _)| known == prefix) {
-            Some((_, program)) => format!("{prefix:?} (probably {program})"),
+            Some((_, client)) => format!("{prefix:?} (probably {client})"),
             None => format!("{prefix:?}"),
         };
         let mut facts = vec![

@@ -9,14 +9,14 @@ use super::exit::CommandError;
 /// Inspects the source cluster that the manifest refers to. `local` sets [`Joiner::local`].
 pub(super) async fn inspect_source<'m>(
     manifest: &'m Manifest,
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     local: bool,
 ) -> Result<(Joiner<'m>, Inspection, Access), CommandError> {
     let spec = manifest.spec.join().cloned().unwrap_or_default();
     let access = Access::from_dirs(&spec)?;
     let old = Inspection::of(&spec.endpoints, &access).await?;
     Ok((
-        Joiner { name: &manifest.name, spec: &manifest.spec, password: ensure_password(folder)?, local },
+        Joiner { name: &manifest.name, spec: &manifest.spec, password: ensure_password(dir)?, local },
         old,
         access,
     ))

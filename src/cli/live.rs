@@ -76,10 +76,10 @@ impl LiveView {
     }
 
     /// Shows the operation in progress, with a spinner.
-    pub(super) fn in_progress(&self, what: String) {
+    pub(super) fn in_progress(&self, description: String) {
         set_template(&self.work, BUSY);
         self.work.enable_steady_tick(Duration::from_millis(120));
-        self.work.set_message(what);
+        self.work.set_message(description);
     }
 }
 

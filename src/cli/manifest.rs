@@ -61,7 +61,7 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
         added_fields(&text, file)?;
         manifest::hosts::check_size(manifest.spec.size, hosts.len())
             .and(changes::check_manifest(&manifest, &settings, None))
-            .map_err(|why| CommandError::refused(&[why]))?;
+            .map_err(|error| CommandError::refused(&[error]))?;
     }
     warnings.extend(risks(&manifest));
     warnings.extend(render::not_applied(&manifest.spec));
@@ -145,9 +145,10 @@ pub(super) fn warn(manifest: &Manifest, file: &Path) {
 fn risks(manifest: &Manifest) -> Vec<String> {
     let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return Vec::new() };
     let mut risks = member::incompatibilities(&desired.options, desired.version);
-    if let Some(why) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
-        risks
-            .push(format!("{why}; it is not turned on, and a cluster that already has it is open to anyone"));
+    if let Some(reason) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
+        risks.push(format!(
+            "{reason}; it is not turned on, and a cluster that already has it is open to anyone"
+        ));
     }
     risks.extend(advisories::warning([desired.version]).filter(|_| desired.auth == Some(true)));
     risks

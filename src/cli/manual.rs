@@ -9,11 +9,11 @@ use super::Cli;
 /// # Errors
 /// Returns an error if the command does not exist.
 pub(super) fn page(name: &str) -> Result<String, String> {
-    let mut program = Cli::command().disable_help_subcommand(true);
+    let mut cli = Cli::command().disable_help_subcommand(true);
     // Building gives each subcommand its full name, which its parent's page refers to.
-    program.build();
-    let whole = if name.starts_with("quorate") { name.to_owned() } else { format!("quorate-{name}") };
-    let command = find(&program, &whole).ok_or("unknown command")?;
+    cli.build();
+    let full_name = if name.starts_with("quorate") { name.to_owned() } else { format!("quorate-{name}") };
+    let command = find(&cli, &full_name).ok_or("unknown command")?;
     let mut page = Vec::new();
     clap_mangen::Man::new(command.clone()).render(&mut page).map_err(|error| error.to_string())?;
     // clap_mangen puts `after_help` into a section called EXTRA.

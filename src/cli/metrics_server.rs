@@ -21,8 +21,8 @@ pub(super) async fn serve(
         let cause = match bind().await {
             Ok(listener) => {
                 failures.set(OptionalPart::Metrics, "", None);
-                let ended = http::serve(listener, pages.clone()).await;
-                ended.err().map_or("the server exited".to_owned(), |error| error.to_string())
+                let result = http::serve(listener, pages.clone()).await;
+                result.err().map_or("the server exited".to_owned(), |error| error.to_string())
             }
             Err(cause) => cause,
         };

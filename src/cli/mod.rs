@@ -480,10 +480,10 @@ mod tests {
         };
         assert!(parse(&["--image", "quorate:1", "--namespace", "a", "--namespace", "b,c"]).is_ok());
         assert!(parse(&["--image", "quorate:1", "--no-leader-election", "--http", "[::]:9180"]).is_ok());
-        assert!(parse(&[]).is_err_and(|said| said.contains("--image <IMAGE>")));
+        assert!(parse(&[]).is_err_and(|error| error.contains("--image <IMAGE>")));
         for wrong in ["0", "-1", "many"] {
-            let said = parse(&["--image", "quorate:1", &format!("--workers={wrong}")]).unwrap_err();
-            assert!(said.contains("expected a whole number of at least 1"), "{said}");
+            let error = parse(&["--image", "quorate:1", &format!("--workers={wrong}")]).unwrap_err();
+            assert!(error.contains("expected a whole number of at least 1"), "{error}");
         }
     }
 }

@@ -78,8 +78,10 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let health = Arc::new(Health::default());
     let addresses = args.http.map_or(http::wildcard_addresses(PORT).to_vec(), |address| vec![address]);
     let listener = TcpListener::bind(&*addresses).await.map_err(|error| {
-        let asked = args.http.map_or(format!("port {PORT}"), |address| format!("--http {address}"));
-        CommandError::failed(format!("cannot listen on {asked}: {error}; choose another address with --http"))
+        let requested = args.http.map_or(format!("port {PORT}"), |address| format!("--http {address}"));
+        CommandError::failed(format!(
+            "cannot listen on {requested}: {error}; choose another address with --http"
+        ))
     })?;
     let serving = http::serve(listener, (Arc::clone(&metrics), Arc::clone(&health)));
     let client = client::connect(Arc::clone(&metrics)).await?;
@@ -145,17 +147,17 @@ async fn work(
         elector.lead(controllers).await
     };
     // The controllers are dropped, and so stopped, before the Lease is released.
-    let ended = tokio::select! {
+    let result = tokio::select! {
         outcome = work => Some(outcome?),
         () = stop_signal => None,
     };
-    if ended.is_none() {
+    if result.is_none() {
         info!("stopping the operator; etcd members keep running");
     }
     if let Some(elector) = &mut elector {
         elector.release().await;
     }
-    match ended {
+    match result {
         None => Ok(()),
         Some(Ok(())) => Err(CommandError::failed("the controllers exited unexpectedly")),
         Some(Err(error)) => Err(error.into()),

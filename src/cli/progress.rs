@@ -36,8 +36,8 @@ impl Progress {
     }
 
     /// Shows the current activity, with `done` out of `total` as a percentage.
-    pub(super) fn show(&self, what: &'static str, done: u64, total: u64) {
-        self.set_message(progress_text(what, done, total));
+    pub(super) fn show(&self, description: &'static str, done: u64, total: u64) {
+        self.set_message(progress_text(description, done, total));
     }
 
     /// Shows `text` unless it is already shown.

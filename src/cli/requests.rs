@@ -15,8 +15,8 @@ impl Target {
     /// Returns the client for the cluster. `name` selects an EtcdCluster on Kubernetes.
     pub(super) async fn client(&self, name: Option<&str>) -> Result<Box<dyn Client>, CommandError> {
         Ok(match self.location() {
-            Location::Local(folder) => Box::new(folder),
-            Location::Hosts(folder) => Box::new(Admin::open(folder)?),
+            Location::Local(dir) => Box::new(dir),
+            Location::Hosts(dir) => Box::new(Admin::open(dir)?),
             Location::Kubernetes => Box::new(KubernetesClient::of(self, name).await?),
         })
     }
@@ -68,7 +68,7 @@ async fn check(
     }
     match client.situation(request).await {
         Ok(situation) => {
-            let warnings = situation.check(request).map_err(|why| CommandError::refused(&[why]))?;
+            let warnings = situation.check(request).map_err(|error| CommandError::refused(&[error]))?;
             Ok(Some(Accepted { warnings, rotated: situation.rotated() }))
         }
         Err(error) if matches!(request, Request::RotateCertificates) => Err(error),
@@ -90,13 +90,13 @@ fn confirmation(request: &Request, receipt: &Receipt, waits: bool) -> String {
             format!("members {} will be restarted one at a time", names.join(", "))
         }
         Request::RotateCertificates => {
-            let (what, cas) = match &receipt.rotated[..] {
+            let (description, cas) = match &receipt.rotated[..] {
                 [(side, _)] => (format!("a rotation of the {side} CA only"), "CA"),
                 _ => ("a CA rotation".to_owned(), "CAs"),
             };
             let advice = if waits { "" } else { "\nfollow the progress with `quorate status`" };
             format!(
-                "requested {what}: a rolling restart adds the new {cas}, certificates are reissued, and a second \
+                "requested {description}: a rolling restart adds the new {cas}, certificates are reissued, and a second \
                  rolling restart removes the old {cas}{advice}"
             )
         }

@@ -32,8 +32,8 @@ pub(super) fn clear(target: &Target) {
         WorkDir::clear_if_abandoned(entry.path());
     }
     match target.location() {
-        Location::Local(folder) => clear_abandoned(&folder),
-        Location::Hosts(folder) => WorkDir::clear_if_abandoned(folder.scratch()),
+        Location::Local(dir) => clear_abandoned(&dir),
+        Location::Hosts(dir) => WorkDir::clear_if_abandoned(dir.scratch()),
         Location::Kubernetes => {}
     }
 }

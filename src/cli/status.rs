@@ -47,11 +47,11 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
 }
 
 /// Reads the status that `quorate up` last wrote.
-pub(super) fn read(folder: &ClusterDir) -> Result<ClusterStatus, CommandError> {
-    let status = files::read_yaml(&folder.status())?;
+pub(super) fn read(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
+    let status = files::read_yaml(&dir.status())?;
     status.ok_or_else(|| {
-        let root = folder.root().display();
-        if Lock::is_held(folder) {
+        let root = dir.root().display();
+        if Lock::is_held(dir) {
             return CommandError::failed(format!(
                 "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"
             ));

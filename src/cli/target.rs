@@ -89,8 +89,8 @@ impl Cli {
     /// Returns an error if the command line is invalid, or if it requests help or the version.
     pub fn of(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
         let words: Vec<_> = words.into_iter().collect();
-        let program = words.first().and_then(|program| Path::new(program).file_stem());
-        let plugin = program.is_some_and(|name| name == PLUGIN);
+        let binary = words.first().and_then(|binary| Path::new(binary).file_stem());
+        let plugin = binary.is_some_and(|name| name == PLUGIN);
         let definition = || if plugin { as_plugin(Self::command()) } else { Self::command() };
         let mut command = definition();
         let matches =
@@ -102,7 +102,7 @@ impl Cli {
             })?;
         let mut cli = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
         choose(&mut cli.command, plugin, &matches)
-            .map_err(|why| command.error(ErrorKind::ArgumentConflict, why))?;
+            .map_err(|error| command.error(ErrorKind::ArgumentConflict, error))?;
         Ok(cli)
     }
 }
@@ -139,18 +139,21 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
     }
     let has_file = matches!(command, Command::Restore(args) if args.file.is_some());
     let (target, named) = match command {
-        Command::Status { which, all_namespaces, .. } => {
-            which.target.on_kubernetes = *all_namespaces;
-            (&mut which.target, which.cluster.is_some())
+        Command::Status { which: cluster_args, all_namespaces, .. } => {
+            cluster_args.target.on_kubernetes = *all_namespaces;
+            (&mut cluster_args.target, cluster_args.cluster.is_some())
         }
-        Command::Scale { which, .. }
-        | Command::Export { which, .. }
+        Command::Scale { which: cluster_args, .. }
+        | Command::Export { which: cluster_args, .. }
         | Command::Join(
-            JoinCommand::Finish(JoinArgs { which, .. }) | JoinCommand::Abandon(JoinArgs { which, .. }),
+            JoinCommand::Finish(JoinArgs { which: cluster_args, .. })
+            | JoinCommand::Abandon(JoinArgs { which: cluster_args, .. }),
         )
-        | Command::Explain { which, .. }
-        | Command::Member(MemberCommand::List { which, .. })
-        | Command::RotateCertificates { which, .. } => (&mut which.target, which.cluster.is_some()),
+        | Command::Explain { which: cluster_args, .. }
+        | Command::Member(MemberCommand::List { which: cluster_args, .. })
+        | Command::RotateCertificates { which: cluster_args, .. } => {
+            (&mut cluster_args.target, cluster_args.cluster.is_some())
+        }
         Command::Backup(args) => match args.cluster() {
             Some(which) => (&mut which.target, which.cluster.is_some()),
             None => return Ok(()),
@@ -182,12 +185,12 @@ fn choose(command: &mut Command, plugin: bool, matches: &ArgMatches) -> Result<(
     target.on_kubernetes |= plugin || target.has_flags();
     target.is_plugin = plugin;
     // QUORATE_DIR may be set for other commands in the same shell, so only an explicit --dir is a conflict.
-    let folder = innermost.value_source("dir") == Some(ValueSource::CommandLine);
+    let dir = innermost.value_source("dir") == Some(ValueSource::CommandLine);
     match target.on_kubernetes {
         true if has_file => {
             Err("-f cannot be used on Kubernetes: set spec.bootstrap.from in the manifest, and apply it")
         }
-        true if folder => Err(
+        true if dir => Err(
             "--dir cannot be used for a cluster on Kubernetes: remove either --dir or the Kubernetes options",
         ),
         false if named => Err(
@@ -208,11 +211,11 @@ mod tests {
 
     fn target(line: &str) -> Target {
         match parse(line).unwrap().command {
-            Command::Status { which, .. }
-            | Command::Scale { which, .. }
-            | Command::Explain { which, .. }
-            | Command::Member(MemberCommand::List { which, .. })
-            | Command::RotateCertificates { which, .. } => which.target,
+            Command::Status { which: cluster_args, .. }
+            | Command::Scale { which: cluster_args, .. }
+            | Command::Explain { which: cluster_args, .. }
+            | Command::Member(MemberCommand::List { which: cluster_args, .. })
+            | Command::RotateCertificates { which: cluster_args, .. } => cluster_args.target,
             Command::Replace(args) => args.target,
             Command::Restart(args) => args.target,
             other => panic!("{other:?}"),
@@ -262,15 +265,15 @@ mod tests {
             ("quorate scale demo -n prod five", "invalid value 'five'"),
             ("quorate status -n", "a value is required"),
         ] {
-            let said = parse(line).map(|cli| cli.command).unwrap_err();
-            assert!(said.to_string().contains(words), "{line}: {said}");
-            assert_eq!(said.exit_code(), 2);
+            let error = parse(line).map(|cli| cli.command).unwrap_err();
+            assert!(error.to_string().contains(words), "{line}: {error}");
+            assert_eq!(error.exit_code(), 2);
         }
     }
 
     #[test]
     fn a_size_may_follow_a_name() {
-        for (line, name, wanted) in [
+        for (line, name, desired) in [
             ("quorate scale 5", None, 5),
             ("quorate scale -n a demo 7 --wait", Some("demo"), 7),
             ("quorate scale -n a 7 --wait", None, 7),
@@ -278,8 +281,10 @@ mod tests {
             ("kubectl-quorate scale demo --wait 5 -n prod", Some("demo"), 5),
             ("kubectl-quorate scale demo -3", Some("demo"), -3),
         ] {
-            let Command::Scale { which, size, .. } = parse(line).unwrap().command else { panic!("{line}") };
-            assert_eq!((which.cluster.as_deref(), size), (name, wanted), "{line}");
+            let Command::Scale { which: cluster_args, size, .. } = parse(line).unwrap().command else {
+                panic!("{line}")
+            };
+            assert_eq!((cluster_args.cluster.as_deref(), size), (name, desired), "{line}");
         }
     }
 

@@ -43,20 +43,20 @@ use super::{
 
 pub(super) async fn run(
     args: UpArgs,
-    wanted: (String, Manifest),
+    desired: (String, Manifest),
     format: LogFormat,
 ) -> Result<(), CommandError> {
-    let folder = ClusterDir::new(&args.dir.dir);
+    let dir = ClusterDir::new(&args.dir.dir);
     // A mistake in an optional part keeps only a new cluster from starting. For any other, the status reports it.
-    let is_new = formed_record(&folder).is_none();
+    let is_new = formed_record(&dir).is_none();
     if is_new {
-        check_logins(&wanted)?;
+        check_logins(&desired)?;
     }
-    let (lock, mut record) = open(&folder, &wanted, args.file.as_deref())?;
-    clear_abandoned(&folder);
-    let (_, manifest) = wanted;
+    let (lock, mut record) = open(&dir, &desired, args.file.as_deref())?;
+    clear_abandoned(&dir);
+    let (_, manifest) = desired;
     if manifest.spec.join().is_some() && record.record == Record::default() {
-        record = Box::pin(begin_join(&args, &manifest, &folder)).await?;
+        record = Box::pin(begin_join(&args, &manifest, &dir)).await?;
     }
     let binaries = find_binaries(&args, &record).await?;
     let metrics = Metrics::default().of_cluster("", &manifest.name);
@@ -69,7 +69,7 @@ pub(super) async fn run(
     if let Some(from) = from.filter(|_| record.record.cluster_id.is_none())
         && let Some(origin) = restore::find_optional(from, cluster).await?
     {
-        let cluster = Cluster { dir: &folder, record: &record, etcd: &args.etcd, port: Some(args.port) };
+        let cluster = Cluster { dir: &dir, record: &record, etcd: &args.etcd, port: Some(args.port) };
         local_restorer::replace_data(cluster, &origin, Deadline::after(None)).await?;
     }
 
@@ -81,7 +81,7 @@ pub(super) async fn run(
         (None, _) => {}
     };
     let (mut signals, mut abort) = (StopSignals::listen()?, AbortSignals::listen()?);
-    let platform = ProcessPlatform::new(folder, binaries, args.port);
+    let platform = ProcessPlatform::new(dir, binaries, args.port);
     let telemetry = (metrics, Arc::new(Health::default()));
     let (failures, pages) = (platform.failures().clone(), telemetry.clone());
     let pages =
@@ -101,19 +101,19 @@ pub(super) async fn run(
 /// Prints what `quorate up` would change, without creating or locking the directory.
 pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<(), CommandError> {
     let logins = check_logins(manifest)?;
-    let ((text, wanted), folder) = (manifest, ClusterDir::new(&args.dir.dir));
-    let file = args.file.clone().unwrap_or_else(|| folder.manifest());
-    match files::read_yaml::<RecordFile>(&folder.record())? {
+    let ((text, desired), dir) = (manifest, ClusterDir::new(&args.dir.dir));
+    let file = args.file.clone().unwrap_or_else(|| dir.manifest());
+    match files::read_yaml::<RecordFile>(&dir.record())? {
         Some(record) => {
             let spec =
-                follow(&record, wanted).map_err(|problems| manifest::refused(text, &file, &problems))?;
-            let mut changes = changes::of_spec(&record, &spec, &wanted.users);
-            changes.extend(changes::of_logins(&Logins::read(&folder)?, &logins.sealed_for(&folder)?));
+                follow(&record, desired).map_err(|problems| manifest::refused(text, &file, &problems))?;
+            let mut changes = changes::of_spec(&record, &spec, &desired.users);
+            changes.extend(changes::of_logins(&Logins::read(&dir)?, &logins.sealed_for(&dir)?));
             super::manifest::show_changes(&record.name, &changes)?;
         }
         None => {
-            manifest::check_new(text, wanted, &file)?;
-            let (name, size, root) = (&wanted.name, wanted.spec.size, folder.root().display());
+            manifest::check_new(text, desired, &file)?;
+            let (name, size, root) = (&desired.name, desired.spec.size, dir.root().display());
             exit::print(&format!("creating cluster {name} with {size} members in {root}\n"))?;
         }
     }
@@ -121,20 +121,20 @@ pub(super) fn dry_run(args: &UpArgs, manifest: &(String, Manifest)) -> Result<()
 }
 
 fn check_logins((text, manifest): &(String, Manifest)) -> Result<Logins<Password>, CommandError> {
-    Logins::of_manifest(text, &manifest.name).map_err(|why| CommandError::refused(&[why]))
+    Logins::of_manifest(text, &manifest.name).map_err(|error| CommandError::refused(&[error]))
 }
 
 async fn begin_join(
     args: &UpArgs,
     manifest: &Manifest,
-    folder: &ClusterDir,
+    dir: &ClusterDir,
 ) -> Result<RecordFile, CommandError> {
-    let (joiner, old, access) = inspect_source(manifest, folder, true).await?;
+    let (joiner, old, access) = inspect_source(manifest, dir, true).await?;
     let (binaries, version) = (Binaries::find(&args.etcd).await?, joiner.check(&old, &access)?.join.version);
     binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;
-    let begun = joiner.begin(&old, &access).await?;
-    let record = RecordFile::of_join(manifest, begun.join);
-    setup::record_join(folder, &begun.authorities, &record)?;
+    let migration = joiner.begin(&old, &access).await?;
+    let record = RecordFile::of_join(manifest, migration.join);
+    setup::record_join(dir, &migration.authorities, &record)?;
     Ok(record)
 }
 

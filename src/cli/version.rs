@@ -57,17 +57,17 @@ mod tests {
             ("/root/.cargo/git/checkouts/quorate-4f1c0b6d2a93e871/53e7ceb", "53e7ceb"),
         ] {
             let build = Build::of(source);
-            let said = text(build, VersionOutput::Text).unwrap();
-            assert!(said.contains(&format!("\ncommit  {shown}\n")), "{said}");
-            let said: serde_json::Value =
+            let error = text(build, VersionOutput::Text).unwrap();
+            assert!(error.contains(&format!("\ncommit  {shown}\n")), "{error}");
+            let error: serde_json::Value =
                 serde_json::from_str(&text(build, VersionOutput::Json).unwrap()).unwrap();
-            assert_eq!(said["commit"], shown);
+            assert_eq!(error["commit"], shown);
         }
     }
 
     #[test]
     fn every_version_that_can_be_run_is_named() {
-        let said = text(Build::default(), VersionOutput::Text).unwrap();
-        assert!(said.contains("\netcd    3.5, 3.6, 3.7 (default 3.6.16)\n"), "{said}");
+        let error = text(Build::default(), VersionOutput::Text).unwrap();
+        assert!(error.contains("\netcd    3.5, 3.6, 3.7 (default 3.6.16)\n"), "{error}");
     }
 }

@@ -19,9 +19,9 @@ pub fn backup_pod_with_status(
     status: Option<&ClusterStatus>,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let restored = status.and_then(|status| status.get(ConditionType::Restored));
     let lineage = restored.map(|restored| lineage_in_message(&restored.message)).unwrap_or_default();
-    backup_pod_with_lineage(backup, status, lineage, policy, members, around)
+    backup_pod_with_lineage(backup, status, lineage, policy, members, context)
 }

@@ -98,9 +98,10 @@ pub async fn run(Cli { log_format, command }: Cli, build: Build) -> Result<(), C
 }
 
 /// Returns the error for a flag or command that the released types cannot hold.
-fn too_new(what: &str) -> clap::Error {
-    let message =
-        format!("this program does not support {what}; use the quorate binary or quorate::cli::main\n");
+fn too_new(description: &str) -> clap::Error {
+    let message = format!(
+        "this program does not support {description}; use the quorate binary or quorate::cli::main\n"
+    );
     clap::Error::raw(ErrorKind::UnknownArgument, message)
 }
 
@@ -150,18 +151,24 @@ impl current::Command {
         match command {
             Command::Up(args) => Self::Up(args),
             Command::Host(args) => Self::Host(args),
-            Command::Status { which, all_namespaces, output } => {
-                Self::Status { which, all_namespaces, output }
+            Command::Status { which: cluster_args, all_namespaces, output } => {
+                Self::Status { which: cluster_args, all_namespaces, output }
             }
             Command::Member(command) => Self::Member(match command {
-                MemberCommand::List { which, output } => current::MemberCommand::List { which, output },
+                MemberCommand::List { which: cluster_args, output } => {
+                    current::MemberCommand::List { which: cluster_args, output }
+                }
                 MemberCommand::Run(args) => current::MemberCommand::Run(args),
                 MemberCommand::Install(args) => current::MemberCommand::Install(args),
             }),
-            Command::Scale { which, size, wait } => Self::Scale { which, size, wait },
+            Command::Scale { which: cluster_args, size, wait } => {
+                Self::Scale { which: cluster_args, size, wait }
+            }
             Command::Replace(args) => Self::Replace(args),
             Command::Restart(args) => Self::Restart(args),
-            Command::RotateCertificates(which) => Self::RotateCertificates { which, wait: WaitArgs::NEVER },
+            Command::RotateCertificates(cluster_args) => {
+                Self::RotateCertificates { which: cluster_args, wait: WaitArgs::NEVER }
+            }
             Command::Backup(args) => Self::Backup(args),
             Command::Restore(args) => Self::Restore(args),
             Command::Usage(args) => Self::Usage(args),
@@ -171,8 +178,8 @@ impl current::Command {
             Command::Inspect(args) => Self::Inspect(args),
             Command::Join(JoinCommand::Finish(args)) => Self::Join(current::JoinCommand::Finish(args)),
             Command::Join(JoinCommand::Abandon(args)) => Self::Join(current::JoinCommand::Abandon(args)),
-            Command::Export { which, to } => Self::Export { which, to },
-            Command::Explain { which, output } => Self::Explain { which, output },
+            Command::Export { which: cluster_args, to } => Self::Export { which: cluster_args, to },
+            Command::Explain { which: cluster_args, output } => Self::Explain { which: cluster_args, output },
             Command::Report(args) => Self::Report(args),
             Command::Validate { file } => Self::Validate { file, output: TextFormat::Text },
             Command::Crds { plural } => Self::Crds { plural },
@@ -197,7 +204,9 @@ impl JoinCommand {
 impl MemberCommand {
     fn from_current(command: current::MemberCommand) -> Self {
         match command {
-            current::MemberCommand::List { which, output } => Self::List { which, output },
+            current::MemberCommand::List { which: cluster_args, output } => {
+                Self::List { which: cluster_args, output }
+            }
             current::MemberCommand::Run(args) => Self::Run(args),
             current::MemberCommand::Install(args) => Self::Install(args),
         }

@@ -50,9 +50,9 @@ impl<P: Platform> Engine<P> {
     pub async fn run<D: Driver<P>>(&mut self, driver: &mut D) {
         let mut retries = Retries::default();
         loop {
-            let began = Instant::now();
+            let start = Instant::now();
             let turn = driver.begin(self).await;
-            if self.0.iterate(&mut DriverAdapter(driver), turn, began, &mut retries).await.is_break() {
+            if self.0.iterate(&mut DriverAdapter(driver), turn, start, &mut retries).await.is_break() {
                 return;
             }
         }
@@ -66,9 +66,9 @@ impl<P: Platform> Engine<P> {
         self.0.pass().await
     }
 
-    /// Waits for `rest`, or until the cluster changes.
-    pub async fn rest(&self, rest: Duration) {
-        self.0.wait(rest).await;
+    /// Waits for `delay`, or until the cluster changes.
+    pub async fn rest(&self, delay: Duration) {
+        self.0.wait(delay).await;
     }
 
     /// Runs [`Platform::ensure`].
@@ -97,8 +97,8 @@ impl<P: Platform> Engine<P> {
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure.
-    pub fn pass_failed(&self, why: &str) -> ClusterStatus {
-        self.0.pass_failed(why)
+    pub fn pass_failed(&self, reason: &str) -> ClusterStatus {
+        self.0.pass_failed(reason)
     }
 
     /// Publishes a status if it has changed.

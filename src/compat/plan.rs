@@ -46,10 +46,10 @@ pub fn has_server_only_member(world: &World) -> bool {
 }
 
 /// Describes the first difference between two members' stored options.
-pub fn difference(running: &EtcdOptions, wanted: &EtcdOptions) -> Option<String> {
-    let ((running, from), (wanted, to)) =
-        (running.clone().split_server_only(), wanted.clone().split_server_only());
-    plan::options::difference(&running, &wanted)
+pub fn difference(running: &EtcdOptions, desired: &EtcdOptions) -> Option<String> {
+    let ((running, from), (desired, to)) =
+        (running.clone().split_server_only(), desired.clone().split_server_only());
+    plan::options::difference(&running, &desired)
         .or_else(|| (from != to).then(|| format!("serverOnly: {from} → {to}")))
 }
 

@@ -118,10 +118,10 @@ fn point_in_time_recovery(minor: Minor) {
     }
     let (before, last) = now(&up);
     wait_recorded(store.path(), last);
-    let moment = Timestamp::now().to_string();
+    let time = Timestamp::now().to_string();
     // A mark settles the state at that time, even if a busy machine delays the recorder afterwards.
     wait_until("a later mark is stored", || {
-        marks(store.path()).iter().any(|mark| mark.time > moment.parse().unwrap())
+        marks(store.path()).iter().any(|mark| mark.time > time.parse().unwrap())
     });
     with_client(&up, async |client| {
         client.delete("", Some(DeleteOptions::new().with_prefix())).await.unwrap()
@@ -130,12 +130,12 @@ fn point_in_time_recovery(minor: Minor) {
     up.succeed(&["backup", "--skip-verification"]);
     wait_recorded(store.path(), last + 1);
 
-    let (found, said) = restored(&up, &url, &moment);
+    let (found, output) = restored(&up, &url, &time);
     assert_eq!(found, before);
-    assert_contains_all(&said, &["plus the change log", &format!("up to revision {last}, recorded at ")]);
-    let (found, said) = restored(&up, &url, &early.to_string());
+    assert_contains_all(&output, &["plus the change log", &format!("up to revision {last}, recorded at ")]);
+    let (found, output) = restored(&up, &url, &early.to_string());
     assert_eq!(found, with_lease);
-    assert_contains_all(&said, &[&format!("up to revision {early}, ")]);
+    assert_contains_all(&output, &[&format!("up to revision {early}, ")]);
 }
 
 #[test]
@@ -155,14 +155,17 @@ fn etcd_3_7_is_restored_to_a_point_in_time() {
 
 #[test]
 fn gaps_in_the_change_log_are_reported() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
     let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
     wait_recorded(&store, put(&up, "recorded"));
 
     let first = format!("/{}", manifests(&store)[0].0.folder);
-    let said = succeeds(&restore(&Up::prepare(&up.binary, 3), &first, &[]));
-    assert!(!said.contains("the change log"), "the location of a backup selects only that backup: {said}");
+    let output = succeeds(&restore(&Up::prepare(&up.binary, 3), &first, &[]));
+    assert!(
+        !output.contains("the change log"),
+        "the location of a backup selects only that backup: {output}"
+    );
 
     // The time of a change that was made while the recorder was down is unknown.
     up.kill();
@@ -170,8 +173,11 @@ fn gaps_in_the_change_log_are_reported() {
     let late = put(&up, "late");
     up.run();
     wait_recorded(&store, late);
-    let said = assert_exit_code(&restore(&up, &url, &["--at", &between]), 3);
-    assert_contains_all(&said, &["the recorder was down or delayed", &format!("revisions {late} to {late}")]);
+    let output = assert_exit_code(&restore(&up, &url, &["--at", &between]), 3);
+    assert_contains_all(
+        &output,
+        &["the recorder was down or delayed", &format!("revisions {late} to {late}")],
+    );
     assert_eq!(restored(&up, &url, &late.to_string()).0.len(), 2);
 
     // Revisions that are compacted while the recorder is down cannot be recorded.
@@ -188,14 +194,14 @@ fn gaps_in_the_change_log_are_reported() {
     assert_eq!(manifests(&store).len(), 2, "the change log continues from a new backup");
     let end = put(&up, "end");
     wait_recorded(&store, end);
-    let said = assert_exit_code(&restore(&up, &url, &["--at", &lost.to_string()]), 3);
+    let output = assert_exit_code(&restore(&up, &url, &["--at", &lost.to_string()]), 3);
     assert_contains_all(
-        &said,
+        &output,
         &[&format!("the change log has a gap between revisions {late} and {end}"), "--nearest"],
     );
-    let said =
+    let output =
         succeeds(&restore(&Up::prepare(&up.binary, 3), &url, &["--at", &lost.to_string(), "--nearest"]));
-    assert_contains_all(&said, &[&format!("up to revision {late}"), "nearest earlier point"]);
+    assert_contains_all(&output, &[&format!("up to revision {late}"), "nearest earlier point"]);
     assert_eq!(restored(&up, &url, "latest").0.len(), 5);
     assert_contains_all(
         &assert_exit_code(&restore(&up, &url, &["--at", "4711"]), 3),

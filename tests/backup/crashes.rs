@@ -47,12 +47,12 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     let (up, first) = backed_up(store.path());
     let back_up = ["backup", "--to", store.path().to_str().unwrap()];
     // The timeline's directory also holds marks, whose names do not start with a year.
-    let folders = || {
+    let dirs = || {
         let names = files::names(first.timeline_dir().as_ref()).unwrap().into_iter();
         names.filter(|name| name.starts_with("20")).collect::<Vec<_>>()
     };
     let newest =
-        || BackupLocation::of_dir(&format!("{}/{}", first.timeline_dir(), folders().pop().unwrap())).unwrap();
+        || BackupLocation::of_dir(&format!("{}/{}", first.timeline_dir(), dirs().pop().unwrap())).unwrap();
 
     let old = backdated_copy(&first, 1);
     kill_at(&up, &[&back_up[..], &["--keep", "1d"]].concat(), "unlink", Some(&old.snapshot()));
@@ -62,16 +62,16 @@ fn a_partial_backup_is_ignored_and_deleted_after_a_day() {
     backdated_copy(&newest(), 2);
     // A kill between the snapshot and the manifest leaves this state. No system call identifies that moment.
     fs::remove_file(backdated_copy(&first, 3).manifest()).unwrap();
-    assert_eq!((manifests(store.path()).len(), folders().len()), (2, 6));
+    assert_eq!((manifests(store.path()).len(), dirs().len()), (2, 6));
     up.succeed(&back_up);
-    assert_eq!((manifests(store.path()).len(), folders().len()), (3, 4), "{:?}", folders());
-    assert!(folders().iter().all(|name| !name.starts_with("2020")));
+    assert_eq!((manifests(store.path()).len(), dirs().len()), (3, 4), "{:?}", dirs());
+    assert!(dirs().iter().all(|name| !name.starts_with("2020")));
 }
 
 #[test]
 fn a_killed_restore_leaves_the_old_data_or_the_new() {
     let store = tempfile::tempdir().unwrap();
-    let (mut up, place) = backed_up(store.path());
+    let (mut up, location) = backed_up(store.path());
     let new = with_client(&up, keys::all);
     put(&up, "later");
     let old = with_client(&up, keys::all);
@@ -79,12 +79,12 @@ fn a_killed_restore_leaves_the_old_data_or_the_new() {
     let restore =
         ["restore", "--yes", "--from", store.path().to_str().unwrap(), "--etcd", &etcd, "--port", &port];
     let inside = |name: &str| up.dir().join(name).display().to_string();
-    let (made, halfway) = (inside(".restore"), inside("restored/record.yaml"));
+    let (created, halfway) = (inside(".restore"), inside("restored/record.yaml"));
 
     // Kill during the download, and before the rename that commits the restore.
     assert_eq!(up.interrupt(), Some(0));
-    kill_at(&up, &restore, "p?read(64)?$", Some(&place.snapshot()));
-    kill_at(&up, &restore, "rename", Some(&made));
+    kill_at(&up, &restore, "p?read(64)?$", Some(&location.snapshot()));
+    kill_at(&up, &restore, "rename", Some(&created));
     up.run();
     up.wait_ready(3);
     assert_eq!(with_client(&up, keys::all), old);

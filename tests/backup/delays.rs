@@ -22,27 +22,27 @@ use crate::common::{
     in_process::runtime,
 };
 
-fn member(folder: &Path, flags: &[&str]) -> (Etcd, MemberClient) {
-    let mut etcd = Etcd::prepare(&binary(Minor::V3_6), "a", folder);
+fn member(dir: &Path, flags: &[&str]) -> (Etcd, MemberClient) {
+    let mut etcd = Etcd::prepare(&binary(Minor::V3_6), "a", dir);
     etcd.start("new", &[etcd.peer()], flags);
     wait_until("the member is serving", || http_status(&format!("{}/readyz", etcd.metrics_url)) == Some(200));
     let client = MemberClient::new(Endpoint::at(&etcd.client_url), Http::new(), None);
     (etcd, client)
 }
 
-fn store(folder: &Path) -> Store {
-    Store::open(folder.join("store").to_str().unwrap(), &[]).unwrap()
+fn store(dir: &Path) -> Store {
+    Store::open(dir.join("store").to_str().unwrap(), &[]).unwrap()
 }
 
-fn job<'j>(store: &'j Store, scratch: &'j Path, programs: Option<EtcdBinaries>) -> Job<'j> {
-    Job { store, owner: Owner::named("demo"), programs, scratch, keep: None }
+fn job<'j>(store: &'j Store, scratch: &'j Path, binaries: Option<EtcdBinaries>) -> Job<'j> {
+    Job { store, owner: Owner::named("demo"), programs: binaries, scratch, keep: None }
 }
 
 #[test]
 fn a_backup_waits_for_a_frozen_member() {
-    let folder = tempfile::tempdir().unwrap();
-    let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
-    let job = job(&store, folder.path(), Some(EtcdBinaries::locate(&binary(Minor::V3_6).path).unwrap()));
+    let dir = tempfile::tempdir().unwrap();
+    let ((etcd, member), store) = (member(dir.path(), &[]), store(dir.path()));
+    let job = job(&store, dir.path(), Some(EtcdBinaries::locate(&binary(Minor::V3_6).path).unwrap()));
     etcd.freeze();
     let outcome = thread::scope(|scope| {
         scope.spawn(|| {
@@ -56,43 +56,43 @@ fn a_backup_waits_for_a_frozen_member() {
 
 #[test]
 fn a_change_read_by_a_delayed_recorder_is_marked_as_late() {
-    let folder = tempfile::tempdir().unwrap();
-    let ((etcd, member), store) = (member(folder.path(), &[]), store(folder.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let ((etcd, member), store) = (member(dir.path(), &[]), store(dir.path()));
     let put = || {
         let put = async { Client::connect([&etcd.client_url], None).await?.put("key", "", None).await };
         runtime().block_on(put).unwrap().header().unwrap().revision()
     };
     let (written, recorded) = (Mutex::new(None), Notify::new());
     // Once the recorder has caught up, this callback delays it as a slow backup store would.
-    let tell = |told| {
+    let tell = |progress| {
         let revision = *written.lock().unwrap().get_or_insert_with(|| {
             let revision = thread::scope(|scope| scope.spawn(put).join().unwrap());
             thread::sleep(SECONDS(3));
             revision
         });
-        if told == RecorderProgress::Recorded(revision) {
+        if progress == RecorderProgress::Recorded(revision) {
             recorded.notify_one();
         }
     };
     runtime().block_on(async {
-        job(&store, folder.path(), None).run(&member, &|_, _, _| {}).await.unwrap();
+        job(&store, dir.path(), None).run(&member, &|_, _, _| {}).await.unwrap();
         let mut recorder = Recorder::new(&store, Owner::named("demo"));
         tokio::select! {
             Err(error) = recorder.record(&member, &tell) => panic!("{error}"),
             waited = tokio::time::timeout(SECONDS(60), recorded.notified()) => waited.unwrap(),
         }
     });
-    let file = Path::new("/").join(log(&folder.path().join("store"))[0].key());
+    let file = Path::new("/").join(log(&dir.path().join("store"))[0].key());
     let Segment { revisions, .. } = Segment::read(&fs::read(file).unwrap()).unwrap();
-    assert_eq!(revisions.iter().map(|one| one.late).collect::<Vec<_>>(), [true]);
+    assert_eq!(revisions.iter().map(|revision| revision.late).collect::<Vec<_>>(), [true]);
 }
 
 /// etcd returns a header for each delete, which exceeds gRPC's default message limit of 4 MiB. On a slow
 /// machine the deletes also take longer than etcd's request timeout.
 #[test]
 fn a_revision_of_half_a_million_deletes_is_replayed() {
-    let folder = tempfile::tempdir().unwrap();
-    let (etcd, member) = member(folder.path(), &["--max-txn-ops=1000000", "--max-request-bytes=100000000"]);
+    let dir = tempfile::tempdir().unwrap();
+    let (etcd, member) = member(dir.path(), &["--max-txn-ops=1000000", "--max-request-bytes=100000000"]);
     let change = |number: u32, value| Change { key: number.to_be_bytes().into(), value, lease: 0 };
     let deletes = || (0..550_000).map(|number| change(number, None)).collect();
     let runtime = runtime();

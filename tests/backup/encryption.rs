@@ -135,8 +135,8 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
         for (flags, cause) in
             [(&[][..], "no private key was given"), (&["--identity", &stranger.file], "other keys")]
         {
-            let said = assert_exit_code(&restore(up, url, &[&["--yes", "--nearest"], flags].concat()), 3);
-            assert!(said.contains(cause) && !said.contains("damaged"), "{said}");
+            let output = assert_exit_code(&restore(up, url, &[&["--yes", "--nearest"], flags].concat()), 3);
+            assert!(output.contains(cause) && !output.contains("damaged"), "{output}");
             let output = up.command(&[&["backup", "verify"], flags].concat());
             assert_contains_all(&assert_exit_code(&output, 3), &["a private key is missing or wrong"]);
             assert!(!String::from_utf8_lossy(&output.stdout).contains("FAILED"), "{output:?}");
@@ -149,21 +149,21 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     assert_eq!(containing(&other, SECRET), [] as [PathBuf; 0]);
     configure(&mut up, &policy(&store, &format!("compression: zstd, {recipients}")));
     assert_contains_all(&up.succeed(&["backup"]), &["verified  yes"]);
-    let (place, manifest) = manifests(&store).pop().unwrap();
+    let (location, manifest) = manifests(&store).pop().unwrap();
     assert_eq!(manifest.hash_kv, None, "a hash would confirm a guess of the data");
     assert_contains_all(&up.succeed(&["backup", "list"]), &["ENCODING", "plain", "zstd+age", "restorable"]);
     up.wait("the store check finds the backup", SECONDS(60), |status| {
-        let newest = status.backup.as_ref().filter(|backup| backup.place == place.folder);
+        let newest = status.backup.as_ref().filter(|backup| backup.place == location.folder);
         status.is("BackedUp") && newest.is_some_and(|backup| backup.restorable.is_some())
     });
     refuses_without_key(&up);
 
     // The standard tools restore the backup without Quorate, and Quorate restores the bare file.
-    let snapshot = format!("{}.zst.age", place.snapshot());
+    let snapshot = format!("{}.zst.age", location.snapshot());
     let script = r#""$1" -d -i "$2" "$3" | zstd -d > by-hand.db && "$4" snapshot restore by-hand.db --data-dir by-hand"#;
-    let mut by_hand = Command::new("sh");
-    by_hand.args(["-c", script, "sh"]).arg(tree::tool("age")).args([&first.file, &snapshot]);
-    succeeds(&by_hand.arg(up.binary.path.with_file_name("etcdutl")).current_dir(&dir).output().unwrap());
+    let mut manual = Command::new("sh");
+    manual.args(["-c", script, "sh"]).arg(tree::tool("age")).args([&first.file, &snapshot]);
+    succeeds(&manual.arg(up.binary.path.with_file_name("etcdutl")).current_dir(&dir).output().unwrap());
     assert!(!containing(&dir.path().join("by-hand/member/snap"), SECRET).is_empty());
     assert!(manifest.size < fs::metadata(dir.path().join("by-hand.db")).unwrap().len() / 2);
     assert_contains_all(&assert_exit_code(&restore(&up, &snapshot, &[]), 3), &["no private key was given"]);
@@ -175,7 +175,9 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     let last = write(&up, "compressed", "");
     configure(&mut up, &policy(&store, ""));
     wait_recorded(&store, last);
-    assert!(manifests(&store).len() == 2 && log(&store).iter().all(|name| name.life == place.timeline_dir()));
+    assert!(
+        manifests(&store).len() == 2 && log(&store).iter().all(|name| name.life == location.timeline_dir())
+    );
     assert_eq!(
         restored(&up, url, &["--identity", &stranger.file, "--identity", &first.file]),
         with_client(&up, keys::all)
@@ -185,7 +187,7 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     assert_eq!(report.lines().filter(|line| line.ends_with("ok")).count(), 4, "{report}");
 
     // Damage is called damage, and the older backup with the log takes over.
-    for file in [snapshot, format!("{}/secrets.json.age", place.folder)] {
+    for file in [snapshot, format!("{}/secrets.json.age", location.folder)] {
         let intact = fs::read(&file).unwrap();
         let mut damaged = intact.clone();
         damaged[40] ^= 1;
@@ -196,8 +198,8 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
             &String::from_utf8_lossy(&output.stdout),
             &["FAILED", &format!("{file} is damaged")],
         );
-        let said = succeeds(&restore(&Up::prepare(&up.binary, 3), url, &["--identity", &first.file]));
-        assert_contains_all(&said, &["because it is damaged", &format!("up to revision {last}")]);
+        let message = succeeds(&restore(&Up::prepare(&up.binary, 3), url, &["--identity", &first.file]));
+        assert_contains_all(&message, &["because it is damaged", &format!("up to revision {last}")]);
         fs::write(&file, intact).unwrap();
     }
 
@@ -211,17 +213,17 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
 
     // A private key in the wrong place is refused without being repeated.
     let private = first.private();
-    let said = assert_exit_code(&restore(&up, url, &["--identity", &private]), 3);
-    assert!(said.contains("not the key itself") && !said.contains(&private), "{said}");
+    let output = assert_exit_code(&restore(&up, url, &["--identity", &private]), 3);
+    assert!(output.contains("not the key itself") && !output.contains(&private), "{output}");
     up.write_manifest(&format!(
         "{{size: 3, {}}}",
         policy(&store, &format!("encryption: {{recipients: [{private}]}}"))
     ));
-    let said = assert_exit_code(
+    let output = assert_exit_code(
         &up.command(&["validate", "-f", up.dir().join("cluster.yaml").to_str().unwrap()]),
         3,
     );
-    assert!(said.contains("never put the private key") && !said.contains(&private), "{said}");
+    assert!(output.contains("never put the private key") && !output.contains(&private), "{output}");
     let mut mistyped = first.recipient.clone().into_bytes();
     mistyped[20] = if mistyped[20] == b'q' { b'p' } else { b'q' };
     let mistyped = format!("encryption: {{recipients: [{}]}}", String::from_utf8(mistyped).unwrap());
@@ -317,8 +319,8 @@ fn total_loss(minor: Minor) {
             None,
             "a copy must not trust the same certificates"
         );
-        let programs = EtcdBinaries::locate(&up.binary.path).unwrap();
-        let past = PastState::open(&origin, &programs, dir.path(), &|_, _, _| {}).await.unwrap();
+        let binaries = EtcdBinaries::locate(&up.binary.path).unwrap();
+        let past = PastState::open(&origin, &binaries, dir.path(), &|_, _, _| {}).await.unwrap();
         assert_eq!(past.revision(), revision);
         assert_eq!(past.client().current_hash_kv().await.unwrap().0, revision, "only root may ask for this");
         past.stop().await.unwrap();

@@ -60,13 +60,13 @@ impl History {
             report().is_ok_and(|report| report.storage.is_some() || minor == Minor::V3_5)
         });
         let (cluster_id, time) = (report().unwrap().cluster_id, "2026-01-01T00:00:00Z".parse().unwrap());
-        let place = BackupLocation::new(
+        let location = BackupLocation::new(
             dir.path().join("store").to_str().unwrap(),
             Owner::named("demo"),
             cluster_id,
             time,
         );
-        let mut history = Self { dir, minor, location: place, revision: 1, keys: Keys::new() };
+        let mut history = Self { dir, minor, location, revision: 1, keys: Keys::new() };
         history.apply(&changes);
         runtime.block_on(async {
             for &(id, ttl) in leases {
@@ -135,10 +135,10 @@ impl History {
         let options = GetOptions::new().with_prefix().with_revision(restored.revision);
         let read = async { Client::connect([&etcd.client_url], None).await?.get("", Some(options)).await };
         let response = runtime().block_on(read).unwrap();
-        let keys = response.kvs().iter().map(|one| {
+        let keys = response.kvs().iter().map(|kv| {
             let state =
-                (one.value().into(), one.create_revision(), one.mod_revision(), one.version(), one.lease());
-            (one.key().into(), state)
+                (kv.value().into(), kv.create_revision(), kv.mod_revision(), kv.version(), kv.lease());
+            (kv.key().into(), state)
         });
         (etcd, keys.collect())
     }
@@ -154,11 +154,11 @@ pub fn restore(
 ) -> Result<Restored, RestoreError> {
     let (url, at) = (from.display().to_string(), at.map(RecoveryTarget::Revision));
     let source = Source { own: "_/demo".into(), url, cluster: None, at, seen: None };
-    let (programs, name) =
+    let (binaries, name) =
         (EtcdBinaries::locate(&binary(minor).path).unwrap(), MemberName(member.name.clone()));
     let seed = Seed { name: &name, peer_url: &member.peer_url, token: "restored", folder: &member.dir };
     runtime().block_on(async {
-        Origin::find(&source, &[]).await?.restore(&programs, &seed, None, on_progress).await
+        Origin::find(&source, &[]).await?.restore(&binaries, &seed, None, on_progress).await
     })
 }
 

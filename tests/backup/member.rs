@@ -24,11 +24,11 @@ fn a_member_bootstraps_from_a_backup() {
         fill(&mut client).await;
         keys::all(&mut client).await
     });
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
     let url = store.display().to_string();
 
-    let mut guard = Guard::prepare(&up.binary, "a", folder.path());
+    let mut guard = Guard::prepare(&up.binary, "a", dir.path());
     let source = Source {
         own: "prod/new".into(),
         url: url.clone(),
@@ -40,9 +40,9 @@ fn a_member_bootstraps_from_a_backup() {
     let forming = admission(ClusterState::New, std::slice::from_ref(&guard));
     guard.start();
     assert_eq!(guard.request_start(&forming).0, 200);
-    let says = |guard: &Guard, words: &str| {
-        let why = || guard.state().and_then(|state| state.why).unwrap_or_default();
-        wait_until(words, || why().contains(words));
+    let says = |guard: &Guard, expected: &str| {
+        let reason = || guard.state().and_then(|state| state.why).unwrap_or_default();
+        wait_until(expected, || reason().contains(expected));
     };
     says(&guard, "the restore is refused: ");
     guard.kill();

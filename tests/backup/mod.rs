@@ -70,10 +70,10 @@ fn serve(up: &mut Up) {
 fn restored(up: &Up, from: &str, at: &str) -> (Vec<keys::Key>, String) {
     let mut new = Up::prepare(&up.binary, 3);
     new.environment.clone_from(&up.environment);
-    let said = succeeds(&restore(&new, from, &["--at", at]));
+    let output = succeeds(&restore(&new, from, &["--at", at]));
     new.run();
     new.wait("a member is serving", SECONDS(90), |status| status.ready_members > 0);
-    (with_client(&new, keys::all), said)
+    (with_client(&new, keys::all), output)
 }
 
 /// Returns the backup manifests under a directory with their locations, oldest first.
@@ -82,11 +82,11 @@ fn manifests(store: &Path) -> Vec<(BackupLocation, Manifest)> {
     for entry in fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path()) {
         if entry.is_dir() {
             found.extend(manifests(&entry));
-        } else if let Some(place) = BackupLocation::of(entry.to_str().unwrap()) {
-            found.push((place, serde_json::from_slice(&fs::read(&entry).unwrap()).unwrap()));
+        } else if let Some(location) = BackupLocation::of(entry.to_str().unwrap()) {
+            found.push((location, serde_json::from_slice(&fs::read(&entry).unwrap()).unwrap()));
         }
     }
-    found.sort_by_key(|(place, _)| place.time);
+    found.sort_by_key(|(location, _)| location.time);
     found
 }
 
@@ -144,16 +144,16 @@ fn back_up_and_restore(minor: Minor) {
     });
     let store = tempfile::tempdir().unwrap();
     let url = store.path().join("some where").display().to_string();
-    let said = up.succeed(&["backup", "--to", &url]);
-    assert_contains_all(&said, &["verified  yes", &url]);
-    let [(place, manifest)] = &manifests(store.path())[..] else { panic!("{said}") };
-    assert_eq!(place.time, manifest.time);
+    let output = up.succeed(&["backup", "--to", &url]);
+    assert_contains_all(&output, &["verified  yes", &url]);
+    let [(location, manifest)] = &manifests(store.path())[..] else { panic!("{output}") };
+    assert_eq!(location.time, manifest.time);
     assert_eq!(Some(manifest.cluster_id.to_string()), up.status().cluster_id);
     assert_eq!(
         (manifest.authentication, manifest.etcd_version.as_str()),
         (Some(false), &*up.binary.version.to_string())
     );
-    let data = fs::read(format!("/{}", place.snapshot())).unwrap();
+    let data = fs::read(format!("/{}", location.snapshot())).unwrap();
     assert_eq!(data.len() as u64, manifest.size);
     assert_contains_all(
         &up.succeed(&["backup", "list", "--from", &url]),
@@ -165,8 +165,8 @@ fn back_up_and_restore(minor: Minor) {
     );
 
     let mut new = Up::prepare(&binary(minor), 3);
-    let said = succeeds(&restore(&new, &url, &[]));
-    assert_contains_all(&said, &["NOSPACE", "leases    1 restored", "0000000000000abc", "quorate up"]);
+    let output = succeeds(&restore(&new, &url, &[]));
+    assert_contains_all(&output, &["NOSPACE", "leases    1 restored", "0000000000000abc", "quorate up"]);
     new.run();
     new.wait_ready(3);
     reports_are_available_as_json(&new, &format!("{url}/../other"));

@@ -36,9 +36,9 @@ fn killed(up: &Up, survivor: &str) {
         .spawn()
         .unwrap();
     let log = up.dir().join(".verify").join(survivor).join("salvaged/alone/etcd.log");
-    let began = Instant::now();
+    let start = Instant::now();
     while !log.exists() {
-        assert!(began.elapsed() < Duration::from_secs(60), "no etcd runs on the copy");
+        assert!(start.elapsed() < Duration::from_secs(60), "no etcd runs on the copy");
         assert!(child.try_wait().unwrap().is_none(), "`quorate recover` exited too early");
     }
     child.kill().unwrap();
@@ -77,9 +77,9 @@ fn a_cluster_is_recovered_from_its_last_member() {
     up.delete_data(&names[0]);
     fs::remove_dir_all(up.member_dir(&names[1])).unwrap();
     let old = member_dirs(&up.dir());
-    let said = assert_exit_code(&recover(&up, &[]), 3);
+    let output = assert_exit_code(&recover(&up, &[]), 3);
     assert_contains_all(
-        &said,
+        &output,
         &[&names[0], "1 unknown (member directory missing)", &format!("{} (revision ", names[2]), "--yes"],
     );
     assert_contains_all(
@@ -92,16 +92,16 @@ fn a_cluster_is_recovered_from_its_last_member() {
     );
     killed(&up, &names[2]);
     assert_eq!(member_dirs(&up.dir()), old, "no data was changed");
-    let said = succeeds(&recover(&up, &["--yes"]));
-    assert_contains_all(&said, &[&format!("the data of member {}", names[2]), "old data  moved to"]);
+    let output = succeeds(&recover(&up, &["--yes"]));
+    assert_contains_all(&output, &[&format!("the data of member {}", names[2]), "old data  moved to"]);
     assert_eq!(processes_below(&up.dir()), [0; 0], "no etcd process is left");
     up.run();
     up.wait_ready(3);
     assert!(with_client(&up, keys::all) == before);
 
     // A new cluster can be restored from that data directory, as from the data directory of any etcd.
-    let kept = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
-    let data = kept.join("members").join(&names[2]).join("data");
+    let retained = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
+    let data = retained.join("members").join(&names[2]).join("data");
     let mut new = Up::prepare(&up.binary, 3);
     succeeds(&restore(&new, data.to_str().unwrap(), &[]));
     new.run();
@@ -109,11 +109,11 @@ fn a_cluster_is_recovered_from_its_last_member() {
     assert!(with_client(&new, keys::all) == before);
 
     let survivor = up.names().remove(0);
-    let said = assert_exit_code(
+    let output = assert_exit_code(
         &restore(&new, up.member_dir(&survivor).join("data").to_str().unwrap(), &["--yes"]),
         1,
     );
-    assert_contains_all(&said, &["etcd is still running on", &survivor, "stop it first"]);
+    assert_contains_all(&output, &["etcd is still running on", &survivor, "stop it first"]);
     assert!(Path::new(&new.dir()).join("members").exists());
 }
 

@@ -49,8 +49,8 @@ fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
     history.record(&[], [vec![delete("last")]]);
 
     let once = Once::new();
-    let suspend = |what, done, _| {
-        if what == "replaying" && done > 0 {
+    let suspend = |description, done, _| {
+        if description == "replaying" && done > 0 {
             once.call_once(|| {
                 let [etcd] = processes_below(history.dir.path())[..] else { panic!("one etcd must run") };
                 freeze(etcd);
@@ -75,7 +75,7 @@ fn a_hundred_thousand_short_leases_are_forgotten() {
     let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
     let puts = |ids: &[i64]| ids.iter().map(|&id| put(id, id)).collect();
     let deletes = |ids: &[i64]| ids.iter().map(delete).collect();
-    let (mut open, mut kept) = (Vec::new(), Vec::new());
+    let (mut open, mut retained) = (Vec::new(), Vec::new());
     // Of the leases of a segment, 900 end in it, 100 end in the next segment, and 70 long ones stay.
     for segment in 0..100 {
         let ids: Vec<i64> = (1..=1_070).map(|number| segment * 10_000 + number).collect();
@@ -85,17 +85,17 @@ fn a_hundred_thousand_short_leases_are_forgotten() {
         open.extend(&short[..900]);
         history.record(&ttls, ids.chunks(50).map(puts).chain(open.chunks(50).map(deletes)));
         open = short[900..].to_vec();
-        kept.extend(long);
+        retained.extend(long);
     }
     history.record(&[], [deletes(&open)]);
     let (etcd, keys) = history.restored(history.revision, &[], &|_, _, _| {});
     assert!(keys == history.keys);
-    assert!(lease_ids(&etcd) == kept);
-    assert!(kept.iter().step_by(500).all(|&id| ttl(&etcd, id) == Some(4_000)));
+    assert!(lease_ids(&etcd) == retained);
+    assert!(retained.iter().step_by(500).all(|&id| ttl(&etcd, id) == Some(4_000)));
     // etcd can change the leases that were written into its database.
     runtime().block_on(async {
         let member = client(&etcd);
-        for ids in kept.chunks(50) {
+        for ids in retained.chunks(50) {
             futures::future::try_join_all(ids.iter().map(|&id| member.forget_lease(id))).await.unwrap();
         }
         member.read_database().await.unwrap();

@@ -48,17 +48,17 @@ fn the_change_log_is_flushed_before_the_members_stop() {
     reason("True");
 
     let revision = put(&up, "before the shutdown");
-    let (moment, logged) = (Timestamp::now(), up.log().len());
+    let (time, logged) = (Timestamp::now(), up.log().len());
     up.succeed(&["down"]);
     assert_eq!(recorded(), Some(revision));
-    assert!(marks(store.path()).iter().any(|mark| mark.revision == revision && mark.time > moment));
+    assert!(marks(store.path()).iter().any(|mark| mark.revision == revision && mark.time > time));
     assert!(!up.log()[logged..].contains("WARN"), "{}", up.log());
 }
 
 #[test]
 fn a_store_that_loses_data_is_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
     let (up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
     wait_recorded(&store, put(&up, "first"));
 
@@ -67,7 +67,7 @@ fn a_store_that_loses_data_is_noticed() {
     wait_recorded(&store, put(&up, "second"));
     fs::remove_file(format!("/{}", hole.key())).unwrap();
     wait_until("the hole is filled", || log(&store).iter().any(|segment| segment.first == hole.first));
-    fs::rename(&store, folder.path().join("unmounted")).unwrap();
+    fs::rename(&store, dir.path().join("unmounted")).unwrap();
     put(&up, "third");
     wait_until("a new base backup is verified", || {
         store.exists() && manifests(&store).first().is_some_and(|(_, manifest)| manifest.verified.is_some())
@@ -106,9 +106,9 @@ fn a_damaged_backup_is_passed_over_only_if_the_log_makes_up_for_it() {
     let mut flipped = bytes;
     flipped[5000] ^= 1;
     fs::write(newest.snapshot(), flipped).unwrap();
-    let (found, said) = restored(&up, &url, "latest");
+    let (found, output) = restored(&up, &url, "latest");
     assert_eq!(found, before);
-    assert_contains_all(&said, &["because it is damaged", "plus the change log"]);
+    assert_contains_all(&output, &["because it is damaged", "plus the change log"]);
 
     fs::remove_dir_all(format!("{}/log", newest.timeline_dir())).unwrap();
     let new = Up::prepare(&up.binary, 3);
@@ -171,13 +171,13 @@ fn a_time_at_which_the_recorder_was_suspended_is_refused() {
     let signal = |signal| kill_process(Pid::from_raw(up.pid().cast_signed()).unwrap(), signal).unwrap();
     signal(Signal::STOP);
     let revisions = [put(&up, "first"), put(&up, "second")];
-    let moment = Timestamp::now().to_string();
+    let time = Timestamp::now().to_string();
     std::thread::sleep(Duration::from_secs(4));
     signal(Signal::CONT);
     wait_recorded(store.path(), revisions[1]);
-    let said = assert_exit_code(&restore(&up, &url, &["--yes", "--at", &moment]), 3);
+    let output = assert_exit_code(&restore(&up, &url, &["--yes", "--at", &time]), 3);
     assert_contains_all(
-        &said,
+        &output,
         &["was down or delayed", &format!("revisions {} to {}", revisions[0], revisions[1])],
     );
 }

@@ -55,20 +55,20 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
         &["all data of cluster demo", "moved aside", "--yes"],
     );
     assert_eq!(member_dirs(&up.dir()), members, "no data was changed");
-    let said = succeeds(&restore(&up, &url, &["--yes"]));
-    assert_contains_all(&said, &["authentication is enabled", "old data  moved to"]);
+    let output = succeeds(&restore(&up, &url, &["--yes"]));
+    assert_contains_all(&output, &["authentication is enabled", "old data  moved to"]);
     up.run();
     up.wait_ready(3);
     assert_eq!(with_client(&up, keys::all), before);
     assert_ne!(up.status().cluster_id, id);
-    let kept: Vec<_> = fs::read_dir(up.dir().join("replaced")).unwrap().collect();
-    assert_eq!(member_dirs(&kept[0].as_ref().unwrap().path()), members, "the old data is kept");
+    let retained: Vec<_> = fs::read_dir(up.dir().join("replaced")).unwrap().collect();
+    assert_eq!(member_dirs(&retained[0].as_ref().unwrap().path()), members, "the old data is kept");
     assert!(member_dirs(&up.dir()).iter().all(|name| !members.contains(name)), "no member name is reused");
 
     // A second restore, while the cluster is running, also raises the revision above that of the first.
     let first = revision(&up);
-    let said = succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
-    assert_contains_all(&said, &["old data  moved to", "done: "]);
+    let output = succeeds(&restore(&up, &url, &["--yes", "--at", "latest"]));
+    assert_contains_all(&output, &["old data  moved to", "done: "]);
     up.wait_ready(3);
     assert!(revision(&up) > first + 900_000_000, "{first}");
 }
@@ -127,8 +127,8 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     up.wait_ready(3);
     with_client(&up, fill);
     let elsewhere = tempfile::tempdir().unwrap();
-    let place = |name: &str| elsewhere.path().join(name);
-    let good = place("good.db");
+    let location = |name: &str| elsewhere.path().join(name);
+    let good = location("good.db");
     etcdctl(&up, &["snapshot", "save", good.to_str().unwrap()]);
     etcdctl(&up, &["put", "later", "than the snapshot"]);
     let before = with_client(&up, keys::all);
@@ -143,12 +143,12 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
         ("flipped.db", &flipped),
         ("copy.db", &bytes[..bytes.len() - 32]),
     ] {
-        fs::write(place(name), content).unwrap();
-        let said = assert_exit_code(&restore(&up, place(name).to_str().unwrap(), &["--yes"]), 1);
-        assert_contains_all(&said, &[name, "is not a complete snapshot", "Nothing was changed"]);
+        fs::write(location(name), content).unwrap();
+        let output = assert_exit_code(&restore(&up, location(name).to_str().unwrap(), &["--yes"]), 1);
+        assert_contains_all(&output, &[name, "is not a complete snapshot", "Nothing was changed"]);
     }
     assert_contains_all(
-        &assert_exit_code(&restore(&up, place("none.db").to_str().unwrap(), &["--yes"]), 4),
+        &assert_exit_code(&restore(&up, location("none.db").to_str().unwrap(), &["--yes"]), 4),
         &["none.db", "no backups found"],
     );
     assert_eq!(state(&up), old);
@@ -163,7 +163,7 @@ fn a_bad_file_or_a_crash_leaves_the_old_data_intact() {
     // A failed restore does not disturb a running cluster.
     let processes = up.processes();
     assert_contains_all(
-        &assert_exit_code(&restore(&up, place("flipped.db").to_str().unwrap(), &["--yes"]), 1),
+        &assert_exit_code(&restore(&up, location("flipped.db").to_str().unwrap(), &["--yes"]), 1),
         &["Nothing was changed"],
     );
     killed_at(&up, &good, "data/member/snap/db");
@@ -192,9 +192,9 @@ fn killed_at(up: &Up, from: &Path, point: &str) {
         .arg(&up.binary.path)
         .spawn()
         .unwrap();
-    let began = Instant::now();
+    let start = Instant::now();
     while staged_file(up, point).is_none() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{point} was not created");
+        assert!(start.elapsed() < Duration::from_secs(60), "{point} was not created");
         assert!(child.try_wait().unwrap().is_none(), "the restore exited before it created {point}");
     }
     child.kill().unwrap();

@@ -12,19 +12,19 @@ use crate::{
 };
 
 /// Copies a backup to a directory and returns the path of the copied snapshot.
-fn copy(place: &BackupLocation, to: &str) -> String {
+fn copy(location: &BackupLocation, to: &str) -> String {
     fs::create_dir_all(to).unwrap();
-    for file in fs::read_dir(&place.folder).unwrap().map(|file| file.unwrap()) {
+    for file in fs::read_dir(&location.folder).unwrap().map(|file| file.unwrap()) {
         fs::copy(file.path(), Path::new(to).join(file.file_name())).unwrap();
     }
     format!("{to}/snapshot.db")
 }
 
 /// Creates a copy of a backup that is dated to the given day of January 2020.
-pub fn backdated_copy(place: &BackupLocation, day: u8) -> BackupLocation {
-    let folder = format!("{}/2020-01-{day:02}T00-00-00.000Z", place.timeline_dir());
-    copy(place, &folder);
-    BackupLocation::of_dir(&folder).unwrap()
+pub fn backdated_copy(location: &BackupLocation, day: u8) -> BackupLocation {
+    let dir = format!("{}/2020-01-{day:02}T00-00-00.000Z", location.timeline_dir());
+    copy(location, &dir);
+    BackupLocation::of_dir(&dir).unwrap()
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     let revision = put(&up, "key");
     let store = tempfile::tempdir().unwrap();
     let url = store.path().to_str().unwrap();
-    let there = |path: &String| Path::new(path).exists();
+    let present = |path: &String| Path::new(path).exists();
     up.succeed(&["backup", "--to", url, "--skip-verification"]);
     let (young, _) = manifests(store.path()).remove(0);
     let old = backdated_copy(&young, 1);
@@ -44,7 +44,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
         old.folder.replace("/demo/", "/demo2/"),
         format!("{}/notes", old.timeline_dir()),
     ];
-    let others = others.map(|folder| copy(&young, &folder));
+    let others = others.map(|dir| copy(&young, &dir));
 
     assert_contains_all(
         &assert_exit_code(&up.command(&["backup", "--to", url, "--keep", "14"]), 2),
@@ -52,12 +52,12 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     );
     let back_up = || up.succeed(&["backup", "--to", url, "--keep", "14d"]);
     assert_contains_all(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
-    assert!(!there(&old.folder) && others.iter().all(there) && there(&young.manifest()));
+    assert!(!present(&old.folder) && others.iter().all(present) && present(&young.manifest()));
 
     // With a change log, retention keeps the last verified backup before the cutoff and all later segments.
     let (verified, _) = manifests(store.path()).pop().unwrap();
     let backups = [backdated_copy(&verified, 1), backdated_copy(&verified, 2), backdated_copy(&young, 3)]
-        .map(|place| place.manifest());
+        .map(|location| location.manifest());
     put(&up, "later");
     fs::create_dir(SegmentName::dir(old.timeline_dir())).unwrap();
     let log = [revision, revision + 1]
@@ -65,7 +65,7 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
     log.iter().for_each(|segment| fs::write(segment, "").unwrap());
     back_up();
     assert_eq!(
-        (backups.each_ref().map(there), log.each_ref().map(there)),
+        (backups.each_ref().map(present), log.each_ref().map(present)),
         ([false, true, true], [false, true])
     );
 }

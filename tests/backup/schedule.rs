@@ -18,9 +18,9 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
     with_client(&up, fill);
     let members = member_processes(&up);
     assert_contains_all(&assert_exit_code(&up.command(&["backup"]), 4), &["no spec.backup"]);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("store");
-    let store = format!("store: {{url: 'file://{}', path: store}}", folder.path().display());
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("store");
+    let store = format!("store: {{url: 'file://{}', path: store}}", dir.path().display());
     with(&up, &format!("backup: {{{store}, schedule: 0 25 * * *}}"));
     wait_for(&up, "SpecApplied", "False", &["spec.backup.schedule is not applied"]);
 
@@ -34,13 +34,13 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
 
     // The failed backup is tried again.
     fs::remove_file(&path).unwrap();
-    let shown = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap();
-    let [(place, manifest)] = &manifests(&path)[..] else {
+    let reported = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap();
+    let [(location, manifest)] = &manifests(&path)[..] else {
         panic!("expected one backup for all missed times")
     };
     assert_eq!(
-        (&shown.place, shown.revision, shown.bytes),
-        (&place.folder, manifest.revision, manifest.size as i64)
+        (&reported.place, reported.revision, reported.bytes),
+        (&location.folder, manifest.revision, manifest.size as i64)
     );
     assert_eq!(member_processes(&up), members, "the cluster was not disturbed");
 
@@ -50,11 +50,11 @@ fn up_takes_scheduled_backups_and_reports_the_result() {
     new.run();
     assert_eq!(new.join(), Some(4), "no empty cluster is created instead");
     assert_contains_all(&new.log(), &["no backups of cluster prod/demo found, only of demo"]);
-    with(&new, &format!("bootstrap: {{from: {{{store}, at: '{}'}}}}", shown.time));
+    with(&new, &format!("bootstrap: {{from: {{{store}, at: '{}'}}}}", reported.time));
     new.run();
     new.wait_ready(3);
     assert_eq!(with_client(&new, keys::all), with_client(&up, keys::all));
-    assert_contains_all(&message(&new.status(), "Restored"), &[&place.folder, "leases: 1 restored"]);
+    assert_contains_all(&message(&new.status(), "Restored"), &[&location.folder, "leases: 1 restored"]);
     let revision = put(&new, "later");
     assert_eq!(new.interrupt(), Some(0));
     new.run();

@@ -132,15 +132,19 @@ fn no_signal_leaves_data_behind() {
     fs::create_dir_all(other.join("kept")).unwrap();
     fs::set_permissions(&other, fs::Permissions::from_mode(0o700)).unwrap();
     symlink(&other, link).unwrap();
-    let kept = stage.scratch();
+    let retained = stage.scratch();
     for arguments in [VERIFY, DIFF, RESTORE] {
         assert_eq!(stop_with(stage.start(DIRECT, arguments), Signal::KILL), None);
-        assert_eq!(stage.scratch().len(), kept.len() + 1, "{arguments:?} removes what its predecessor left");
+        assert_eq!(
+            stage.scratch().len(),
+            retained.len() + 1,
+            "{arguments:?} removes what its predecessor left"
+        );
     }
     assert!(
         stage.up.prepared(&["backup", "list"]).env("TMPDIR", stage.tmp()).output().unwrap().status.success()
     );
-    assert_eq!((stage.scratch(), stage.temporary_etcds()), (kept, vec![live.1]));
+    assert_eq!((stage.scratch(), stage.temporary_etcds()), (retained, vec![live.1]));
     assert!(other.join("kept").exists() && live.0.try_wait().unwrap().is_none());
     assert_eq!(stop_with(live, Signal::INT), Some(1));
 }

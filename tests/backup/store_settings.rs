@@ -74,8 +74,8 @@ fn unsupported_google_credentials_are_explained() {
         // These credentials replace the token, which would take precedence.
         settings.retain(|(name, _)| name != "GOOGLE_BEARER_TOKEN");
         settings.push((name.into(), value.into()));
-        let said = Store::open("gs://backups", &settings).expect_err(name).to_string();
-        assert_contains_all(&said, &["Workload Identity Federation", "service account"]);
+        let output = Store::open("gs://backups", &settings).expect_err(name).to_string();
+        assert_contains_all(&output, &["Workload Identity Federation", "service account"]);
     }
 }
 

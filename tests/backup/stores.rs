@@ -59,12 +59,12 @@ fn object_stores_keep_backups() {
     ];
     for (cloud, url, missing) in stores {
         up.environment = cloud.settings();
-        let said = up.succeed(&["backup", "--to", url]);
-        assert_contains_all(&said, &[&format!("{url}/_/demo/"), "verified  yes"]);
+        let output = up.succeed(&["backup", "--to", url]);
+        assert_contains_all(&output, &[&format!("{url}/_/demo/"), "verified  yes"]);
         assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["demo", "yes", url]);
         assert!(restored(&up, url, "latest").0 == before);
         // The snapshot can also be used by itself, like a file from `etcdctl snapshot save`.
-        let file = format!("{}/snapshot.db", said.split_whitespace().nth(1).unwrap());
+        let file = format!("{}/snapshot.db", output.split_whitespace().nth(1).unwrap());
         assert_contains_all(
             &assert_exit_code(&restore(&up, &file, &["--at", "7"]), 1),
             &[&file, "holds a single point in time"],
@@ -76,8 +76,8 @@ fn object_stores_keep_backups() {
     }
     up.environment = cloud.settings();
     drop(cloud);
-    let said = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
-    assert_contains_all(&said, &["s3://backups", "refused"]);
+    let output = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
+    assert_contains_all(&output, &["s3://backups", "refused"]);
     assert_eq!(up.status().ready_members, 3, "the cluster was not disturbed");
 }
 
@@ -121,9 +121,9 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
                     <Token-0>a-secret-token</Token-0></Error>";
         let _ = write!(client, "HTTP/1.1 400 Bad Request\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     }));
-    let said = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
+    let output = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
     let status = wait_for(&up, "BackedUp", "False", &["s3://backups", "token has expired"]);
-    assert!(!format!("{said}{status:?}").contains("a-secret-token"), "{said}");
+    assert!(!format!("{output}{status:?}").contains("a-secret-token"), "{output}");
 
     let address = cloud.url.replace("http://", "");
     up.environment.push(endpoint(move |client| {
@@ -137,11 +137,11 @@ fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
         &assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 0),
         &["uploading (100 %)", "verifying"],
     );
-    let place = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap().place;
+    let location = wait_for(&up, "BackedUp", "True", &[]).backup.unwrap().place;
     let outcome = load.finish();
     assert_eq!((outcome.rejected, outcome.lost, member_processes(&up)), (0, 0, members));
     up.environment = cloud.settings();
-    assert!(restored(&up, &format!("{place}/snapshot.db"), "latest").0.len() >= 90);
+    assert!(restored(&up, &format!("{location}/snapshot.db"), "latest").0.len() >= 90);
 }
 
 /// Mimics EKS: the credentials come from an agent on the node, and the store uses TLS.
@@ -191,7 +191,7 @@ pub fn open(url: &str, more: &[(&str, &str)]) -> Result<Store, StoreError> {
 /// Returns the number of backups in the store that [`open`] opens, or the error message.
 pub fn count(url: &str, more: &[(&str, &str)]) -> Result<usize, String> {
     let listed = open(url, more).and_then(|store| runtime().block_on(store.list()));
-    listed.map(|places| places.len()).map_err(|error| error.to_string())
+    listed.map(|locations| locations.len()).map_err(|error| error.to_string())
 }
 
 /// Reads a request without a body.
@@ -343,8 +343,8 @@ fn an_invalid_setting_is_rejected_by_name() {
     ];
     for (scheme, name, value) in cases {
         let settings = [settings(&url), vec![(name.into(), value.into())]].concat();
-        let said = Store::open(&format!("{scheme}://backups"), &settings).expect_err(name).to_string();
-        assert!(said.contains(name) && !said.contains("secret"), "{said}");
+        let output = Store::open(&format!("{scheme}://backups"), &settings).expect_err(name).to_string();
+        assert!(output.contains(name) && !output.contains("secret"), "{output}");
     }
     assert_contains_all(&Store::open("s3://back`ups", &settings(&url)).unwrap_err().to_string(), &["bucket"]);
     assert_contains_all(&open(&url, &[("AWS_TIMEOUT", "soon")]).unwrap_err().to_string(), &["soon"]);
@@ -369,15 +369,15 @@ fn a_full_bucket_is_listed_completely() {
     let clusters = ["a/demo", "b/demo"];
     for (number, cluster) in (0..5_000).zip(clusters.iter().cycle()) {
         let time = Timestamp::from_second(1_766_000_000 + number).unwrap().strftime("%Y-%m-%dT%H-%M-%S.000Z");
-        let folder = buckets.path().join(format!("backups/{cluster}/cdf8/{time}"));
-        fs::create_dir_all(&folder).unwrap();
+        let dir = buckets.path().join(format!("backups/{cluster}/cdf8/{time}"));
+        fs::create_dir_all(&dir).unwrap();
         for name in ["snapshot.db", "manifest.json"] {
-            fs::write(folder.join(name), "").unwrap();
+            fs::write(dir.join(name), "").unwrap();
         }
     }
     let store = Store::open("s3://backups", &cloud.settings()).unwrap();
-    let places = runtime().block_on(store.list()).unwrap();
-    assert_eq!(places.len(), 5_000);
+    let locations = runtime().block_on(store.list()).unwrap();
+    assert_eq!(locations.len(), 5_000);
     let store = Store::open("s3://backups/b", &cloud.settings()).unwrap();
     assert_eq!(runtime().block_on(store.list()).unwrap().len(), 2_500);
 
@@ -393,8 +393,8 @@ fn an_invalid_store_url_is_rejected() {
     for url in ["", "ftp://host/x", "http://host/x"] {
         assert!(matches!(Store::open(url, &[]), Err(StoreError::Unknown(_))), "{url}");
     }
-    let said = Store::open("s3://key:a-secret@backups", &[]).unwrap_err().to_string();
-    assert!(said.contains("AWS_SECRET_ACCESS_KEY") && !said.contains("a-secret"), "{said}");
+    let output = Store::open("s3://key:a-secret@backups", &[]).unwrap_err().to_string();
+    assert!(output.contains("AWS_SECRET_ACCESS_KEY") && !output.contains("a-secret"), "{output}");
 }
 
 #[test]
@@ -418,17 +418,17 @@ fn a_folder_that_is_full_read_only_or_damaged_is_reported() {
     );
     drop(mounted);
     up.succeed(&["backup", "--to", &url, "--skip-verification"]);
-    let (place, manifest) = manifests(store.path()).remove(0);
+    let (location, manifest) = manifests(store.path()).remove(0);
     assert_eq!(manifest.verified, None);
     assert_contains_all(&up.succeed(&["backup", "list", "--from", &url]), &["NO"]);
-    let file = format!("/{}", place.snapshot());
+    let file = format!("/{}", location.snapshot());
     let data = fs::read(&file).unwrap();
-    for (damaged, words) in [(flipped(&data), "SHA-256"), (data[..data.len() / 2].to_vec(), "bytes")] {
+    for (damaged, expected) in [(flipped(&data), "SHA-256"), (data[..data.len() / 2].to_vec(), "bytes")] {
         fs::write(&file, damaged).unwrap();
         let new = Up::prepare(&up.binary, 3);
         assert_contains_all(
             &assert_exit_code(&restore(&new, &url, &[]), 1),
-            &["snapshot.db", words, "no usable backup"],
+            &["snapshot.db", expected, "no usable backup"],
         );
         assert!(!Path::new(&new.dir()).join(".restore").exists(), "the staging directory is removed");
     }

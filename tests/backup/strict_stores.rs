@@ -44,9 +44,9 @@ fn cluster(bucket: &Bucket) -> Up {
 fn assert_backup_works(up: &Up) {
     assert_contains_all(&up.succeed(&["backup", "--to", URL]), &["verified  yes"]);
     assert_contains_all(&up.succeed(&["backup", "list", "--from", URL]), &["demo", "yes"]);
-    let (found, said) = restored(up, URL, "latest");
+    let (found, output) = restored(up, URL, "latest");
     assert!(found == with_client(up, keys::all));
-    assert!(!said.contains("NOT VERIFIED"), "{said}");
+    assert!(!output.contains("NOT VERIFIED"), "{output}");
 }
 
 /// Backblaze B2 responds like this.
@@ -170,8 +170,8 @@ fn a_throttled_request_is_retried_for_a_minute() {
             Bucket::start(move |_, _| shared.lock().unwrap().then_some((status, code, "Slow down.")));
         let store = Store::open(URL, &settings(&bucket.url)).unwrap();
         let a_minute = async {
-            let began = Instant::now();
-            while began.elapsed() < SECONDS(59) {
+            let start = Instant::now();
+            while start.elapsed() < SECONDS(59) {
                 tokio::time::sleep(SECONDS(1) / 50).await;
                 tokio::time::pause();
                 tokio::time::advance(SECONDS(1)).await;

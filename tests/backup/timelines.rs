@@ -75,7 +75,7 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     drill.succeed(&["down", "--wipe"]);
 
     wait_recorded(&store.path().join("_/demo").join(&own), write(&production, "/orders/", 20));
-    let (orders, moment) = (with_client(&production, keys::all), Timestamp::now().to_string());
+    let (orders, time) = (with_client(&production, keys::all), Timestamp::now().to_string());
     std::thread::sleep(std::time::Duration::from_millis(5));
     put(&production, "/mistake");
     assert_eq!(production.interrupt(), Some(0));
@@ -98,9 +98,9 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
 
     // The command finds the cluster's port by itself.
     let etcd = &production.binary.path.display().to_string();
-    let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
+    let output = production.succeed(&["restore", "--yes", "--at", &time, "--nearest", "--etcd", etcd]);
     assert_contains_all(
-        &said,
+        &output,
         &[&format!("replaces  timeline {own}"), &format!(" --port {}", production.port)],
     );
     // No decision depends on the message, so the first backup still records what the restore did.
@@ -110,7 +110,7 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
     *record.pointer_mut("/restored/message").unwrap() = random.clone().into();
     fs::write(&path, yaml::to_string(&record).unwrap()).unwrap();
     serve(&mut production);
-    assert_eq!(with_client(&production, keys::all), orders, "{said}");
+    assert_eq!(with_client(&production, keys::all), orders, "{output}");
     wait_for(&production, "Restored", "True", &[&random]);
     let successor = id(&production);
     wait_for(&production, "BackedUp", "True", &[&successor]);
@@ -119,12 +119,12 @@ fn a_restore_drill_does_not_take_the_place_of_production() {
         &[&format!("restored from {own} at revision")],
     );
     // Only its ancestry leads from the restored cluster to the time before the restore, and past the drill.
-    let said = production.succeed(&["restore", "--yes", "--at", &moment, "--nearest", "--etcd", etcd]);
+    let output = production.succeed(&["restore", "--yes", "--at", &time, "--nearest", "--etcd", etcd]);
     assert_contains_all(
-        &said,
+        &output,
         &[&format!("parent    timeline {own}"), &format!("replaces  timeline {successor}")],
     );
-    assert_eq!(with_client(&production, keys::all), orders, "{said}");
+    assert_eq!(with_client(&production, keys::all), orders, "{output}");
 }
 
 #[test]
@@ -156,8 +156,8 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
 
 #[test]
 fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("store");
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("store");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let from =
         format!("bootstrap: {{from: {{store: {{url: 'file://{}'}}, optional: true}}}}", store.display());
@@ -183,8 +183,8 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     up.join();
 
     fs::remove_dir_all(store.join("_/other")).unwrap();
-    for (place, _) in manifests(&store) {
-        fs::write(place.manifest(), "").unwrap();
+    for (location, _) in manifests(&store) {
+        fs::write(location.manifest(), "").unwrap();
     }
     up.run();
     assert_ne!(up.join(), Some(0), "damaged backups are no reason to start empty");
@@ -197,8 +197,8 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_cluster_that_is_rolled_back_starts_a_new_timeline() {
-    let folder = tempfile::tempdir().unwrap();
-    let (store, saved) = (folder.path().join("store"), folder.path().join("saved"));
+    let dir = tempfile::tempdir().unwrap();
+    let (store, saved) = (dir.path().join("store"), dir.path().join("saved"));
     let (mut up, url) = (recorded(Minor::V3_6, &store), store.display().to_string());
     let (shared, first) = (write(&up, "/shared/", 3), id(&up));
     assert_eq!(up.interrupt(), Some(0));
@@ -220,13 +220,13 @@ fn a_cluster_that_is_rolled_back_starts_a_new_timeline() {
     wait_for(&up, "Recording", "True", &[]);
     assert_contains_all(&up.log(), &["starting a new timeline"]);
     write(&up, "/later/", 10);
-    let kept = with_client(&up, keys::all);
+    let retained = with_client(&up, keys::all);
     assert_eq!(up.interrupt(), Some(0));
     assert_contains_all(
         &up.succeed(&["backup", "list"]),
         &[&format!("{first}-2"), &format!("rolled back to {first} at revision {shared}")],
     );
-    assert_eq!(restored(&up, &url, "latest").0, kept);
+    assert_eq!(restored(&up, &url, "latest").0, retained);
     assert_contains_all(
         &assert_exit_code(&restore(&up, &url, &["--at", &undone.to_string()]), 3),
         &["--nearest", &format!("revision {shared} of")],

@@ -14,9 +14,9 @@ use crate::{
 
 #[test]
 fn a_backup_that_differs_from_the_cluster_is_never_used() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let cluster_with = |key: &str| {
-        let (up, store) = (Up::start(&binary(Minor::V3_6), 3), folder.path().join(key));
+        let (up, store) = (Up::start(&binary(Minor::V3_6), 3), dir.path().join(key));
         up.wait_ready(3);
         put(&up, key);
         up.succeed(&["backup", "--to", store.to_str().unwrap()]);
@@ -27,21 +27,21 @@ fn a_backup_that_differs_from_the_cluster_is_never_used() {
     let (url, old) = (path.to_str().unwrap(), backdated_copy(&good, 1));
 
     // This etcdutl ignores the requested snapshot and restores the other cluster's data.
-    let mut programs = EtcdBinaries::locate(&up.binary.path).unwrap();
+    let mut binaries = EtcdBinaries::locate(&up.binary.path).unwrap();
     let script = format!(
         "#!/bin/sh\nshift 3\nexec {:?} snapshot restore {:?} \"$@\"\n",
-        programs.etcdutl,
+        binaries.etcdutl,
         other.snapshot()
     );
-    programs.etcdutl = folder.path().join("etcdutl");
-    fs::write(&programs.etcdutl, script).unwrap();
-    fs::set_permissions(&programs.etcdutl, fs::Permissions::from_mode(0o755)).unwrap();
+    binaries.etcdutl = dir.path().join("etcdutl");
+    fs::write(&binaries.etcdutl, script).unwrap();
+    fs::set_permissions(&binaries.etcdutl, fs::Permissions::from_mode(0o755)).unwrap();
     let member = up.status().members.remove(0);
     let outcome = runtime().block_on(async {
         let endpoint =
             Endpoint { client_url: member.client_url, peer_url: member.peer_url, metrics_url: None };
         let (store, owner) = (&Store::open(url, &[]).unwrap(), Owner::named("demo"));
-        let job = Job { store, owner, programs: Some(programs), scratch: folder.path(), keep: Some("1h") };
+        let job = Job { store, owner, programs: Some(binaries), scratch: dir.path(), keep: Some("1h") };
         job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {}).await.unwrap()
     });
     assert_contains_all(

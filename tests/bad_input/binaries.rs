@@ -16,8 +16,8 @@ use crate::common::{
     up::Up,
 };
 
-/// Runs `up` with an `--etcd` flag for each of `programs`, and with only `path` in PATH.
-fn up_with(dir: &Path, manifest: &Path, programs: &[&Path], path: &Path) -> Output {
+/// Runs `up` with an `--etcd` flag for each of `binaries`, and with only `path` in PATH.
+fn up_with(dir: &Path, manifest: &Path, binaries: &[&Path], path: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
     command
         .args(["up", "--dir"])
@@ -26,14 +26,14 @@ fn up_with(dir: &Path, manifest: &Path, programs: &[&Path], path: &Path) -> Outp
         .arg(manifest)
         .env("PATH", path)
         .env_remove("QUORATE_ETCD");
-    for program in programs {
-        command.arg("--etcd").arg(program);
+    for binary in binaries {
+        command.arg("--etcd").arg(binary);
     }
     command.output().unwrap()
 }
 
-fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
-    let path = folder.join(name);
+fn script(dir: &Path, name: &str, text: &str) -> PathBuf {
+    let path = dir.join(name);
     fs::write(&path, text).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     path
@@ -41,13 +41,13 @@ fn script(folder: &Path, name: &str, text: &str) -> PathBuf {
 
 #[test]
 fn an_unusable_binary_is_reported_with_a_fix() {
-    let folder = tempfile::tempdir().unwrap();
-    let (dir, empty) = (folder.path().join("cluster"), folder.path().join("empty"));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let (dir, empty) = (temp_dir.path().join("cluster"), temp_dir.path().join("empty"));
     fs::create_dir(&empty).unwrap();
-    let wanted = folder.path().join("demo.yaml");
-    fs::write(&wanted, manifest_of("demo", "{size: 3, version: 3.6.16}")).unwrap();
+    let expected = temp_dir.path().join("demo.yaml");
+    fs::write(&expected, manifest_of("demo", "{size: 3, version: 3.6.16}")).unwrap();
     let start =
-        |programs: &[&Path], path: &Path| assert_exit_code(&up_with(&dir, &wanted, programs, path), 1);
+        |binaries: &[&Path], path: &Path| assert_exit_code(&up_with(&dir, &expected, binaries, path), 1);
 
     assert_contains_all(
         &start(&[], &empty),
@@ -57,13 +57,13 @@ fn an_unusable_binary_is_reported_with_a_fix() {
     fs::write(empty.join("etcd"), "").unwrap();
     assert_contains_all(&start(&[], &empty), &["no etcd binary found:"]);
 
-    let missing = folder.path().join("no-such-etcd");
+    let missing = temp_dir.path().join("no-such-etcd");
     let cannot_run = format!("cannot run {}", missing.display());
     assert_contains_all(&start(&[&missing], &empty), &[&cannot_run, "No such file", "--etcd"]);
-    let other = script(folder.path(), "other", "#!/bin/sh\necho hello\n");
+    let other = script(temp_dir.path(), "other", "#!/bin/sh\necho hello\n");
     assert_contains_all(&start(&[&other], &empty), &["other is not etcd", "\"hello\"", "--etcd"]);
     assert_contains_all(&start(&[Path::new("/bin/true")], &empty), &["/bin/true is not etcd", "--etcd"]);
-    let old = script(folder.path(), "old", "#!/bin/sh\necho etcd Version: 3.4.30\n");
+    let old = script(temp_dir.path(), "old", "#!/bin/sh\necho etcd Version: 3.4.30\n");
     assert_contains_all(
         &start(&[&old], &empty),
         &["old: etcd 3.4.30 is not supported", "3.5, 3.6 and 3.7", "--etcd"],
@@ -74,12 +74,13 @@ fn an_unusable_binary_is_reported_with_a_fix() {
 #[test]
 fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
     let mut up = Up::prepare(&binary(Minor::V3_5), 3);
-    let wanted = up.dir().with_file_name("demo.yaml");
+    let expected = up.dir().with_file_name("demo.yaml");
     // Request a later version first. No member exists yet, so going back to 3.5 is not a downgrade.
-    fs::write(&wanted, manifest_of("other", "{size: 5, version: 3.7.0}")).unwrap();
-    let said = assert_exit_code(&up_with(&up.dir(), &wanted, &[&up.binary.path], Path::new("/usr/bin")), 1);
+    fs::write(&expected, manifest_of("other", "{size: 5, version: 3.7.0}")).unwrap();
+    let output =
+        assert_exit_code(&up_with(&up.dir(), &expected, &[&up.binary.path], Path::new("/usr/bin")), 1);
     assert_contains_all(
-        &said,
+        &output,
         &[
             "no etcd binary found for version 3.7.0",
             "available: 3.5.",
@@ -94,8 +95,8 @@ fn a_missing_version_is_reported_and_the_corrected_manifest_is_accepted() {
 
 #[test]
 fn a_binary_that_is_replaced_by_another_minor_version_is_not_started() {
-    let (folder, real) = (tempfile::tempdir().unwrap(), binary(Minor::V3_5));
-    let packaged = folder.path().join("etcd");
+    let (dir, real) = (tempfile::tempdir().unwrap(), binary(Minor::V3_5));
+    let packaged = dir.path().join("etcd");
     let install = |from: &Path| {
         let _ = fs::remove_file(&packaged);
         std::os::unix::fs::symlink(from, &packaged).unwrap();

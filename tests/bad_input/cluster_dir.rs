@@ -24,9 +24,9 @@ fn files_of_a_running_cluster_that_are_lost_or_damaged() {
 }
 
 fn a_second_up_is_rejected(up: &Up) {
-    let said = assert_exit_code(&up.command(&["up"]), 1);
+    let output = assert_exit_code(&up.command(&["up"]), 1);
     assert_contains_all(
-        &said,
+        &output,
         &[
             "another `quorate up` is already running in",
             &format!("PID {}", up.pid()),
@@ -38,7 +38,7 @@ fn a_second_up_is_rejected(up: &Up) {
 
 /// Without the cluster record, the reconciler makes no changes until the record is restored.
 fn a_missing_or_damaged_record(up: &Up) {
-    let was = member_processes(up);
+    let previous = member_processes(up);
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
@@ -53,7 +53,7 @@ fn a_missing_or_damaged_record(up: &Up) {
     wait_for(up, "Ready", "False", &["record.yaml is damaged", "line 1", "restore it from a copy"]);
     fs::write(&record, &text).unwrap();
     up.wait_ready(3);
-    assert_eq!(member_processes(up), was, "no member was restarted or replaced");
+    assert_eq!(member_processes(up), previous, "no member was restarted or replaced");
     assert!(up.log().contains("record.yaml is missing"), "the error is also logged");
 }
 
@@ -61,7 +61,7 @@ fn a_missing_or_damaged_record(up: &Up) {
 fn a_missing_or_damaged_member_file(up: &Up) {
     let victim = up.follower();
     let other = up.names().into_iter().find(|name| *name != victim && *name != up.leader()).unwrap();
-    let was = member_processes(up);
+    let previous = member_processes(up);
     let file = up.member_dir(&victim).join("member.yaml");
     let text = fs::read_to_string(&file).unwrap();
     let advice = format!("quorate replace {victim}");
@@ -84,7 +84,8 @@ fn a_missing_or_damaged_member_file(up: &Up) {
     std::thread::sleep(Duration::from_secs(3));
     fs::write(&file, text).unwrap();
     up.wait_ready(3);
-    let changed: Vec<_> = member_processes(up).into_iter().zip(was).filter(|(now, was)| now != was).collect();
+    let changed: Vec<_> =
+        member_processes(up).into_iter().zip(previous).filter(|(now, previous)| now != previous).collect();
     assert_eq!(changed.len(), 1, "only the killed member was restarted: {changed:?}");
     // The member can be replaced on request even if its file is unreadable.
     fs::write(&file, "ports: nonsense").unwrap();
@@ -98,9 +99,9 @@ fn damage_before_a_restart(up: &mut Up) {
     let record = up.dir().join("record.yaml");
     let text = fs::read_to_string(&record).unwrap();
     fs::remove_file(&record).unwrap();
-    let said = assert_exit_code(&up.command(&["up"]), 1);
+    let output = assert_exit_code(&up.command(&["up"]), 1);
     assert_contains_all(
-        &said,
+        &output,
         &["record.yaml is missing, but the directory has members", "quorate down --wipe"],
     );
     fs::write(&record, "serial: {").unwrap();
@@ -125,18 +126,18 @@ fn damage_before_a_restart(up: &mut Up) {
 
 #[test]
 fn a_read_only_directory_is_reported_with_a_fix() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("demo.yaml");
-    let dir = folder.path().join("cluster");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let file = temp_dir.path().join("demo.yaml");
+    let dir = temp_dir.path().join("cluster");
     fs::write(&file, manifest_of("demo", "{size: 3}")).unwrap();
     fs::create_dir(&dir).unwrap();
     let mounted = Mounted::new(&dir, "ro,size=1m");
     let below = dir.join("deeper");
-    let said = [&dir, &below].map(|dir| command(&["up", "-f", &file.display().to_string()], Some(dir)));
+    let output = [&dir, &below].map(|dir| command(&["up", "-f", &file.display().to_string()], Some(dir)));
     drop(mounted);
-    for said in said {
+    for output in output {
         assert_contains_all(
-            &assert_exit_code(&said, 1),
+            &assert_exit_code(&output, 1),
             &[&dir.display().to_string(), "remount the file system read-write"],
         );
     }

@@ -35,13 +35,13 @@ fn a_full_disk_is_reported_and_survived() {
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(Duration::from_secs(1));
     let ballast = up.dir().join("ballast");
-    let began = Instant::now();
+    let start = Instant::now();
     // A large value grows the databases, and crashes the members that cannot write it.
     let url = before.members[0].client_url.clone();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let told = |up: &Up| up.log().contains(".yaml failed: No space left on device");
-    while !told(&up) {
-        assert!(began.elapsed() < STATUS_TIMEOUT, "the full disk was not logged:\n{}", up.log());
+    let reported = |up: &Up| up.log().contains(".yaml failed: No space left on device");
+    while !reported(&up) {
+        assert!(start.elapsed() < STATUS_TIMEOUT, "the full disk was not logged:\n{}", up.log());
         fill(&ballast);
         runtime.block_on(async {
             if let Some(mut client) = connect(&url).await {
@@ -52,9 +52,12 @@ fn a_full_disk_is_reported_and_survived() {
     assert_contains_all(&up.log(), &["free some space", "Quorate resumes automatically"]);
     // Leave time for a wrong decision.
     std::thread::sleep(Duration::from_secs(5));
-    let shown = up.command(&["status"]);
-    if !shown.status.success() {
-        assert_contains_all(&assert_exit_code(&shown, 1), &["has not written a status yet", "check its log"]);
+    let output = up.command(&["status"]);
+    if !output.status.success() {
+        assert_contains_all(
+            &assert_exit_code(&output, 1),
+            &["has not written a status yet", "check its log"],
+        );
     }
     // Members may serve again with space that others released, and the status may report that. If there is
     // no space to write a new status, the old one must not keep reporting the cluster as available.
@@ -63,12 +66,12 @@ fn a_full_disk_is_reported_and_survived() {
         None => false,
     };
     up.wait("an accurate status", STATUS_TIMEOUT, |status| {
-        let mut ready = status.members.iter().filter(|one| one.ready);
-        !status.is("Available") || ready.all(|one| runtime.block_on(serves(&one.client_url)))
+        let mut ready = status.members.iter().filter(|member| member.ready);
+        !status.is("Available") || ready.all(|member| runtime.block_on(serves(&member.client_url)))
     });
     fs::remove_file(&ballast).unwrap();
-    let took = up.wait_ready(3);
-    println!("ready again {took:.1?} after space was freed");
+    let elapsed = up.wait_ready(3);
+    println!("ready again {elapsed:.1?} after space was freed");
     let after = up.status();
     assert_eq!(after.cluster_id, before.cluster_id);
     assert_eq!(ids(&after), ids(&before), "no member was replaced");

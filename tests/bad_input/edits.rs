@@ -21,7 +21,7 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     // spec.storage is not applied in local mode, which the status reports.
     let before = wait_for(&up, "SpecApplied", "False", &["spec.storage is not applied in local mode"]);
     up.wait("3 ready members", STATUS_TIMEOUT, |status| status.ready_members == 3 && status.is("Available"));
-    let was = member_processes(&up);
+    let previous = member_processes(&up);
 
     let spec = |text: &str| manifest_of("demo", text);
     let smaller = REST.replace("2Gi", "1Gi");
@@ -50,8 +50,8 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     }
     fs::write(&manifest, b"kind: \xe9\n").unwrap();
     wait_for(&up, "SpecApplied", "False", &["cluster.yaml: line 1, column 7", "save the file as UTF-8"]);
-    let given = good.replace("peer: {mode: Disabled}", "peer: {mode: Secret, secretName: mine}");
-    fs::write(&manifest, spec(&given)).unwrap();
+    let specified = good.replace("peer: {mode: Disabled}", "peer: {mode: Secret, secretName: mine}");
+    fs::write(&manifest, spec(&specified)).unwrap();
     wait_for(&up, "SpecApplied", "False", &["spec.tls.peer.mode is not applied", "use Managed or Disabled"]);
     fs::remove_file(&manifest).unwrap();
     wait_for(&up, "SpecApplied", "False", &["cluster.yaml is missing"]);
@@ -59,9 +59,9 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     up.wait("the edit to be reverted", STATUS_TIMEOUT, |status| {
         status
             .condition("SpecApplied")
-            .is_some_and(|one| one.message.starts_with("spec.storage is not applied"))
+            .is_some_and(|condition| condition.message.starts_with("spec.storage is not applied"))
     });
-    assert_eq!(member_processes(&up), was, "no member was restarted or replaced");
+    assert_eq!(member_processes(&up), previous, "no member was restarted or replaced");
 
     // Invalid sizes on the command line.
     let text = fs::read_to_string(&manifest).unwrap();
@@ -76,14 +76,14 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     );
     assert_eq!(fs::read_to_string(&manifest).unwrap(), text);
     // A valid size in a manifest that has another error.
-    let spoilt = text.replace(&format!("version: {version}"), "version: 3.7.3");
-    fs::write(&manifest, &spoilt).unwrap();
-    let said = assert_exit_code(&up.command(&["scale", "5", "--wait"]), 3);
+    let damaged = text.replace(&format!("version: {version}"), "version: 3.7.3");
+    fs::write(&manifest, &damaged).unwrap();
+    let output = assert_exit_code(&up.command(&["scale", "5", "--wait"]), 3);
     assert_contains_all(
-        &said,
+        &output,
         &["cluster.yaml: line 5", "spec.version", "to 3.7.3: a minor version cannot be skipped"],
     );
-    assert_eq!(fs::read_to_string(&manifest).unwrap(), spoilt);
+    assert_eq!(fs::read_to_string(&manifest).unwrap(), damaged);
     fs::write(&manifest, text).unwrap();
 
     // `up -f` rejects the same manifests at startup.
@@ -91,14 +91,14 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     let file = up.dir().with_file_name("wanted.yaml");
     for (text, words) in cases.iter().filter(|(text, _)| !text.contains("name: other")) {
         fs::write(&file, text).unwrap();
-        let said = assert_exit_code(&up.command(&["up", "-f", &file.display().to_string()]), 3);
+        let output = assert_exit_code(&up.command(&["up", "-f", &file.display().to_string()]), 3);
         let words: Vec<_> = words.iter().filter(|word| !word.starts_with("cluster.yaml")).copied().collect();
-        assert_contains_all(&said, &words);
+        assert_contains_all(&output, &words);
     }
     fs::write(&file, manifest_of("other", &good)).unwrap();
-    let said = assert_exit_code(&up.command(&["up", "-f", &file.display().to_string()]), 3);
-    assert_contains_all(&said, &["belongs to cluster demo", "the manifest is for cluster other", "--dir"]);
-    assert_eq!(member_processes(&up), was, "the members keep running without `up`");
+    let output = assert_exit_code(&up.command(&["up", "-f", &file.display().to_string()]), 3);
+    assert_contains_all(&output, &["belongs to cluster demo", "the manifest is for cluster other", "--dir"]);
+    assert_eq!(member_processes(&up), previous, "the members keep running without `up`");
 }
 
 #[test]
@@ -111,9 +111,9 @@ fn a_misspelled_kind_deletes_no_user() {
     let generation = up.status().observed_generation;
     let manifest = up.dir().join("cluster.yaml");
     let text = fs::read_to_string(&manifest).unwrap();
-    for (typed, words) in [("Kind: EtcdUser", "found the key Kind"), ("kind: User", "unknown kind User")] {
+    for (typed, expected) in [("Kind: EtcdUser", "found the key Kind"), ("kind: User", "unknown kind User")] {
         quorate_util::files::write(&manifest, &text.replace("kind: EtcdUser", typed)).unwrap();
-        assert_eq!(wait_for(&up, "SpecApplied", "False", &[words]).observed_generation, generation);
+        assert_eq!(wait_for(&up, "SpecApplied", "False", &[expected]).observed_generation, generation);
         assert!(key.exists());
     }
 }

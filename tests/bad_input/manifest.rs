@@ -42,9 +42,9 @@ fn a_bad_manifest_is_rejected_with_field_position_and_fix() {
         ),
         (String::new(), &["the manifest is empty", "kind: EtcdCluster"]),
     ];
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("bad.yaml");
-    let dir = folder.path().join("cluster");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let file = temp_dir.path().join("bad.yaml");
+    let dir = temp_dir.path().join("cluster");
     for (text, words) in cases {
         fs::write(&file, text).unwrap();
         let by_validate = assert_exit_code(&run("validate", &file, &dir), 3);
@@ -57,8 +57,8 @@ fn a_bad_manifest_is_rejected_with_field_position_and_fix() {
 
 #[test]
 fn a_missing_or_unreadable_manifest_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let (dir, file) = (folder.path().join("cluster"), folder.path().join("nowhere.yaml"));
+    let temp_dir = tempfile::tempdir().unwrap();
+    let (dir, file) = (temp_dir.path().join("cluster"), temp_dir.path().join("nowhere.yaml"));
     for verb in ["validate", "up"] {
         assert_contains_all(
             &assert_exit_code(&run(verb, &file, &dir), 4),
@@ -67,7 +67,7 @@ fn a_missing_or_unreadable_manifest_is_named() {
     }
     fs::write(&file, b"kind: \xff\n").unwrap();
     assert_contains_all(&assert_exit_code(&run("validate", &file, &dir), 3), &["UTF-8"]);
-    assert_contains_all(&assert_exit_code(&run("validate", folder.path(), &dir), 1), &["directory"]);
+    assert_contains_all(&assert_exit_code(&run("validate", temp_dir.path(), &dir), 1), &["directory"]);
     assert_contains_all(
         &assert_exit_code(&command(&["up"], Some(&dir)), 4),
         &["cluster.yaml does not exist", "-f"],
@@ -76,8 +76,8 @@ fn a_missing_or_unreadable_manifest_is_named() {
 
 #[test]
 fn common_encodings_and_line_endings_are_accepted() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("saved.yaml");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let file = temp_dir.path().join("saved.yaml");
     let text = include_str!("../../examples/tuned.yaml");
     let accepted = |bytes: &[u8]| {
         fs::write(&file, bytes).unwrap();
@@ -103,7 +103,7 @@ fn common_encodings_and_line_endings_are_accepted() {
     ] {
         assert_eq!(accepted(&bytes), expected, "{how}");
     }
-    for (plain, typed, words) in [
+    for (plain, typed, fragments) in [
         ("size: 5", "size:\u{a0}5", "line 8, column 8: found a non-ASCII space"),
         ("version: 3.6.16", "version: “3.6.16”", "line 7, column 12: spec.version: typographic quotes"),
         ("kind:", "kind：", "line 3, column 5: found a full-width colon"),
@@ -112,33 +112,33 @@ fn common_encodings_and_line_endings_are_accepted() {
     ] {
         fs::write(&file, text.replacen(plain, typed, 1)).unwrap();
         assert_contains_all(
-            &assert_exit_code(&run("validate", &file, folder.path()), 3),
-            &["saved.yaml: ", words],
+            &assert_exit_code(&run("validate", &file, temp_dir.path()), 3),
+            &["saved.yaml: ", fragments],
         );
     }
 }
 
 #[test]
 fn a_flag_that_this_version_does_not_know_is_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("flag.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("flag.yaml");
     let args = "etcd: {extraArgs: {experimental-compact-hash-check-time: 1h}}";
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.7.3, {args}}}"))).unwrap();
-    let warned = assert_exit_code(&run("validate", &file, folder.path()), 0);
+    let warned = assert_exit_code(&run("validate", &file, dir.path()), 0);
     assert_contains_all(&warned, &["warning", "etcd 3.7 does not support", "use compact-hash-check-time"]);
     fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.6.16, {args}}}"))).unwrap();
-    assert_eq!(assert_exit_code(&run("validate", &file, folder.path()), 0), "");
+    assert_eq!(assert_exit_code(&run("validate", &file, dir.path()), 0), "");
 }
 
 #[test]
 fn an_empty_restore_point_is_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("restore.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("restore.yaml");
     let warned = |at: &str| {
         let spec =
             format!("\n  size: 3\n  bootstrap:\n    from:\n      store: {{url: 's3://a'}}\n      {at}");
         fs::write(&file, manifest_of("demo", &spec)).unwrap();
-        assert_exit_code(&run("validate", &file, folder.path()), 0)
+        assert_exit_code(&run("validate", &file, dir.path()), 0)
     };
     assert_contains_all(
         &warned("at:"),
@@ -149,25 +149,25 @@ fn an_empty_restore_point_is_a_warning() {
 
 #[test]
 fn spec_applied_problems_of_the_operator_are_warnings() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("room.yaml");
-    for (spec, words) in [
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("room.yaml");
+    for (spec, expected) in [
         ("storage: {emptyDir: {sizeLimit: 1Gi}}", "sizeLimit is too low: a member may need 2448Mi"),
         ("podTemplate: {spec: {hostname: x}}", "spec.podTemplate.spec.hostname is not applied"),
     ] {
         fs::write(&file, manifest_of("demo", &format!("{{size: 3, {spec}}}"))).unwrap();
         assert_contains_all(
-            &assert_exit_code(&run("validate", &file, folder.path()), 0),
-            &["warning: ", "room.yaml: ", words],
+            &assert_exit_code(&run("validate", &file, dir.path()), 0),
+            &["warning: ", "room.yaml: ", expected],
         );
     }
 }
 
 #[test]
 fn rejected_etcd_options_are_reported_with_reason_and_fix() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("options.yaml");
-    for (etcd, words) in [
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("options.yaml");
+    for (etcd, expected) in [
         ("extraArgs: {wal-dir: /x}", &["--wal-dir", "where data is stored", "remove it"][..]),
         (
             "extraArgs: {corrupt-check-time: 1h}",
@@ -181,12 +181,12 @@ fn rejected_etcd_options_are_reported_with_reason_and_fix() {
         ("initialCorruptionCheck: 'off'", &["spec.etcd.initialCorruptionCheck", "is not true or false"]),
     ] {
         fs::write(&file, manifest_of("demo", &format!("{{size: 3, etcd: {{{etcd}}}}}"))).unwrap();
-        assert_contains_all(&assert_exit_code(&run("validate", &file, folder.path()), 3), words);
+        assert_contains_all(&assert_exit_code(&run("validate", &file, dir.path()), 3), expected);
     }
     let storage = "{size: 3, storage: {emptyDir: {}, resizePolicy: Shrink}}";
     fs::write(&file, manifest_of("demo", storage)).unwrap();
     assert_contains_all(
-        &assert_exit_code(&run("validate", &file, folder.path()), 3),
+        &assert_exit_code(&run("validate", &file, dir.path()), 3),
         &["spec.storage.resizePolicy", "Expand or Replace"],
     );
 }

@@ -48,8 +48,8 @@ pub fn assert_exit_code(output: &Output, code: i32) -> String {
 }
 
 #[track_caller]
-pub fn assert_contains_all(text: &str, words: &[&str]) {
-    for word in words {
+pub fn assert_contains_all(text: &str, expected: &[&str]) {
+    for word in expected {
         assert!(text.contains(word), "{word:?} is not in\n{text}");
     }
 }
@@ -61,23 +61,23 @@ fn manifest_of(name: &str, spec: &str) -> String {
 
 /// Returns the message of a condition, or an empty string if the condition is missing.
 pub fn message(status: &ClusterStatus, kind: &str) -> String {
-    status.condition(kind).map(|one| one.message.clone()).unwrap_or_default()
+    status.condition(kind).map(|condition| condition.message.clone()).unwrap_or_default()
 }
 
-/// Waits until a condition has the given status and its message contains all of `words`.
+/// Waits until a condition has the given status and its message contains all of `expected`.
 #[track_caller]
-pub fn wait_for(up: &Up, kind: &str, status: &str, words: &[&str]) -> ClusterStatus {
-    up.wait(&format!("{kind} {status} with {words:?}"), STATUS_TIMEOUT, |now| {
+pub fn wait_for(up: &Up, kind: &str, status: &str, expected: &[&str]) -> ClusterStatus {
+    up.wait(&format!("{kind} {status} with {expected:?}"), STATUS_TIMEOUT, |now| {
         let message = message(now, kind);
-        now.condition(kind).is_some_and(|one| one.status == status)
-            && words.iter().all(|word| message.contains(word))
+        now.condition(kind).is_some_and(|item| item.status == status)
+            && expected.iter().all(|fragment| message.contains(fragment))
     });
     up.status()
 }
 
 /// Returns the name and ID of each member, which change if a member is replaced.
 fn ids(status: &ClusterStatus) -> Vec<(String, Option<String>)> {
-    status.members.iter().map(|one| (one.name.clone(), one.id.clone())).collect()
+    status.members.iter().map(|member| (member.name.clone(), member.id.clone())).collect()
 }
 
 /// Returns the name and PID of each member, which change if a member is restarted or replaced.

@@ -20,7 +20,7 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     up.write_manifest(&bad);
     up.run();
     let forming = wait_for(&up, "Degraded", "True", &[ETCD_ERROR]);
-    let names: Vec<_> = forming.members.iter().map(|one| one.name.clone()).collect();
+    let names: Vec<_> = forming.members.iter().map(|member| member.name.clone()).collect();
     std::thread::sleep(Duration::from_secs(5));
     wait_for(&up, "Ready", "False", &[]);
     up.write_manifest(&good);
@@ -31,7 +31,7 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     let before = up.status();
     up.write_manifest(&bad);
     let stopped = wait_for(&up, "Progressing", "False", &["the rolling update stopped at", ETCD_ERROR]);
-    let victim = stopped.members.iter().find(|one| !one.ready).unwrap().name.clone();
+    let victim = stopped.members.iter().find(|member| !member.ready).unwrap().name.clone();
     let degraded = wait_for(&up, "Degraded", "True", &[&victim, "times in a row", ETCD_ERROR]);
     assert!(degraded.is("Available"));
     // A requested restart is deferred, so that no other member gets the bad spec.

@@ -12,11 +12,11 @@ use crate::common::{
 fn the_crds_match_the_types_and_have_their_own_file() {
     let all = objects(&read("deploy/crds.yaml"));
     assert!(all.keys().all(|(kind, ..)| kind == "CustomResourceDefinition"));
-    for definition in api::crds::all_crds().unwrap() {
-        let name = definition.metadata.name.clone().unwrap();
+    for crd in api::crds::all_crds().unwrap() {
+        let name = crd.metadata.name.clone().unwrap();
         let key = ("CustomResourceDefinition".to_owned(), String::new(), name);
         // Round-trip through JSON text, because serialization omits empty fields.
-        let expected: Value = serde_json::from_str(&serde_json::to_string(&definition).unwrap()).unwrap();
+        let expected: Value = serde_json::from_str(&serde_json::to_string(&crd).unwrap()).unwrap();
         assert!(all[&key] == expected, "{} is out of date: run make crds, then make deploy", key.2);
     }
     let all = objects(&read("deploy/quorate.yaml"));
@@ -65,7 +65,8 @@ fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
         bindings.iter().map(|(kind, space, name)| (kind.as_str(), space.as_str(), name.as_str())).collect();
     assert_eq!(bindings, expected);
     let container = &only(&rendered, "Deployment")["spec"]["template"]["spec"]["containers"][0];
-    let names = container["env"].as_array().unwrap().iter().find(|one| one["name"] == "QUORATE_NAMESPACES");
+    let names =
+        container["env"].as_array().unwrap().iter().find(|variable| variable["name"] == "QUORATE_NAMESPACES");
     assert_eq!(names.unwrap()["value"], "default");
     let own = only(&rendered, "Role")["rules"].as_array().unwrap();
     assert_eq!(

@@ -28,9 +28,9 @@ fn helm_lint_passes() {
 fn the_crds_match_the_types_and_have_the_keep_policy() {
     let helm = tool("helm");
     let all = render(&helm, &[]).unwrap();
-    for definition in api::crds::all_crds().unwrap() {
-        let name = definition.metadata.name.clone().unwrap();
-        let mut expected = serde_json::to_value(&definition).unwrap();
+    for crd in api::crds::all_crds().unwrap() {
+        let name = crd.metadata.name.clone().unwrap();
+        let mut expected = serde_json::to_value(&crd).unwrap();
         expected["metadata"]["annotations"] = json!({"helm.sh/resource-policy": "keep"});
         let key = ("CustomResourceDefinition".to_owned(), String::new(), name);
         assert!(all[&key] == expected, "{}", key.2);
@@ -76,7 +76,8 @@ fn releases_share_no_object_wherever_they_are_installed() {
             let all = objects(&output_text(&run(&helm, &render)).unwrap());
             let container = &only(&all, "Deployment")["spec"]["template"]["spec"]["containers"][0];
             let mut env = container["env"].as_array().unwrap().iter();
-            let lease = env.find(|one| one["name"] == "QUORATE_LEASE_NAME").unwrap()["value"].clone();
+            let lease =
+                env.find(|variable| variable["name"] == "QUORATE_LEASE_NAME").unwrap()["value"].clone();
             let lease = ("Lease".to_owned(), namespace.to_owned(), lease.as_str().unwrap().to_owned());
             for object in all.into_keys().chain([lease]) {
                 let before = taken.insert(object.clone(), (name, namespace));

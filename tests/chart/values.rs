@@ -14,10 +14,11 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
     for (name, value) in values {
         // A null value removes the default. With `keep:` left empty, `helm uninstall` would delete the
         // CRDs and therefore every cluster.
-        let is_group = known.get(name).is_some_and(|one| one["required"] != Value::Null);
+        let is_group = known.get(name).is_some_and(|item| item["required"] != Value::Null);
         let has_default =
             value.is_boolean() || value.is_number() || value.as_str().is_some_and(|text| !text.is_empty());
-        let is_required = schema["required"].as_array().is_some_and(|all| all.iter().any(|one| one == name));
+        let is_required =
+            schema["required"].as_array().is_some_and(|all| all.iter().any(|item| item == name));
         if (is_group || has_default) != is_required {
             wrong.push(format!(
                 "{at}.{name}: the schema must require a value if and only if its default is not empty"
@@ -29,7 +30,7 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
         }
     }
     // User-supplied maps have no complete defaults, and `global` belongs to parent charts.
-    let filled = values.is_empty() || ["resources", "affinity"].iter().any(|one| at.ends_with(one));
+    let filled = values.is_empty() || ["resources", "affinity"].iter().any(|resource| at.ends_with(resource));
     let missing = known.keys().filter(|name| !filled && *name != "global" && !values.contains_key(*name));
     wrong.extend(missing.map(|name| format!("{at}.{name} is not in values.yaml")));
 }

@@ -12,8 +12,8 @@ use crate::common::{etcd::binary, ports::free_port, up::Up};
 fn one_restart_takes_it_through_a_ca_rotation() {
     let guide = Guide::read("kube-apiserver");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    let program = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");
-    assert!(program.exists(), "this test needs {}", program.display());
+    let binary = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");
+    assert!(binary.exists(), "this test needs {}", binary.display());
     start(&mut up, AUTHENTICATION, &guide.users());
 
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
@@ -28,16 +28,16 @@ fn one_restart_takes_it_through_a_ca_rotation() {
         guide.settings("--etcd-servers", &up, "kubernetes")
     );
     let serve = || {
-        let mut command = Command::new(&program);
+        let mut command = Command::new(&binary);
         Process::start(command.current_dir(&dir).args(flags.split_whitespace()), dir.path().join("log"))
     };
-    let kubectl = |words: &str| {
+    let kubectl = |expected: &str| {
         let flags = format!(
             "--kubeconfig=/dev/null --cache-dir=. --server=https://127.0.0.1:{port} \
-             --certificate-authority=apiserver.crt --token=token {words}"
+             --certificate-authority=apiserver.crt --token=token {expected}"
         );
-        poll(words, || {
-            let mut command = Command::new(program.with_file_name("kubectl"));
+        poll(expected, || {
+            let mut command = Command::new(binary.with_file_name("kubectl"));
             command.current_dir(&dir).args(flags.split(' ')).output().unwrap().status.success()
         });
     };

@@ -58,7 +58,7 @@ fn use_and_restart(up: &Up) -> Gateway {
     watch.kill().unwrap();
     watch.wait().unwrap();
 
-    let member = up.status().members.into_iter().find(|one| one.client_url == gateway.url).unwrap();
+    let member = up.status().members.into_iter().find(|member| member.client_url == gateway.url).unwrap();
     up.succeed(&["restart", &member.name, "--wait"]);
     gateway
 }

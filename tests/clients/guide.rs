@@ -22,7 +22,8 @@ impl Guide {
 
     /// Returns the only code block that contains `text`.
     pub fn block(&self, text: &str) -> String {
-        let mut found: Vec<_> = self.0.blocks().into_iter().filter(|one| one.text.contains(text)).collect();
+        let mut found: Vec<_> =
+            self.0.blocks().into_iter().filter(|block| block.text.contains(text)).collect();
         assert_eq!(found.len(), 1, "blocks of {} with {text:?}", self.0.path.display());
         found.remove(0).text
     }
@@ -30,7 +31,10 @@ impl Guide {
     /// Returns the guide's EtcdUsers, as documents to append to a cluster's manifest.
     pub fn users(&self) -> String {
         let documents = self.0.blocks().into_iter().flat_map(|block| yaml::documents(&block.text));
-        documents.filter(|one| one.contains("kind: EtcdUser")).map(|one| format!("---\n{one}\n")).collect()
+        documents
+            .filter(|document| document.contains("kind: EtcdUser"))
+            .map(|document| format!("---\n{document}\n"))
+            .collect()
     }
 
     /// Returns the block that contains `text`, with the addresses and the directories of a running cluster.

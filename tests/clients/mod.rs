@@ -22,10 +22,13 @@ pub const AUTHENTICATION: &str = "auth: {mode: Enabled}";
 const SERVER_ONLY: &str = "auth: {mode: Enabled}, tls: {client: {serverOnly: true}}";
 
 /// Waits until `done` returns true. It is called rarely, because most calls start a process.
-fn poll(what: &str, mut done: impl FnMut() -> bool) {
-    let began = Instant::now();
+fn poll(description: &str, mut done: impl FnMut() -> bool) {
+    let start = Instant::now();
     while !done() {
-        assert!(began.elapsed() < CHANGE_TIMEOUT, "timed out after {CHANGE_TIMEOUT:?} waiting for: {what}");
+        assert!(
+            start.elapsed() < CHANGE_TIMEOUT,
+            "timed out after {CHANGE_TIMEOUT:?} waiting for: {description}"
+        );
         std::thread::sleep(Duration::from_millis(500));
     }
 }
@@ -70,7 +73,9 @@ impl Rotation {
     pub fn wait(&self, up: &Up) {
         up.wait("the end of the CA rotation", CHANGE_TIMEOUT, |status| {
             !read(&self.dir, "ca.crt").contains(&self.old_ca)
-                && status.condition("CertificatesReady").is_some_and(|one| one.reason != "Rotating")
+                && status
+                    .condition("CertificatesReady")
+                    .is_some_and(|condition| condition.reason != "Rotating")
                 && status.updated_members == status.size
                 && status.is("Ready")
         });

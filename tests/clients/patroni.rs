@@ -37,7 +37,8 @@ fn account() -> (u32, u32) {
 /// Returns the directory of PostgreSQL's binaries, as Debian and Ubuntu install them.
 fn postgresql() -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let installed = versions.map(|one| one.path().join("bin")).filter(|bin| bin.join("postgres").exists());
+    let installed =
+        versions.map(|version| version.path().join("bin")).filter(|bin| bin.join("postgres").exists());
     installed.max().expect("this test needs the package postgresql")
 }
 
@@ -213,7 +214,7 @@ fn keeps_its_primary(fields: &str) {
     });
 
     let mut megabytes = 4;
-    let mut check = |up: &Up, what: &str| {
+    let mut check = |up: &Up, description: &str| {
         // One node writes a setting to etcd, and both nodes receive it.
         megabytes += 1;
         let size = format!("{megabytes}MB");
@@ -221,17 +222,17 @@ fn keeps_its_primary(fields: &str) {
         [&primary, &replica].iter().for_each(|node| node.wait_for("show work_mem", &size));
         // The same revisions and the same lease show that the lock was never released.
         let (now, gateway) = leader_lock(up);
-        assert_eq!(now, lock, "after {what}");
+        assert_eq!(now, lock, "after {description}");
         // Every etcd election extends all leases, which could hide that Patroni no longer renews its own.
         let mut remaining = i64::MAX;
-        poll(&format!("a renewal of the lease after {what}"), || {
+        poll(&format!("a renewal of the lease after {description}"), || {
             let lease = gateway.succeed("/v3/lease/timetolive", &json!({ "ID": lock["lease"] }));
             let before = std::mem::replace(&mut remaining, lease["TTL"].as_str().unwrap().parse().unwrap());
             remaining > before
         });
-        assert_eq!(primary.query(TIMELINE).unwrap(), "00000001", "after {what}");
-        assert_eq!(replica.query("select pg_is_in_recovery()").unwrap(), "t", "after {what}");
-        assert!(!primary.process.log().to_lowercase().contains("demot"), "after {what}");
+        assert_eq!(primary.query(TIMELINE).unwrap(), "00000001", "after {description}");
+        assert_eq!(replica.query("select pg_is_in_recovery()").unwrap(), "t", "after {description}");
+        assert!(!primary.process.log().to_lowercase().contains("demot"), "after {description}");
     };
     for operation in [["restart", "--all"], ["scale", "5"], ["scale", "3"]] {
         up.succeed(&[operation[0], operation[1], "--wait"]);

@@ -34,15 +34,15 @@ pub fn lists_are_alike(up: &Up) {
     for list in [&mut ours, &mut theirs] {
         // The responding member may differ.
         assert!(list["header"]["member_id"].take().is_u64());
-        list["members"].as_array_mut().unwrap().sort_by_key(|one| one["ID"].as_u64());
+        list["members"].as_array_mut().unwrap().sort_by_key(|member| member["ID"].as_u64());
     }
     assert_eq!(ours, theirs);
 }
 
 /// In a Pod, the quorate binary is invoked as `etcdctl`, with the member's certificate in the environment.
 pub fn takes_flags_beside_variables(up: &Up) {
-    let folder = tempfile::tempdir().unwrap();
-    let own = folder.path().join("etcdctl");
+    let dir = tempfile::tempdir().unwrap();
+    let own = dir.path().join("etcdctl");
     symlink(env!("CARGO_BIN_EXE_quorate"), &own).unwrap();
     let files = [("cacert", "ca.crt"), ("cert", "client.crt"), ("key", "client.key")];
     let files = files.map(|(name, file)| (name, up.dir().join("tls").join(file).display().to_string()));
@@ -64,7 +64,7 @@ pub fn takes_flags_beside_variables(up: &Up) {
         let flag = |name: &str, value: &str| format!("--{name}={value}");
         let all: Vec<_> = files.iter().map(|(name, file)| flag(name, file)).collect();
         let endpoints = vec![flag("endpoints", &endpoint)];
-        let path = [folder.path(), theirs.parent().unwrap()];
+        let path = [dir.path(), theirs.parent().unwrap()];
         for (variables, flags) in [
             (&[("ETCDCTL_ENDPOINTS", endpoint.as_str())][..], Vec::new()),
             (&[("ETCDCTL_ENDPOINTS", "http://127.0.0.1:1")], endpoints.clone()),

@@ -108,11 +108,11 @@ fn a_missing_operator_is_reported() {
     assert_eq!(server.writes.lock().len(), 1);
 
     // These operators may yet start, or may run outside Kubernetes.
-    for (deployments, words) in
+    for (deployments, expected) in
         [(operator(2, 0), "kubectl get pods -n system"), (json!([]), "no operator seems")]
     {
         let server = ApiServer::start(cluster_without_quorum(), deployments);
-        assert_contains_all(&assert_exit_code(&server.run("scale 5 --wait --timeout 0s"), 5), &[words]);
+        assert_contains_all(&assert_exit_code(&server.run("scale 5 --wait --timeout 0s"), 5), &[expected]);
     }
 }
 

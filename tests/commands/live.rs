@@ -32,9 +32,9 @@ impl Terminal<'_> {
         String::from_utf8_lossy(&self.run(&["capture-pane", "-p", "-e", "-t", "0"]).stdout).into_owned()
     }
 
-    fn wait(&self, what: &str, done: impl Fn(&str) -> bool) -> String {
+    fn wait(&self, description: &str, done: impl Fn(&str) -> bool) -> String {
         let mut screen = String::new();
-        wait_until(what, || {
+        wait_until(description, || {
             screen = self.screen();
             done(&screen)
         });

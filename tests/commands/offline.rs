@@ -64,8 +64,8 @@ fn help_manual_and_completions_know_every_command() {
 
 #[test]
 fn a_directory_without_a_cluster_is_reported() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("nothing-here");
+    let temp_dir = tempfile::tempdir().unwrap();
+    let dir = temp_dir.path().join("nothing-here");
     let name = dir.display().to_string();
     for arguments in [
         &["status"][..],
@@ -88,15 +88,15 @@ fn a_directory_without_a_cluster_is_reported() {
 
 #[test]
 fn etcd_binaries_can_be_set_in_the_environment() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/demo.yaml");
     let etcd = binary(quorate_plan::version::Minor::V3_6).path;
     // Paths are separated by colons. The error for the last path shows that all were checked.
-    let programs = format!("{}:/bin/true", etcd.display());
+    let binaries = format!("{}:/bin/true", etcd.display());
     let output = Command::new(env!("CARGO_BIN_EXE_quorate"))
         .args(["up", "-f", file])
-        .env("QUORATE_DIR", folder.path().join("cluster"))
-        .env("QUORATE_ETCD", programs)
+        .env("QUORATE_DIR", dir.path().join("cluster"))
+        .env("QUORATE_ETCD", binaries)
         .output()
         .unwrap();
     assert_contains_all(&assert_exit_code(&output, 1), &["/bin/true is not etcd"]);
@@ -104,32 +104,33 @@ fn etcd_binaries_can_be_set_in_the_environment() {
 
 #[test]
 fn overwriting_a_different_manifest_is_reported() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/demo.yaml");
     let text = std::fs::read_to_string(file).unwrap();
-    let inside = folder.path().join("cluster.yaml");
+    let inside = dir.path().join("cluster.yaml");
     // `up` copies the manifest and then fails, because it has no etcd binary.
-    let up =
-        || assert_exit_code(&command(&["up", "-f", file, "--etcd", "/bin/true"], Some(folder.path())), 1);
-    for (there, told) in [(None, false), (Some(text.clone()), false), (Some(text.replace('3', "5")), true)] {
-        if let Some(there) = there {
+    let up = || assert_exit_code(&command(&["up", "-f", file, "--etcd", "/bin/true"], Some(dir.path())), 1);
+    for (present, reported) in
+        [(None, false), (Some(text.clone()), false), (Some(text.replace('3', "5")), true)]
+    {
+        if let Some(there) = present {
             std::fs::write(&inside, there).unwrap();
         }
-        assert_eq!(up().contains("cluster.yaml with the manifest from -f, which differs"), told);
+        assert_eq!(up().contains("cluster.yaml with the manifest from -f, which differs"), reported);
         assert_eq!(std::fs::read_to_string(&inside).unwrap(), text);
     }
 }
 
 #[test]
 fn scale_replaces_an_invalid_size() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("cluster.yaml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.yaml");
     let text = |size: &str| {
         format!(
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo, x: &n 4}}\nspec: {{size: {size}}}\n"
         )
     };
-    let scale = || command(&["scale", "5"], Some(folder.path()));
+    let scale = || command(&["scale", "5"], Some(dir.path()));
     std::fs::write(&file, text("4")).unwrap();
     let output = scale();
     assert_eq!(assert_exit_code(&output, 0), "");
@@ -187,7 +188,7 @@ fn every_spelling_of_the_common_flags_is_accepted() {
     ] {
         assert_eq!(run(line).status.code(), Some(4), "{line}: {:?}", run(line));
     }
-    for (line, words) in [
+    for (line, expected) in [
         ("scale 5 --timeout 5x", "such as 90s, 5m"),
         ("usage --sample 2h", "at most 1h"),
         ("backup --to STORE --store STORE", "cannot be used multiple times"),
@@ -195,7 +196,7 @@ fn every_spelling_of_the_common_flags_is_accepted() {
         ("backup --keep 5m", "hours, days or weeks"),
         ("restore --prefix /a --at 1 --timeout 5m", "cannot be used with"),
     ] {
-        assert_contains_all(&assert_exit_code(&run(line), 2), &[words]);
+        assert_contains_all(&assert_exit_code(&run(line), 2), &[expected]);
     }
 }
 

@@ -22,8 +22,8 @@ fn head(stream: &mut impl Read) -> Option<String> {
     String::from_utf8(read).ok()
 }
 
-/// Accepts a SOCKS5 or CONNECT request and sends it to `asked`, then acts as an API server without clusters.
-fn relay(mut stream: impl Read + Write, asked: &mpsc::Sender<String>) -> Option<()> {
+/// Accepts a SOCKS5 or CONNECT request and sends it to `sender`, then acts as an API server without clusters.
+fn relay(mut stream: impl Read + Write, sender: &mpsc::Sender<String>) -> Option<()> {
     let mut first = [0];
     stream.read_exact(&mut first).ok()?;
     if first == [5] {
@@ -37,50 +37,50 @@ fn relay(mut stream: impl Read + Write, asked: &mpsc::Sender<String>) -> Option<
         stream.read_exact(&mut name).ok()?;
         let port = name.split_off(name.len() - 2);
         let port = u16::from_be_bytes([port[0], port[1]]);
-        asked.send(format!("{}:{port}", String::from_utf8(name).ok()?)).ok()?;
+        sender.send(format!("{}:{port}", String::from_utf8(name).ok()?)).ok()?;
         stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).ok()?;
     } else {
-        asked.send(format!("{}{}", char::from(first[0]), head(&mut stream)?)).ok()?;
+        sender.send(format!("{}{}", char::from(first[0]), head(&mut stream)?)).ok()?;
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").ok()?;
     }
     let list = r#"{"apiVersion":"quorate.dev/v1alpha1","kind":"EtcdClusterList","metadata":{},"items":[]}"#;
     loop {
         head(&mut stream)?;
         let length = list.len();
-        let answer =
+        let response =
             format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n");
-        stream.write_all(format!("{answer}{list}").as_bytes()).ok()?;
+        stream.write_all(format!("{response}{list}").as_bytes()).ok()?;
     }
 }
 
 /// Starts a proxy. Returns its port, a receiver of its requests, and its TLS certificate.
 fn proxy(tls: bool) -> (u16, mpsc::Receiver<String>, String) {
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).unwrap();
+    let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
-    let config = config.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key).unwrap();
+    let config = config.with_no_client_auth().with_single_cert(vec![issued.cert.der().clone()], key).unwrap();
     let config = Arc::new(config);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (asked, heard) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let serve = move |stream: TcpStream| match tls {
         true => {
             let session = ServerConnection::new(Arc::clone(&config)).unwrap();
-            relay(StreamOwned::new(session, stream), &asked)
+            relay(StreamOwned::new(session, stream), &sender)
         }
-        false => relay(stream, &asked),
+        false => relay(stream, &sender),
     };
     // The command opens one connection at a time. The thread runs until the test binary exits.
     thread::spawn(move || listener.incoming().flatten().map(serve).for_each(drop));
-    (port, heard, own.cert.pem())
+    (port, receiver, issued.cert.pem())
 }
 
 /// Runs `quorate status` against an API server that is reachable only through a proxy.
 fn status(proxy_url: &str, variables: &[(&str, &str)], authority: &str) -> Output {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("kubeconfig");
-    let trusted = folder.path().join("ca.crt");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("kubeconfig");
+    let trusted = dir.path().join("ca.crt");
     std::fs::write(&trusted, authority).unwrap();
     let text = format!(
         "{{apiVersion: v1, kind: Config, current-context: c, contexts: [{{name: c, context: {{cluster: k, user: u}}}}],\n\
@@ -106,7 +106,7 @@ fn the_api_server_is_reached_through_the_proxy_that_kubectl_uses() {
         ("https", "", false, "CONNECT api.invalid:8080 HTTP/1.1\r\n"),
         ("socks5", "", false, "api.invalid:8080"),
     ] {
-        let (port, asked, authority) = proxy(scheme == "https");
+        let (port, requested, authority) = proxy(scheme == "https");
         let url = format!("{scheme}://{credentials}127.0.0.1:{port}");
         let output = match by_environment {
             true => status("", &[("HTTP_PROXY", &url)], &authority),
@@ -114,19 +114,19 @@ fn the_api_server_is_reached_through_the_proxy_that_kubectl_uses() {
             false => status(&url, &[("HTTP_PROXY", "http://127.0.0.1:1"), ("NO_PROXY", "*")], &authority),
         };
         assert_contains_all(&assert_exit_code(&output, 4), &["no EtcdCluster found in namespace a"]);
-        assert_contains_all(&asked.try_recv().unwrap(), &[expected]);
+        assert_contains_all(&requested.try_recv().unwrap(), &[expected]);
     }
 }
 
 #[test]
 fn an_unusable_proxy_is_reported_without_its_password() {
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    for (url, words) in [
+    for (url, expected) in [
         (format!("ftp://eve:secret@{closed}"), "must start with http://, https:// or socks5://"),
         (format!("http://eve:secret@{closed}"), &*format!("through the proxy {closed}")),
     ] {
-        let said = assert_exit_code(&status(&url, &[], ""), 1);
-        assert_contains_all(&said, &[words]);
-        assert!(!said.contains("secret"), "{said}");
+        let output = assert_exit_code(&status(&url, &[], ""), 1);
+        assert_contains_all(&output, &[expected]);
+        assert!(!output.contains("secret"), "{output}");
     }
 }

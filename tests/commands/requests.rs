@@ -30,9 +30,9 @@ fn only_a_rotation_that_will_happen_is_reported() {
     up.apply(peer_only, "");
     up.wait("the end of the pause", HANG_TIMEOUT, |status| !status.is("Paused"));
     up.kill();
-    let said = up.succeed(&["rotate-certificates"]);
+    let output = up.succeed(&["rotate-certificates"]);
     assert_contains_all(
-        &said,
+        &output,
         &["of the peer CA only", "client certificates are not rotated", "`quorate up` is not running"],
     );
     assert!(request.exists());

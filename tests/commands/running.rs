@@ -42,8 +42,8 @@ fn the_status_matches_the_crd(up: &Up) {
     let as_yaml: Value = yaml::from_str(&up.succeed(&["status", "-o", "yaml"])).unwrap();
     assert_eq!(json["members"], as_yaml["members"]);
     assert_eq!(json["conditions"], as_yaml["conditions"]);
-    let definition = serde_json::to_value(api::crds::cluster_crd().unwrap()).unwrap();
-    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
+    let crd = serde_json::to_value(api::crds::cluster_crd().unwrap()).unwrap();
+    let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"];
     let mut mismatches = Vec::new();
     compare("status", &json, schema, &mut mismatches);
     assert!(mismatches.is_empty(), "not in the CRD: {mismatches:?}");
@@ -90,11 +90,11 @@ fn tables_are_plain_outside_a_terminal(up: &Up) {
             &text,
             &[status.cluster_id.as_deref().unwrap(), "ready 3/3", "CONDITION", "AllMembersReady"],
         );
-        for one in &status.members {
-            let row = text.lines().find(|line| line.starts_with(&one.name)).unwrap();
+        for member in &status.members {
+            let row = text.lines().find(|line| line.starts_with(&member.name)).unwrap();
             assert_contains_all(
                 row,
-                &[one.id.as_deref().unwrap(), &one.role, &one.client_url, &one.peer_url],
+                &[member.id.as_deref().unwrap(), &member.role, &member.client_url, &member.peer_url],
             );
         }
     }
@@ -131,21 +131,21 @@ fn explained_flags_are_those_of_the_processes(up: &Up) {
     );
     let members = json["members"].as_array().unwrap();
     assert_eq!(members.len(), 3);
-    for one in members {
-        let name = one["name"].as_str().unwrap();
+    for member in members {
+        let name = member["name"].as_str().unwrap();
         let pid = up.member_pid(name).unwrap();
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
         let running: Vec<_> = line.split('\0').skip(1).filter(|word| !word.is_empty()).collect();
-        let told: Vec<_> =
-            one["flags"].as_array().unwrap().iter().map(|flag| flag.as_str().unwrap()).collect();
+        let reported: Vec<_> =
+            member["flags"].as_array().unwrap().iter().map(|flag| flag.as_str().unwrap()).collect();
         // The initial members were started with `new`, but every later start uses `existing`.
         let rest = |flags: &[&str]| -> Vec<String> {
             let flags = flags.iter().filter(|flag| !flag.starts_with("--initial-cluster-state="));
             flags.map(|flag| (*flag).to_owned()).collect()
         };
-        assert_eq!(rest(&told), rest(&running), "{name}");
-        assert!(told.contains(&"--initial-cluster-state=existing"));
-        for flag in told {
+        assert_eq!(rest(&reported), rest(&running), "{name}");
+        assert!(reported.contains(&"--initial-cluster-state=existing"));
+        for flag in reported {
             assert_contains_all(&text, &[flag]);
         }
     }
@@ -163,8 +163,8 @@ fn a_closed_pipe_is_not_an_error(up: &Up, expected: &str) {
             .stdout(Stdio::from(writer.try_clone().unwrap()))
             .output()
             .unwrap();
-        let said = assert_exit_code(&output, 0);
-        assert!(said.contains(expected) && !said.contains("panicked"), "{arguments:?}: {said}");
+        let message = assert_exit_code(&output, 0);
+        assert!(message.contains(expected) && !message.contains("panicked"), "{arguments:?}: {message}");
         // Close standard error too.
         let status = Command::new(env!("CARGO_BIN_EXE_quorate"))
             .args(arguments)
@@ -187,7 +187,7 @@ fn waiting_shows_progress_and_honors_the_timeout(up: &Up) {
     assert!(!text.contains('\u{1b}'), "{text:?}");
     up.succeed(&["scale", "3"]);
     // `explain` reports a wait while a member is drained. Poll, because a single observation may miss it.
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
         let json: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
         if json["decision"] == "Wait" && json["operation"] == "ScaleIn" {
@@ -195,7 +195,7 @@ fn waiting_shows_progress_and_honors_the_timeout(up: &Up) {
             assert!(reason.contains("waiting for"), "{reason}");
             break;
         }
-        assert!(began.elapsed() < Duration::from_secs(60), "{json:#}");
+        assert!(start.elapsed() < Duration::from_secs(60), "{json:#}");
     }
     let output = up.command(&["scale", "3", "--wait", "--timeout", "5m"]);
     let text = String::from_utf8(output.stdout).unwrap();

@@ -27,10 +27,10 @@ pub struct Cloud {
 
 impl Cloud {
     fn start(name: &str, host: &str, flags: &[&str], environment: &[(&str, &str)]) -> Self {
-        let program = tool(name);
+        let binary = tool(name);
         let port = free_port();
         let flags = flags.iter().map(|flag| flag.replace("PORT", &port.to_string()));
-        let child = Command::new(program)
+        let child = Command::new(binary)
             .args(flags)
             .envs(environment.iter().copied())
             .stdout(Stdio::null())
@@ -50,24 +50,24 @@ impl Cloud {
         cloud
     }
 
-    /// Starts versitygw, an S3 server that verifies request signatures and keeps its buckets in `folder`.
-    pub fn versitygw(host: &str, folder: &Path) -> Self {
-        Self::versitygw_with(host, folder, &[])
+    /// Starts versitygw, an S3 server that verifies request signatures and keeps its buckets in `dir`.
+    pub fn versitygw(host: &str, dir: &Path) -> Self {
+        Self::versitygw_with(host, dir, &[])
     }
 
     /// Starts versitygw with TLS, using tls.crt and tls.key in the directory `keys`.
-    pub fn versitygw_under_tls(folder: &Path, keys: &Path) -> Self {
+    pub fn versitygw_under_tls(dir: &Path, keys: &Path) -> Self {
         let [certificate, key] = [("cert", "crt"), ("key", "key")]
             .map(|(flag, kind)| format!("--{flag}={}/tls.{kind}", keys.display()));
-        let mut cloud = Self::versitygw_with(LOOPBACK, folder, &[&certificate, &key]);
+        let mut cloud = Self::versitygw_with(LOOPBACK, dir, &[&certificate, &key]);
         cloud.url = cloud.url.replace("http", "https");
         cloud
     }
 
-    fn versitygw_with(host: &str, folder: &Path, more: &[&str]) -> Self {
-        fs::create_dir_all(folder.join("backups")).unwrap();
+    fn versitygw_with(host: &str, dir: &Path, more: &[&str]) -> Self {
+        fs::create_dir_all(dir.join("backups")).unwrap();
         let port = format!("{host}:PORT");
-        let flags = [more, &["--port", &port, "posix", folder.to_str().unwrap()]].concat();
+        let flags = [more, &["--port", &port, "posix", dir.to_str().unwrap()]].concat();
         Self::start(
             "versitygw",
             host,
@@ -103,9 +103,9 @@ impl Cloud {
             "PUT {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\nConnection: close\r\n{headers}\r\n"
         );
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with("HTTP/1.1 20"), "{response}");
     }
 
     /// Returns the client settings.

@@ -17,8 +17,8 @@ pub struct Crd {
 impl Crd {
     /// Generates the CRD from the API types.
     pub fn new() -> Self {
-        let definition = crds::cluster_crd().unwrap();
-        let schema = definition.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref();
+        let crd = crds::cluster_crd().unwrap();
+        let schema = crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema.as_ref();
         let schema = serde_json::to_value(schema).unwrap();
         Self { rules: compile_schema(&schema), schema, validator: Validator::new() }
     }

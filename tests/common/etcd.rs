@@ -26,7 +26,7 @@ pub struct Binary {
 /// Returns the etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
 pub fn binary(minor: Minor) -> Binary {
     let found = binaries();
-    found.iter().find(|one| one.version.minor() == minor).cloned().unwrap_or_else(|| {
+    found.iter().find(|item| item.version.minor() == minor).cloned().unwrap_or_else(|| {
         panic!(
             "no etcd {minor} binary (found {found:?}): run `make test` to fetch it, or set QUORATE_TEST_ETCD"
         )
@@ -51,9 +51,10 @@ fn cached() -> Vec<PathBuf> {
         .map(PathBuf::from)
         .or_else(|| std::env::home_dir().map(|home| home.join(".cache")))
         .unwrap_or_default();
-    let folders = std::fs::read_dir(cache.join("quorate/bin")).into_iter().flatten().flatten();
-    let named = folders.filter(|one| one.file_name().to_string_lossy().starts_with("etcd-"));
-    let mut paths: Vec<_> = named.map(|one| one.path().join("etcd")).filter(|path| path.is_file()).collect();
+    let dirs = std::fs::read_dir(cache.join("quorate/bin")).into_iter().flatten().flatten();
+    let named = dirs.filter(|dir| dir.file_name().to_string_lossy().starts_with("etcd-"));
+    let mut paths: Vec<_> =
+        named.map(|item| item.path().join("etcd")).filter(|path| path.is_file()).collect();
     paths.sort();
     paths
 }
@@ -64,18 +65,21 @@ fn version_of(path: &Path) -> EtcdVersion {
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.lines().next().and_then(|line| line.strip_prefix("etcd Version: "));
     version
-        .and_then(|one| one.trim().parse().ok())
+        .and_then(|item| item.trim().parse().ok())
         .unwrap_or_else(|| panic!("unexpected output of {} --version: {text:?}", path.display()))
 }
 
 /// Waits until `done` returns true, and returns the elapsed time.
-pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) -> Duration {
-    let began = Instant::now();
+pub fn wait_until(description: &str, mut done: impl FnMut() -> bool) -> Duration {
+    let start = Instant::now();
     while !done() {
-        assert!(began.elapsed() < HANG_TIMEOUT, "timed out after {HANG_TIMEOUT:?} waiting for: {what}");
+        assert!(
+            start.elapsed() < HANG_TIMEOUT,
+            "timed out after {HANG_TIMEOUT:?} waiting for: {description}"
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
-    began.elapsed()
+    start.elapsed()
 }
 
 /// Returns the status code of a plain HTTP GET, or `None` if there is no response within a second.
@@ -120,12 +124,12 @@ pub struct Etcd {
 impl Etcd {
     /// Allocates ports and a directory for a member without starting it.
     pub fn prepare(binary: &Binary, name: &str, parent: &Path) -> Self {
-        let folder = parent.join(name);
-        std::fs::create_dir_all(&folder).expect("the member directory is created");
+        let dir = parent.join(name);
+        std::fs::create_dir_all(&dir).expect("the member directory is created");
         let url = || format!("http://127.0.0.1:{}", free_port());
         Self {
             name: name.to_owned(),
-            dir: folder,
+            dir,
             client_url: url(),
             peer_url: url(),
             metrics_url: url(),
@@ -159,7 +163,7 @@ impl Etcd {
             // With the default bcrypt cost, authentication times out on a busy machine.
             "--bcrypt-cost=4".to_owned(),
         ];
-        arguments.extend(extra.iter().map(|one| (*one).to_owned()));
+        arguments.extend(extra.iter().map(|item| (*item).to_owned()));
         self.start_with(arguments);
     }
 
@@ -191,15 +195,15 @@ impl Etcd {
     /// Waits until the member is a ready voter.
     pub fn wait_ready(&mut self) -> Duration {
         let url = format!("{}/readyz", self.metrics_url);
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
             if http_status(&url) == Some(200) {
-                return began.elapsed();
+                return start.elapsed();
             }
-            let ended = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
-            if ended.is_some() || began.elapsed() > HANG_TIMEOUT {
+            let exited = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
+            if exited.is_some() || start.elapsed() > HANG_TIMEOUT {
                 panic!(
-                    "{} did not become ready (exit status: {ended:?}); output:\n{}",
+                    "{} did not become ready (exit status: {exited:?}); output:\n{}",
                     self.name,
                     self.output()
                 );
@@ -269,10 +273,9 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `size` members with `extra` flags and waits until all are ready.
     pub fn start(binary: &Binary, size: usize, extra: &[&str]) -> Self {
-        let folder =
-            tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("a temporary directory");
+        let dir = tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("a temporary directory");
         let names = (0..size).map(|index| format!("m{index}"));
-        let mut members: Vec<_> = names.map(|name| Etcd::prepare(binary, &name, folder.path())).collect();
+        let mut members: Vec<_> = names.map(|name| Etcd::prepare(binary, &name, dir.path())).collect();
         let peers: Vec<_> = members.iter().map(Etcd::peer).collect();
         for member in &mut members {
             member.start("new", &peers, extra);
@@ -280,7 +283,7 @@ impl Cluster {
         for member in &mut members {
             member.wait_ready();
         }
-        Self { members, binary: binary.clone(), temp_dir: folder }
+        Self { members, binary: binary.clone(), temp_dir: dir }
     }
 
     /// Prepares an additional member without starting it.

@@ -28,11 +28,11 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Uses those of the TLS files in `held` that exist. `names` are their keys: the CA, the certificate and its key.
-    pub fn new(held: &BTreeMap<String, String>, names: &[&str], server_name: Option<String>) -> Self {
+    /// Uses those of the TLS files in `data` that exist. `names` are their keys: the CA, the certificate and its key.
+    pub fn new(data: &BTreeMap<String, String>, names: &[&str], server_name: Option<String>) -> Self {
         let files = tempfile::tempdir().unwrap();
         for (file, name) in ["ca.crt", "tls.crt", "tls.key"].into_iter().zip(names) {
-            fs::write(files.path().join(file), &held[*name]).unwrap();
+            fs::write(files.path().join(file), &data[*name]).unwrap();
         }
         Self { files: Arc::new(files), server_name }
     }

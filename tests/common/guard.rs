@@ -116,8 +116,8 @@ impl Guard {
     /// Waits until the guard reports the given phase.
     pub fn wait_phase(&self, phase: Phase) -> GuardState {
         let mut state = None;
-        let what = format!("{} to be {phase:?}", self.assignment.name);
-        wait_until(&what, || {
+        let description = format!("{} to be {phase:?}", self.assignment.name);
+        wait_until(&description, || {
             state = self.state();
             state.as_ref().is_some_and(|state| state.phase == phase)
         });
@@ -135,19 +135,19 @@ impl Guard {
     }
 
     /// Sends an HTTP request to the guard and returns the status code and the body.
-    pub fn request(&self, what: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
+    pub fn request(&self, description: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(&self.address).ok()?;
         stream.set_read_timeout(Some(SECONDS(5))).ok()?;
-        let headers: String = headers.iter().map(|one| format!("{one}\r\n")).collect();
+        let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
         let (length, address) = (body.len(), &self.address);
         write!(
             stream,
-            "{what} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
+            "{description} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
         )
         .ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
     }
 

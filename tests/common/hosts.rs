@@ -76,7 +76,7 @@ impl Hosts {
             lock.try_lock().ok().map(|()| (format!("10.9.{third}"), lock))
         };
         let (net, _net_lock) = nets.find_map(free).unwrap();
-        let (folder, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
+        let (dir, binary) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6));
         let (shown, stop, load) = Default::default();
         let mut hosts = Self {
             script,
@@ -85,7 +85,7 @@ impl Hosts {
             count,
             quorate: quorate_path(),
             binary,
-            temp_dir: folder,
+            temp_dir: dir,
             reported: shown,
             stop,
             follower: None,
@@ -111,11 +111,11 @@ impl Hosts {
         let link = |from: &Path, to: String| format!("[ ! -e {0} ] || ln -s {0} {to}\n", from.display());
         let mut script = link(&quorate_path(), "/usr/local/bin/quorate".into());
         for Binary { path, version } in binaries() {
-            let place = format!("/usr/local/lib/quorate/etcd/{version}");
-            script += &format!("mkdir -p {place}\n");
+            let install_path = format!("/usr/local/lib/quorate/etcd/{version}");
+            script += &format!("mkdir -p {install_path}\n");
             script.extend(
                 ["etcd", "etcdutl", "etcdctl"]
-                    .map(|name| link(&path.with_file_name(name), format!("{place}/{name}"))),
+                    .map(|name| link(&path.with_file_name(name), format!("{install_path}/{name}"))),
             );
         }
         (1..=self.count).for_each(|host| _ = self.sh(host, &script));
@@ -187,9 +187,9 @@ impl Hosts {
     }
 
     pub fn up(&self, spec: &str, count: usize) -> String {
-        let said = succeeded(self.try_up(spec, count, 180));
+        let output = succeeded(self.try_up(spec, count, 180));
         self.wait("the cluster is ready", |status| status.is("Ready"));
-        said
+        output
     }
 
     pub fn dir(&self) -> PathBuf {
@@ -297,15 +297,15 @@ impl Hosts {
         self.reported.lock().unwrap().clone()
     }
 
-    fn wait_shown(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> (usize, ClusterStatus) {
-        let began = Instant::now();
+    fn wait_shown(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> (usize, ClusterStatus) {
+        let start = Instant::now();
         self.reported.lock().unwrap().take();
         loop {
             match self.leader_status() {
                 Some(shown) if done(&shown.1) => return shown,
                 shown => assert!(
-                    began.elapsed() < SECONDS(120),
-                    "timed out waiting for: {what}\n{:#?}",
+                    start.elapsed() < SECONDS(120),
+                    "timed out waiting for: {description}\n{:#?}",
                     shown.map(|(_, status)| status.conditions)
                 ),
             }
@@ -313,8 +313,8 @@ impl Hosts {
         }
     }
 
-    pub fn wait(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
-        self.wait_shown(what, done).1
+    pub fn wait(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+        self.wait_shown(description, done).1
     }
 
     /// Waits until the cluster has three members and is ready and not degraded. Returns the member names.
@@ -322,12 +322,14 @@ impl Hosts {
         let status = self.wait("the cluster is healthy", |status| {
             status.is("Ready") && !status.is("Degraded") && status.size == 3
         });
-        status.members.into_iter().map(|one| one.name).collect()
+        status.members.into_iter().map(|member| member.name).collect()
     }
 
     /// Waits until the message of a condition contains the given text.
-    pub fn wait_for_message(&self, words: &str) -> ClusterStatus {
-        self.wait(words, |status| status.conditions.iter().any(|one| one.message.contains(words)))
+    pub fn wait_for_message(&self, expected: &str) -> ClusterStatus {
+        self.wait(expected, |status| {
+            status.conditions.iter().any(|condition| condition.message.contains(expected))
+        })
     }
 
     /// Returns the host of the leading agent.
@@ -338,7 +340,7 @@ impl Hosts {
     /// Returns the host of the etcd leader.
     pub fn leader(&self) -> usize {
         let status = self.wait("there is a leader", |status| status.leader.is_some());
-        number(&status.members.iter().find(|one| one.role == "leader").unwrap().node)
+        number(&status.members.iter().find(|member| member.role == "leader").unwrap().node)
     }
 
     pub fn member_on(&self, host: usize) -> MemberStatus {
@@ -352,14 +354,14 @@ impl Hosts {
 
     /// Starts writing to the ready members. Until a member is ready, writes go to port 2379 of hosts 1 to 3.
     pub fn begin_load(&self, rate: u32) {
-        let (shown, last) = (
+        let (output, last) = (
             Arc::clone(&self.reported),
             Mutex::new([1, 2, 3].map(|n| format!("http://{}:2379", self.address(n))).to_vec()),
         );
         let endpoints = move || {
             let mut last = last.lock().unwrap();
             if let Some((_, status)) =
-                shown.lock().unwrap().as_ref().filter(|(_, status)| status.ready_members > 0)
+                output.lock().unwrap().as_ref().filter(|(_, status)| status.ready_members > 0)
             {
                 *last = ready(status);
             }
@@ -370,10 +372,10 @@ impl Hosts {
     }
 
     /// Stops the load and asserts that no acknowledged write was lost.
-    pub fn finish_load(&self, what: &str) -> Outcome {
+    pub fn finish_load(&self, description: &str) -> Outcome {
         let outcome = self.load.take().unwrap().finish();
-        eprintln!("{what}: {outcome}");
-        assert!(outcome.acknowledged() > 0 && outcome.lost == 0, "{what}: {outcome}");
+        eprintln!("{description}: {outcome}");
+        assert!(outcome.acknowledged() > 0 && outcome.lost == 0, "{description}: {outcome}");
         outcome
     }
 }
@@ -395,23 +397,27 @@ impl Drop for Hosts {
 
 /// Returns the paths of all etcd binaries as a value for `--etcd`.
 pub fn etcds() -> String {
-    binaries().iter().map(|one| one.path.display().to_string()).collect::<Vec<_>>().join(":")
+    binaries().iter().map(|binary| binary.path.display().to_string()).collect::<Vec<_>>().join(":")
 }
 
 /// Asserts that a command succeeded, and returns its stdout.
 #[track_caller]
 pub fn succeeded(output: Output) -> String {
-    let [said, complained] =
+    let [stdout, stderr] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    assert!(output.status.success(), "{}\n{said}{complained}", output.status);
-    said
+    assert!(output.status.success(), "{}\n{stdout}{stderr}", output.status);
+    stdout
 }
 
 /// Asserts that a command exited with `code` and that its stderr contains the given text.
 #[track_caller]
-pub fn assert_refused(output: &Output, code: i32, words: &str) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && said.contains(words), "{words}: {}\n{said}", output.status);
+pub fn assert_refused(output: &Output, code: i32, expected: &str) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(code) && stderr.contains(expected),
+        "{expected}: {}\n{stderr}",
+        output.status
+    );
 }
 
 /// Returns the number in the name of a host.
@@ -420,7 +426,7 @@ pub fn number(host: &str) -> usize {
 }
 
 fn ready(status: &ClusterStatus) -> Vec<String> {
-    status.members.iter().filter(|one| one.ready).map(|one| one.client_url.clone()).collect()
+    status.members.iter().filter(|member| member.ready).map(|member| member.client_url.clone()).collect()
 }
 
 /// Polls the cluster status in the same way as `quorate status`.
@@ -428,7 +434,7 @@ async fn follow(dir: &Path, shown: &Mutex<Option<(usize, ClusterStatus)>>, stop:
     let mut admin = None;
     while !stop.load(Ordering::Relaxed) {
         // Do not recreate an admin directory that was deleted.
-        admin = HostDir::at(dir).and_then(|folder| admin.or_else(|| Admin::open(folder).ok()));
+        admin = HostDir::at(dir).and_then(|host_dir| admin.or_else(|| Admin::open(host_dir).ok()));
         let engine = match &admin {
             Some(admin) => admin.survey().await.ok().and_then(|survey| survey.engine.ok()),
             None => None,

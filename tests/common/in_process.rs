@@ -26,17 +26,17 @@ pub fn fast_policy() -> Policy {
 
 /// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
 pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
-    let folder = ClusterDir::new(up.dir());
-    let text = std::fs::read_to_string(folder.manifest()).unwrap();
-    setup::prepare(&folder, &manifest::read(&text).unwrap()).unwrap();
-    let platform = ProcessPlatform::new(folder, etcd_binaries(up).await, up.port).with_policy(policy);
+    let dir = ClusterDir::new(up.dir());
+    let text = std::fs::read_to_string(dir.manifest()).unwrap();
+    setup::prepare(&dir, &manifest::read(&text).unwrap()).unwrap();
+    let platform = ProcessPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
     Engine::new(platform, policy, Arc::new(Metrics::default()), None)
 }
 
 /// Returns the etcd binaries of a cluster. They are cached, because a test can start hundreds of reconcilers.
 async fn etcd_binaries(up: &Up) -> Binaries {
     static FOUND: Mutex<BTreeMap<Vec<PathBuf>, Binaries>> = Mutex::new(BTreeMap::new());
-    let paths: Vec<_> = std::iter::once(&up.binary).chain(&up.others).map(|one| one.path.clone()).collect();
+    let paths: Vec<_> = std::iter::once(&up.binary).chain(&up.others).map(|item| item.path.clone()).collect();
     let known = FOUND.lock().unwrap().get(&paths).cloned();
     if let Some(known) = known {
         return known;

@@ -19,14 +19,14 @@ pub fn assert_no_key_is_exposed(namespace: &Namespace, operator: &str) {
     assert!(lines.len() > 3 && lines.iter().all(|line| line.len() > 40), "{}", lines.len());
     let canaries: Vec<_> = lines.iter().flat_map(|line| encoded(line)).chain(lines.clone()).collect();
 
-    let said = |args: &[&str]| namespace.run(args, "").out;
+    let output = |args: &[&str]| namespace.run(args, "").out;
     let objects =
         "pods,events,etcd,etcdmembers,services,configmaps,persistentvolumeclaims,poddisruptionbudgets";
-    let mut texts = vec![said(&["get", objects, "--output=json"]), serde_json::to_string(&about).unwrap()];
+    let mut texts = vec![output(&["get", objects, "--output=json"]), serde_json::to_string(&about).unwrap()];
     // Any of the operator's Pods may have been the leader.
     for (of, selector) in [(operator, "app.kubernetes.io/name=quorate"), (namespace.name(), "")] {
-        let pods = said(&["get", "pods", "--output=name", "--namespace", of, "--selector", selector]);
-        let log = |pod| said(&["logs", pod, "--namespace", of, "--all-containers", "--tail=-1"]);
+        let pods = output(&["get", "pods", "--output=name", "--namespace", of, "--selector", selector]);
+        let log = |pod| output(&["logs", pod, "--namespace", of, "--all-containers", "--tail=-1"]);
         texts.push(pods.lines().map(log).collect());
     }
     for text in texts {
@@ -40,8 +40,8 @@ pub fn assert_no_key_is_exposed(namespace: &Namespace, operator: &str) {
 fn encoded(text: &str) -> impl Iterator<Item = String> {
     (0..3).map(move |before| {
         let bytes = [&[0; 2][..before], text.as_bytes()].concat();
-        let whole = bytes.len() * 8 / 6;
+        let complete = bytes.len() * 8 / 6;
         let encoded = serde_json::to_value(ByteString(bytes)).unwrap();
-        encoded.as_str().unwrap()[(before * 8).div_ceil(6)..whole].to_owned()
+        encoded.as_str().unwrap()[(before * 8).div_ceil(6)..complete].to_owned()
     })
 }

@@ -53,20 +53,20 @@ impl Namespace {
 
     /// Runs kubectl, asserts that it succeeds, and returns its stdout.
     pub fn must(&self, args: &[&str], input: &str) -> String {
-        let said = self.run(args, input);
-        assert!(said.ok, "kubectl {}: {}\n{input}", args.join(" "), said.err);
-        said.out
+        let output = self.run(args, input);
+        assert!(output.ok, "kubectl {}: {}\n{input}", args.join(" "), output.err);
+        output.out
     }
 
     /// Retries a kubectl command until it succeeds.
     pub fn eventually(&self, args: &[&str], within: Duration) -> String {
         let start = Instant::now();
         loop {
-            let said = self.run(args, "");
-            if said.ok {
-                return said.out;
+            let output = self.run(args, "");
+            if output.ok {
+                return output.out;
             }
-            assert!(start.elapsed() < within, "kubectl {} after {within:?}: {}", args.join(" "), said.err);
+            assert!(start.elapsed() < within, "kubectl {} after {within:?}: {}", args.join(" "), output.err);
             std::thread::sleep(Duration::from_millis(200));
         }
     }
@@ -74,9 +74,9 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        let said = self.run(&["delete", "namespace", &self.name, "--wait=false"], "");
-        if !said.ok {
-            eprintln!("failed to delete namespace {}: {}", self.name, said.err);
+        let output = self.run(&["delete", "namespace", &self.name, "--wait=false"], "");
+        if !output.ok {
+            eprintln!("failed to delete namespace {}: {}", self.name, output.err);
         }
     }
 }
@@ -95,7 +95,7 @@ pub fn kubectl_path() -> PathBuf {
     let built = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin");
     std::env::split_paths(&path)
         .chain([built])
-        .map(|folder| folder.join("kubectl"))
-        .find(|program| program.is_file())
+        .map(|dir| dir.join("kubectl"))
+        .find(|binary| binary.is_file())
         .expect("kubectl is neither in PATH nor in ~/.cache/quorate/bin")
 }

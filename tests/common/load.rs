@@ -104,7 +104,7 @@ impl Outcome {
     }
 
     fn acked_in_time(&self) -> impl Iterator<Item = Instant> {
-        self.acked.values().copied().filter(|at| self.finished_at.is_none_or(|ended| *at <= ended))
+        self.acked.values().copied().filter(|at| self.finished_at.is_none_or(|finished| *at <= finished))
     }
 
     /// Returns the number of acknowledged puts.
@@ -118,16 +118,19 @@ impl Outcome {
     }
 
     /// Asserts that most puts were acknowledged. Otherwise the absence of lost writes proves little.
-    pub fn assert_most_acknowledged(&self, what: &str) {
+    pub fn assert_most_acknowledged(&self, description: &str) {
         let (puts, acknowledged) = (self.puts, self.acknowledged());
-        assert!(acknowledged * 2 > puts, "{what}: only {acknowledged} of {puts} puts were acknowledged");
+        assert!(
+            acknowledged * 2 > puts,
+            "{description}: only {acknowledged} of {puts} puts were acknowledged"
+        );
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The start of the longest gap helps to find it in the member logs.
-        let ago = self.gaps_with_start().first().map(|(_, began)| began.elapsed()).unwrap_or_default();
+        let ago = self.gaps_with_start().first().map(|(_, start)| start.elapsed()).unwrap_or_default();
         write!(
             f,
             "{} puts, {} acknowledged, longest gap {} ms at {}, load stalled {} ms, disk stalled {} ms, \
@@ -206,9 +209,9 @@ fn slowest_sync(stop: &AtomicBool) -> Duration {
     let mut file = tempfile::tempfile().unwrap();
     let mut slowest = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
-        let began = Instant::now();
+        let start = Instant::now();
         file.rewind().and_then(|()| file.write_all(&[0; 4096])).and_then(|()| file.sync_data()).unwrap();
-        slowest = slowest.max(began.elapsed());
+        slowest = slowest.max(start.elapsed());
         std::thread::sleep(DISK_INTERVAL);
     }
     slowest
@@ -216,7 +219,12 @@ fn slowest_sync(stop: &AtomicBool) -> Duration {
 
 /// Returns the client URLs of the ready members.
 pub fn endpoints(dir: &Path) -> Vec<String> {
-    read_status(dir).members.into_iter().filter(|one| one.ready).map(|one| one.client_url).collect()
+    read_status(dir)
+        .members
+        .into_iter()
+        .filter(|member| member.ready)
+        .map(|member| member.client_url)
+        .collect()
 }
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -292,13 +300,13 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
         let mut tick = tokio::time::interval(Duration::from_secs(1) / rate);
         // Catching up on missed ticks after a short stall would overload the cluster or the client.
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-        let (mut followed, mut begun) = (Instant::now(), Instant::now());
-        shared.outcome.lock().unwrap().started_at = Some(begun);
+        let (mut followed, mut started) = (Instant::now(), Instant::now());
+        shared.outcome.lock().unwrap().started_at = Some(started);
         let mut tasks = tokio::task::JoinSet::new();
         let mut number = 0;
         while !stop.load(Ordering::Relaxed) {
             tick.tick().await;
-            let waited = std::mem::replace(&mut begun, Instant::now()).elapsed();
+            let waited = std::mem::replace(&mut started, Instant::now()).elapsed();
             {
                 let mut outcome = shared.outcome.lock().unwrap();
                 outcome.longest_stall = outcome.longest_stall.max(waited);
@@ -331,10 +339,10 @@ async fn put(shared: Arc<Shared>, number: usize) {
             let endpoints = shared.endpoints.lock().unwrap();
             endpoints.get((turn + attempt) % endpoints.len().max(1)).cloned().unwrap_or_default()
         };
-        let began = Instant::now();
+        let start = Instant::now();
         let acked = tokio::time::timeout(PUT_TIMEOUT, put_at(&shared, &url, number)).await.unwrap_or(false);
         // The client reports its own timeout as an error.
-        timed_out |= began.elapsed() >= PUT_TIMEOUT;
+        timed_out |= start.elapsed() >= PUT_TIMEOUT;
         let mut outcome = shared.outcome.lock().unwrap();
         match (acked, attempt) {
             (true, _) => {
@@ -353,9 +361,9 @@ async fn put(shared: Arc<Shared>, number: usize) {
 
 async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
     let connection = Arc::clone(shared.clients.lock().unwrap().entry(url.to_owned()).or_default());
-    let made =
+    let connected =
         connection.get_or_try_init(|| async { connect_with(url, &shared.target.tls).await.ok_or(()) }).await;
-    let Ok(mut client) = made.cloned() else { return false };
+    let Ok(mut client) = connected.cloned() else { return false };
     client.put(key(&shared.prefix, number), number.to_string(), None).await.is_ok()
 }
 
@@ -384,8 +392,8 @@ async fn read(endpoints: &[String], tls: &Path, prefix: &str) -> Option<HashSet<
     for url in endpoints {
         let Some(mut client) = connect_with(url, tls).await else { continue };
         let options = GetOptions::new().with_prefix().with_keys_only();
-        let asked = tokio::time::timeout(PUT_TIMEOUT * 5, client.get(prefix, Some(options))).await;
-        let Ok(Ok(found)) = asked else { continue };
+        let response = tokio::time::timeout(PUT_TIMEOUT * 5, client.get(prefix, Some(options))).await;
+        let Ok(Ok(found)) = response else { continue };
         return Some(found.kvs().iter().map(|kv| String::from_utf8_lossy(kv.key()).into_owned()).collect());
     }
     None

@@ -17,14 +17,15 @@ use super::{
 /// Returns a predicate that holds when the `Joined` condition has this reason and no operation is running.
 pub fn at(reason: &str) -> impl Fn(&ClusterStatus) -> bool {
     move |status| {
-        status.operation.is_none() && status.condition("Joined").is_some_and(|one| one.reason == reason)
+        status.operation.is_none()
+            && status.condition("Joined").is_some_and(|condition| condition.reason == reason)
     }
 }
 
 /// Creates typical OpenSSL certificates: ca.crt with a PKCS#1 RSA key, and client.crt for the user root. The
 /// latter is copied to tls.crt as the server certificate.
 pub fn certificates(names: &str) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let script = format!(
         "openssl genrsa -traditional -out ca.key 2048
          openssl req -x509 -key ca.key -subj /C=DE/O=Old/CN=old -days 30 -out ca.crt
@@ -32,15 +33,15 @@ pub fn certificates(names: &str) -> TempDir {
            -addext 'subjectAltName={names}' -addext basicConstraints=CA:FALSE -out client.crt
          cp client.crt tls.crt; cp client.key tls.key"
     );
-    succeeded(Command::new("sh").current_dir(&folder).args(["-ec", &script]).output().unwrap());
-    folder
+    succeeded(Command::new("sh").current_dir(&dir).args(["-ec", &script]).output().unwrap());
+    dir
 }
 
 /// Returns the etcd flags that enable client TLS and peer TLS with the certificates in two directories.
 pub fn tls_flags(clients: &Path, peers: &Path) -> Vec<String> {
     let files = [("cert", "tls.crt"), ("key", "tls.key"), ("trusted-ca", "ca.crt")];
-    let side = |(side, folder): (&str, &Path)| {
-        files.map(|(flag, file)| format!("--{side}{flag}-file={}", folder.join(file).display()))
+    let side = |(side, dir): (&str, &Path)| {
+        files.map(|(flag, file)| format!("--{side}{flag}-file={}", dir.join(file).display()))
     };
     [("", clients), ("peer-", peers)]
         .into_iter()
@@ -61,15 +62,15 @@ impl Etcdctl {
         )
     }
 
-    pub fn command(&self, words: &str) -> Command {
+    pub fn command(&self, expected: &str) -> Command {
         let mut command = Command::new(&self.0);
-        command.args(self.1.split_whitespace()).args(words.split(' '));
+        command.args(self.1.split_whitespace()).args(expected.split(' '));
         command
     }
 
     #[track_caller]
-    pub fn run(&self, words: &str) -> String {
-        succeeded(self.command(words).output().unwrap()).trim().to_owned()
+    pub fn run(&self, expected: &str) -> String {
+        succeeded(self.command(expected).output().unwrap()).trim().to_owned()
     }
 }
 
@@ -86,8 +87,9 @@ impl Watcher {
             NamedTempFile::new().unwrap(),
             etcdctl.run("lease grant 10").split(' ').nth(1).unwrap().to_owned(),
         );
-        let spawn =
-            |words: &str, to: Stdio| etcdctl.command(words).stdout(to).stderr(Stdio::null()).spawn().unwrap();
+        let spawn = |expected: &str, to: Stdio| {
+            etcdctl.command(expected).stdout(to).stderr(Stdio::null()).spawn().unwrap()
+        };
         let children = [
             spawn(&format!("lease keep-alive {lease}"), Stdio::null()),
             spawn("watch --prefix load/ --rev=1", events.reopen().unwrap().into()),

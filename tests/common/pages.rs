@@ -61,7 +61,7 @@ impl Page {
                             info: info.trim().to_owned(),
                             text: String::new(),
                             line: number + 1,
-                            not_run: reason.and_then(|one| one.strip_suffix(" -->")).map(str::to_owned),
+                            not_run: reason.and_then(|item| item.strip_suffix(" -->")).map(str::to_owned),
                         });
                     }
                 }
@@ -96,10 +96,10 @@ impl Page {
             if title.len() == line.len() || !title.starts_with(' ') {
                 continue;
             }
-            let kept = |one: &char| one.is_alphanumeric() || matches!(one, ' ' | '-' | '_');
-            let base: String = title.trim().to_lowercase().chars().filter(kept).collect();
+            let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
+            let base: String = title.trim().to_lowercase().chars().filter(is_kept).collect();
             let base = base.replace(' ', "-");
-            let before = anchors.iter().filter(|one| **one == base).count();
+            let before = anchors.iter().filter(|anchor| **anchor == base).count();
             anchors.push(if before == 0 { base } else { format!("{base}-{before}") });
         }
         anchors
@@ -107,15 +107,15 @@ impl Page {
 }
 
 /// Returns all pages under a directory of the repository, sorted by path.
-pub fn all_under(folder: &str) -> Vec<Page> {
+pub fn all_under(dir: &str) -> Vec<Page> {
     let mut pages = Vec::new();
-    let mut folders = vec![Path::new(ROOT).join(folder)];
-    while let Some(next) = folders.pop() {
+    let mut dirs = vec![Path::new(ROOT).join(dir)];
+    while let Some(next) = dirs.pop() {
         for entry in std::fs::read_dir(&next).unwrap().flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|one| one == "md") {
+                dirs.push(path);
+            } else if path.extension().is_some_and(|item| item == "md") {
                 pages.push(Page::read(path.strip_prefix(ROOT).unwrap()));
             }
         }

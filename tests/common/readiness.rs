@@ -64,15 +64,15 @@ impl Watch {
     /// Starts sampling.
     pub fn begin(up: &Up) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let told = {
+        let by_status = {
             let dir = up.dir();
             lowest(&stop, STATUS_INTERVAL, move || Some(read_status(&dir).ready_members))
         };
-        let own = {
+        let by_readyz = {
             let (dir, mut urls) = (up.dir().join("members"), BTreeMap::new());
             lowest(&stop, READY_INTERVAL, move || ready(&members(&dir, &mut urls)))
         };
-        Self { stop, by_status: told, by_readyz: own }
+        Self { stop, by_status, by_readyz }
     }
 
     /// Stops sampling and returns the lowest counts.
@@ -102,14 +102,14 @@ fn lowest(
 /// Probes all members concurrently and counts the ready ones. Returns `None` if the machine stalled.
 fn ready(urls: &[String]) -> Option<i64> {
     std::thread::scope(|scope| {
-        let answers: Vec<_> = urls.iter().map(|url| scope.spawn(|| reports_ready(url))).collect();
+        let responses: Vec<_> = urls.iter().map(|url| scope.spawn(|| reports_ready(url))).collect();
         let mut stalled = Duration::ZERO;
-        while !answers.iter().all(std::thread::ScopedJoinHandle::is_finished) {
-            let began = Instant::now();
+        while !responses.iter().all(std::thread::ScopedJoinHandle::is_finished) {
+            let start = Instant::now();
             std::thread::sleep(Duration::from_millis(5));
-            stalled = stalled.max(began.elapsed());
+            stalled = stalled.max(start.elapsed());
         }
-        let ready = answers.into_iter().map(|one| i64::from(one.join().unwrap())).sum();
+        let ready = responses.into_iter().map(|response| i64::from(response.join().unwrap())).sum();
         (stalled < STALL_LIMIT).then_some(ready)
     })
 }

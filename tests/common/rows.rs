@@ -35,9 +35,9 @@ impl RowCoverage {
                 && row.class == failure.class
                 && fits(row)
         });
-        let asked = if failure.member == FOREIGN { "another call, classed as" } else { "the call" };
+        let requested = if failure.member == FOREIGN { "another call, classed as" } else { "the call" };
         let code = failure.code.map_or("no status from etcd".to_owned(), |code| format!("{code:?}"));
-        let words = format!("{asked} {}: {} ({code})", failure.call.name(), failure.message);
+        let words = format!("{requested} {}: {} ({code})", failure.call.name(), failure.message);
         self.rows.entry(row.expect("a row of the table")).or_insert(words);
         failure.class
     }
@@ -49,8 +49,8 @@ impl RowCoverage {
             // This is a transport error, not a response from etcd.
             return Class::Ambiguous;
         }
-        let answer = RawError::Said { code: status.code(), message: status.message() };
-        self.note(&Failure::new(call, FOREIGN, answer, String::new()))
+        let response = RawError::Said { code: status.code(), message: status.message() };
+        self.note(&Failure::new(call, FOREIGN, response, String::new()))
     }
 
     /// Prints the table and asserts that every missing row has a known reason.

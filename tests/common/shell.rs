@@ -50,12 +50,12 @@ impl Shell {
         child.envs(self.variables.iter().map(|(name, value)| (name, value)));
         child.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
         let mut child = child.spawn().unwrap();
-        let began = Instant::now();
+        let start = Instant::now();
         let status = loop {
             if let Some(status) = child.try_wait().unwrap() {
                 break Some(status);
             }
-            if began.elapsed() > self.limit {
+            if start.elapsed() > self.limit {
                 break None;
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -75,7 +75,7 @@ impl Shell {
     fn script(&self, blocks: &[Block]) -> String {
         // The shell leads its own process group, so its PID identifies everything that it starts.
         let mut script = "echo $$ >page.pid\n".to_owned();
-        for block in blocks.iter().filter(|one| one.info == "sh run") {
+        for block in blocks.iter().filter(|block| block.info == "sh run") {
             let text = self.replaced(&block.text);
             script += &format!("echo; echo '{MARK}{}'\n{text}\n", block.line);
         }
@@ -111,11 +111,11 @@ impl Shell {
             let begin = format!("{MARK}{}\n", block.line);
             let printed = transcript.split(&begin).nth(1).unwrap().split(MARK).next().unwrap();
             let lines: Vec<String> = printed.lines().map(normalize_spaces).collect();
-            for wanted in
-                self.replaced(&shown.text).lines().map(normalize_spaces).filter(|one| !one.is_empty())
+            for expected in
+                self.replaced(&shown.text).lines().map(normalize_spaces).filter(|item| !item.is_empty())
             {
-                let found = lines.iter().any(|line| matches_pattern(line, &wanted));
-                assert!(found, "{}:{}: {wanted:?} is not in\n{printed}", page.path.display(), shown.line);
+                let found = lines.iter().any(|line| matches_pattern(line, &expected));
+                assert!(found, "{}:{}: {expected:?} is not in\n{printed}", page.path.display(), shown.line);
             }
         }
     }
@@ -126,9 +126,9 @@ fn normalize_spaces(line: &str) -> String {
 }
 
 /// Returns whether a line contains the parts of a pattern in order. `…` matches any text.
-fn matches_pattern(line: &str, wanted: &str) -> bool {
+fn matches_pattern(line: &str, expected: &str) -> bool {
     let mut rest = line;
-    wanted.split('…').map(str::trim).all(|part| match rest.find(part) {
+    expected.split('…').map(str::trim).all(|part| match rest.find(part) {
         Some(at) => {
             rest = &rest[at + part.len()..];
             true
@@ -138,11 +138,11 @@ fn matches_pattern(line: &str, wanted: &str) -> bool {
 }
 
 /// Creates a directory of symlinks to binaries, under the names that the page uses.
-pub fn link_binaries(folder: &Path, all: &[(&str, &Path)]) -> PathBuf {
-    let programs = folder.join("programs");
-    fs::create_dir_all(&programs).unwrap();
-    for (name, program) in all {
-        std::os::unix::fs::symlink(program, programs.join(name)).unwrap();
+pub fn link_binaries(dir: &Path, all: &[(&str, &Path)]) -> PathBuf {
+    let binaries = dir.join("programs");
+    fs::create_dir_all(&binaries).unwrap();
+    for (name, binary) in all {
+        std::os::unix::fs::symlink(binary, binaries.join(name)).unwrap();
     }
-    programs
+    binaries
 }

@@ -24,9 +24,9 @@ pub fn read(relative: &str) -> String {
 }
 
 /// Runs a program in the repository root.
-pub fn run(program: &Path, arguments: &[&str]) -> Output {
-    let output = Command::new(program).args(arguments).current_dir(env!("CARGO_MANIFEST_DIR")).output();
-    output.unwrap_or_else(|error| panic!("{}: {error}", program.display()))
+pub fn run(binary: &Path, arguments: &[&str]) -> Output {
+    let output = Command::new(binary).args(arguments).current_dir(env!("CARGO_MANIFEST_DIR")).output();
+    output.unwrap_or_else(|error| panic!("{}: {error}", binary.display()))
 }
 
 /// Returns the stdout of a successful command, or the stderr of a failed command as the error.

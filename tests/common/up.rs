@@ -77,10 +77,10 @@ impl Up {
     }
 
     /// Atomically replaces the manifest with a three-member spec that has the given fields, followed by the
-    /// documents in `beside`. TLS is not disabled.
-    pub fn apply(&self, fields: &str, beside: &str) {
+    /// documents in `extra_documents`. TLS is not disabled.
+    pub fn apply(&self, fields: &str, extra_documents: &str) {
         let text = format!(
-            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3, version: {}, {fields}}}\n{beside}",
+            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: demo}}\nspec: {{size: 3, version: {}, {fields}}}\n{extra_documents}",
             self.binary.version
         );
         fs::write(self.dir().join("new.yaml"), text).unwrap();
@@ -105,7 +105,7 @@ impl Up {
             .arg(self.dir())
             .arg("--etcd")
             .arg(&self.binary.path)
-            .args(self.others.iter().flat_map(|one| [Path::new("--etcd"), &one.path]))
+            .args(self.others.iter().flat_map(|other| [Path::new("--etcd"), &other.path]))
             .args(["--port", &self.port.to_string()])
             .args(more)
             .env_remove("RUST_LOG")
@@ -170,11 +170,11 @@ impl Up {
     }
 
     pub fn member(&self, name: &str) -> Option<MemberStatus> {
-        self.status().members.into_iter().find(|one| one.name == name)
+        self.status().members.into_iter().find(|member| member.name == name)
     }
 
     pub fn names(&self) -> Vec<String> {
-        self.status().members.into_iter().map(|one| one.name).collect()
+        self.status().members.into_iter().map(|member| member.name).collect()
     }
 
     pub fn leader(&self) -> String {
@@ -186,22 +186,27 @@ impl Up {
     }
 
     pub fn followers(&self) -> Vec<String> {
-        let all = self.status().members.into_iter().filter(|one| one.role == "voter");
-        all.map(|one| one.name).collect()
+        let all = self.status().members.into_iter().filter(|member| member.role == "voter");
+        all.map(|item| item.name).collect()
     }
 
     /// Waits until the status satisfies `done`, and returns the elapsed time. On a timeout, panics with the
     /// status and the log.
-    pub fn wait(&self, what: &str, limit: Duration, done: impl Fn(&ClusterStatus) -> bool) -> Duration {
-        let began = Instant::now();
+    pub fn wait(
+        &self,
+        description: &str,
+        limit: Duration,
+        done: impl Fn(&ClusterStatus) -> bool,
+    ) -> Duration {
+        let start = Instant::now();
         loop {
             let status = self.status();
             if done(&status) {
-                return began.elapsed();
+                return start.elapsed();
             }
             assert!(
-                began.elapsed() < limit,
-                "timed out after {limit:?} waiting for: {what}\nstatus:\n{}\noutput of `up`:\n{}",
+                start.elapsed() < limit,
+                "timed out after {limit:?} waiting for: {description}\nstatus:\n{}\noutput of `up`:\n{}",
                 serde_json::to_string_pretty(&status).unwrap(),
                 self.log()
             );

@@ -44,7 +44,7 @@ fn every_block_of_commands_is_run_or_says_why_not() {
                 ("sh run", Some(_)) => {
                     wrong.push(format!("{at}: the block is run, but has a `not run` comment"))
                 }
-                ("sh", Some(why)) if !why.trim().is_empty() => {}
+                ("sh", Some(reason)) if !reason.trim().is_empty() => {}
                 ("sh", _) => wrong.push(format!("{at}: use `sh run`, or add `<!-- not run: REASON -->`")),
                 (other, None) if OTHERS.contains(&other) => {}
                 (other, _) => wrong.push(format!("{at}: {other:?} is not sh, sh run or one of {OTHERS:?}")),

@@ -33,7 +33,9 @@ fn panels_do_not_overlap_and_use_the_selected_data_source() {
     let dashboard = dashboard();
     let source = serde_json::json!({ "type": "prometheus", "uid": "${datasource}" });
     let variables = dashboard["templating"]["list"].as_array().unwrap();
-    assert!(variables.iter().any(|one| one["name"] == "datasource" && one["type"] == "datasource"));
+    assert!(
+        variables.iter().any(|variable| variable["name"] == "datasource" && variable["type"] == "datasource")
+    );
     assert!(dashboard["schemaVersion"].as_i64().unwrap() >= 36 && dashboard["uid"] == "quorate");
     let (mut taken, mut ids, mut rows) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for panel in dashboard["panels"].as_array().unwrap() {
@@ -55,9 +57,9 @@ fn panels_do_not_overlap_and_use_the_selected_data_source() {
             "{title} has no description"
         );
         let targets = panel["targets"].as_array().unwrap();
-        let letters: BTreeSet<_> = targets.iter().map(|one| one["refId"].as_str().unwrap()).collect();
+        let letters: BTreeSet<_> = targets.iter().map(|target| target["refId"].as_str().unwrap()).collect();
         assert!(!targets.is_empty() && letters.len() == targets.len(), "{title}");
-        assert!(targets.iter().all(|one| one["datasource"] == source), "{title}");
+        assert!(targets.iter().all(|target| target["datasource"] == source), "{title}");
     }
     assert_eq!(rows, ["Operator", "Clusters", "Members", "Registrator"]);
 }

@@ -20,7 +20,7 @@ pub fn selected(expression: &str) -> Vec<Selected> {
     let mut found = Vec::new();
     let mut rest = expression;
     while !rest.is_empty() {
-        let word: String = rest.chars().take_while(|one| one.is_alphanumeric() || *one == '_').collect();
+        let word: String = rest.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
         if word.is_empty() {
             // A quoted string contains no metric.
             let skipped = match rest.strip_prefix('"') {
@@ -34,7 +34,8 @@ pub fn selected(expression: &str) -> Vec<Selected> {
         let is_metric =
             PREFIXES.iter().any(|prefix| word.starts_with(prefix)) && !LABELS.contains(&word.as_str());
         if is_metric {
-            let selector = rest.strip_prefix('{').and_then(|one| one.split_once('}')).map_or("", |one| one.0);
+            let selector =
+                rest.strip_prefix('{').and_then(|item| item.split_once('}')).map_or("", |item| item.0);
             found.push(Selected { metric: word, labels: labels(selector) });
         }
     }
@@ -44,14 +45,15 @@ pub fn selected(expression: &str) -> Vec<Selected> {
 /// The labels of a selector such as `a="x", b=~"y,z"`.
 fn labels(selector: &str) -> BTreeSet<String> {
     let outside: String = selector.split('"').step_by(2).collect();
-    let names = outside.split(',').map(|one| one.trim().trim_end_matches(['=', '~', '!']).trim().to_owned());
-    names.filter(|one| !one.is_empty()).collect()
+    let names =
+        outside.split(',').map(|item| item.trim().trim_end_matches(['=', '~', '!']).trim().to_owned());
+    names.filter(|name| !name.is_empty()).collect()
 }
 
 /// Returns the labels of the expression's `by` clauses.
 pub fn grouped(expression: &str) -> BTreeSet<String> {
-    let groups = expression.split("by (").skip(1).filter_map(|one| one.split(')').next());
-    groups.flat_map(|one| one.split(',').map(|label| label.trim().to_owned())).collect()
+    let groups = expression.split("by (").skip(1).filter_map(|item| item.split(')').next());
+    groups.flat_map(|group| group.split(',').map(|label| label.trim().to_owned())).collect()
 }
 
 #[test]
@@ -59,7 +61,7 @@ fn metrics_and_labels_of_an_expression_are_found() {
     let of = |text: &str| {
         selected(text)
             .into_iter()
-            .map(|one| (one.metric, one.labels.into_iter().collect::<Vec<_>>().join(" ")))
+            .map(|object| (object.metric, object.labels.into_iter().collect::<Vec<_>>().join(" ")))
             .collect::<Vec<_>>()
     };
     let text = r#"sum by (etcd_cluster) (rate(grpc_server_handled_total{a="x, quorate_y", b!~"z"}[5m])) > on (etcd_member) quorate_leader"#;

@@ -58,7 +58,7 @@ fn problem(page: &Page, target: &str) -> Option<String> {
     }
     let anchor = anchor?;
     let other = Page::read(&path);
-    (!other.anchors().iter().any(|one| one == anchor))
+    (!other.anchors().iter().any(|item| item == anchor))
         .then(|| format!("{} has no heading #{anchor}, only {:?}", path.display(), other.anchors()))
 }
 
@@ -93,14 +93,14 @@ fn every_page_is_listed_in_an_index() {
 
 #[test]
 fn files_that_are_named_exist() {
-    let folders =
+    let dirs =
         ["tests/", "src/", "crates/", "scripts/", "benches/", "crds/", "deploy/", "charts/", "examples/"];
     let (mut count, mut wrong) = (0, Vec::new());
     for page in all_pages() {
         for (line, text) in page.prose() {
             for named in text.split('`').skip(1).step_by(2) {
-                let is_path = folders.iter().any(|folder| named.starts_with(folder))
-                    && !named.contains(['*', ' ', '…']);
+                let is_path =
+                    dirs.iter().any(|dir| named.starts_with(dir)) && !named.contains(['*', ' ', '…']);
                 if is_path {
                     count += 1;
                     if !Path::new(ROOT).join(named).exists() {

@@ -32,7 +32,7 @@ fn errors(text: &str) -> Vec<String> {
 fn clusters(text: &str) -> Vec<String> {
     let all = yaml::documents(text).into_iter();
     let is_cluster =
-        |one: &String| yaml::from_str::<Value>(one).is_ok_and(|one| one["kind"] == "EtcdCluster");
+        |one: &String| yaml::from_str::<Value>(one).is_ok_and(|object| object["kind"] == "EtcdCluster");
     all.filter(is_cluster).collect()
 }
 
@@ -62,13 +62,13 @@ fn every_manifest_of_the_documentation_fits() {
 #[test]
 fn every_example_fits() {
     let mut count = 0;
-    let mut folders = vec![Path::new(ROOT).join("examples")];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).unwrap().flatten() {
+    let mut dirs = vec![Path::new(ROOT).join("examples")];
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(dir).unwrap().flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
-            } else if path.extension().is_some_and(|one| one == "yaml") {
+                dirs.push(path);
+            } else if path.extension().is_some_and(|item| item == "yaml") {
                 let text = std::fs::read_to_string(&path).unwrap();
                 for document in yaml::documents(&text) {
                     let read = yaml::from_str::<Value>(&document);

@@ -57,15 +57,15 @@ pub fn file(path: &str) -> String {
 }
 
 /// Returns the problem with a selector, or `None` if `known` has its metric and labels.
-fn problem(one: &Selected, known: &Families) -> Option<String> {
-    let endings = ["", "_bucket", "_sum", "_count"];
-    let base = endings.iter().filter_map(|ending| one.metric.strip_suffix(ending));
+fn problem(object: &Selected, known: &Families) -> Option<String> {
+    let suffixes = ["", "_bucket", "_sum", "_count"];
+    let base = suffixes.iter().filter_map(|suffix| object.metric.strip_suffix(suffix));
     let Some(family) = base.into_iter().find_map(|base| known.get(base)) else {
-        return Some(format!("{} does not exist", one.metric));
+        return Some(format!("{} does not exist", object.metric));
     };
     let foreign =
         |label: &&String| !family.labels.contains(*label) && !TARGET_LABELS.contains(&label.as_str());
-    one.labels.iter().find(foreign).map(|label| format!("{} has no label {label}", one.metric))
+    object.labels.iter().find(foreign).map(|label| format!("{} has no label {label}", object.metric))
 }
 
 #[test]
@@ -80,23 +80,23 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
         "only {} versions of etcd are installed: `make test` fetches them",
         members.len()
     );
-    let asked =
+    let expressions =
         alerts().into_iter().map(|alert| (alert.name, alert.expression)).chain(dashboard::expressions());
     let mut wrong = Vec::new();
-    for (place, expression) in asked {
+    for (location, expression) in expressions {
         let all = selected(&expression);
         assert!(
             !all.is_empty() || expression.contains("label_values"),
-            "{place}: {expression} has no metric"
+            "{location}: {expression} has no metric"
         );
-        for one in all {
-            let own = one.metric.starts_with("quorate_") || one.metric.starts_with("registrator_");
-            let problems = if own {
-                vec![problem(&one, &known)]
+        for item in all {
+            let is_own = item.metric.starts_with("quorate_") || item.metric.starts_with("registrator_");
+            let problems = if is_own {
+                vec![problem(&item, &known)]
             } else {
-                members.iter().map(|member| problem(&one, member)).collect()
+                members.iter().map(|member| problem(&item, member)).collect()
             };
-            wrong.extend(problems.into_iter().flatten().map(|problem| format!("{place}: {problem}")));
+            wrong.extend(problems.into_iter().flatten().map(|problem| format!("{location}: {problem}")));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -123,10 +123,10 @@ fn every_alert_has_annotations_and_a_runbook() {
             "{name}: {}",
             alert.severity
         );
-        for wanted in ["summary", "description", "runbook_url"] {
+        for expected in ["summary", "description", "runbook_url"] {
             assert!(
-                alert.annotations.get(wanted).is_some_and(|text| text.len() > 10),
-                "{name} has no {wanted}"
+                alert.annotations.get(expected).is_some_and(|text| text.len() > 10),
+                "{name} has no {expected}"
             );
         }
         let path = format!("docs/runbooks/{name}.md");
@@ -135,7 +135,10 @@ fn every_alert_has_annotations_and_a_runbook() {
         let parts = ["meaning", "impact", "diagnosis", "automatic-recovery", "mitigation"];
         let anchors = page.anchors();
         for part in parts {
-            assert!(anchors.iter().any(|one| one == part), "{path} has no part {part}, only {anchors:?}");
+            assert!(
+                anchors.iter().any(|anchor| anchor == part),
+                "{path} has no part {part}, only {anchors:?}"
+            );
         }
         assert!(
             page.text.contains(&format!("`{}`", alert.severity)),
@@ -159,8 +162,7 @@ fn annotations_use_only_labels_of_the_query_result() {
         let grouped = grouped(&alert.expression);
         for text in alert.annotations.values() {
             for label in text.split("$labels.").skip(1) {
-                let label: String =
-                    label.chars().take_while(|one| one.is_alphanumeric() || *one == '_').collect();
+                let label: String = label.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
                 // The registrator's alerts keep all labels of a target.
                 let target = alert.name.starts_with("Registrator") && label == "instance";
                 assert!(grouped.contains(&label) || target, "{}: {label} is not in the result", alert.name);

@@ -20,9 +20,9 @@ use crate::{
 /// Compares a page with its generated text, or writes the page.
 fn check(path: &str, text: &str) {
     if std::env::var_os("QUORATE_WRITE_DOCS").is_some() {
-        let whole = Path::new(ROOT).join(path);
-        std::fs::create_dir_all(whole.parent().unwrap()).unwrap();
-        std::fs::write(whole, text).unwrap();
+        let full_path = Path::new(ROOT).join(path);
+        std::fs::create_dir_all(full_path.parent().unwrap()).unwrap();
+        std::fs::write(full_path, text).unwrap();
     }
     assert!(file(path) == text, "{path} is out of date: run make docs");
 }
@@ -54,9 +54,9 @@ fn the_pages_of_the_resources_are_those_of_the_types() {
          [Manage users and authentication](../guides/users.md).",
     ];
     assert_eq!(intro.len(), crds::PLURALS.len());
-    for (definition, intro) in crds::all_crds().unwrap().iter().zip(intro) {
-        let names = &definition.spec.names;
-        let version = &definition.spec.versions[0];
+    for (crd, intro) in crds::all_crds().unwrap().iter().zip(intro) {
+        let names = &crd.spec.names;
+        let version = &crd.spec.versions[0];
         let schema =
             serde_json::to_value(version.schema.as_ref().unwrap().open_api_v3_schema.as_ref()).unwrap();
         let kind = &names.kind;
@@ -64,11 +64,11 @@ fn the_pages_of_the_resources_are_those_of_the_types() {
             "# {kind}\n\n<!-- Written by `make docs` from crates/quorate-api and crates/quorate-plan/src/status. Edit those files. -->\n\n{intro}\n\n"
         );
         let short = names.short_names.clone().unwrap_or_default();
-        let also: String = short.iter().map(|one| format!(" or `{one}`")).collect();
+        let also: String = short.iter().map(|item| format!(" or `{item}`")).collect();
         writeln!(
             page,
             "`apiVersion: {}/{}`, `kind: {kind}`; `kubectl get {}`{also}.",
-            definition.spec.group, version.name, names.plural
+            crd.spec.group, version.name, names.plural
         )
         .unwrap();
         for part in ["spec", "status"] {
@@ -143,7 +143,8 @@ fn the_page_of_the_commands_is_that_of_the_command_lines() {
             .to_owned();
     let mut root = Cli::command();
     root.build();
-    let log: String = root.get_arguments().filter(|one| one.get_id() == "log_format").map(row).collect();
+    let log: String =
+        root.get_arguments().filter(|argument| argument.get_id() == "log_format").map(row).collect();
     write!(page, "\n## Global options\n\n{HEADER}{log}").unwrap();
     let after = root.get_after_long_help().or(root.get_after_help()).unwrap().to_string();
     let (_, codes) = after.split_once("Exit codes:\n").unwrap();
@@ -151,8 +152,8 @@ fn the_page_of_the_commands_is_that_of_the_command_lines() {
     for command in root.get_subcommands() {
         commands(&mut page, "quorate", command);
     }
-    let said = Command::new(env!("CARGO_BIN_EXE_quorate-registrator")).arg("-h").output().unwrap();
-    let help = String::from_utf8(said.stderr).unwrap();
+    let stderr = Command::new(env!("CARGO_BIN_EXE_quorate-registrator")).arg("-h").output().unwrap();
+    let help = String::from_utf8(stderr.stderr).unwrap();
     write!(page, "\n## quorate-registrator\n\n```text\n{}\n```\n", help.trim()).unwrap();
     check("docs/reference/commands.md", &page);
 }
@@ -164,12 +165,12 @@ fn commands(page: &mut String, before: &str, command: &clap::Command) {
         return;
     }
     let name = format!("{before} {}", command.get_name());
-    let inner: Vec<_> = command.get_subcommands().filter(|one| !one.is_hide_set()).collect();
+    let inner: Vec<_> = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).collect();
     if inner.is_empty() || !command.is_subcommand_required_set() {
         section_of(page, &name, command);
     }
-    for one in inner {
-        commands(page, &name, one);
+    for item in inner {
+        commands(page, &name, item);
     }
 }
 
@@ -212,11 +213,11 @@ fn row(arg: &Arg) -> String {
     // clap removes the final period.
     let mut meaning = format!("{}.", cell(help.trim_end_matches('.')));
     let values: Vec<_> =
-        arg.get_possible_values().iter().map(|one| format!("`{}`", one.get_name())).collect();
+        arg.get_possible_values().iter().map(|item| format!("`{}`", item.get_name())).collect();
     if takes && !values.is_empty() && values.len() < 10 {
         write!(meaning, " One of {}.", values.join(", ")).unwrap();
     }
-    let defaults: Vec<_> = arg.get_default_values().iter().map(|one| one.to_string_lossy()).collect();
+    let defaults: Vec<_> = arg.get_default_values().iter().map(|item| item.to_string_lossy()).collect();
     if takes && !defaults.is_empty() {
         write!(meaning, " Default: `{}`.", defaults.join(" ")).unwrap();
     }
@@ -274,14 +275,14 @@ fn the_page_of_the_metrics_is_that_of_the_registries() {
     check("docs/reference/metrics.md", &page);
 }
 
-fn table(page: &mut String, title: &str, place: &str, families: &Families) {
+fn table(page: &mut String, title: &str, location: &str, families: &Families) {
     write!(
         page,
-        "\n## {title}\n\n{place}\n\n| Metric | Type | Labels | Description |\n| --- | --- | --- | --- |\n"
+        "\n## {title}\n\n{location}\n\n| Metric | Type | Labels | Description |\n| --- | --- | --- | --- |\n"
     )
     .unwrap();
     for (name, family) in families {
-        let labels: Vec<_> = family.labels.iter().map(|one| format!("`{one}`")).collect();
+        let labels: Vec<_> = family.labels.iter().map(|label| format!("`{label}`")).collect();
         writeln!(page, "| `{name}` | {} | {} | {} |", family.kind, labels.join(", "), cell(&family.help))
             .unwrap();
     }

@@ -12,12 +12,12 @@ use crate::common::{
 };
 
 /// Returns a shell with quorate and etcd in `PATH`, which replaces each of `ports` with a free port.
-fn shell(folder: &Path, ports: &[&str]) -> Shell {
+fn shell(dir: &Path, ports: &[&str]) -> Shell {
     let etcd = binary(Minor::V3_6).path;
-    let beside = |name: &str| etcd.with_file_name(name);
-    let (etcdctl, etcdutl) = (beside("etcdctl"), beside("etcdutl"));
-    let programs = shell::link_binaries(
-        folder,
+    let sibling = |name: &str| etcd.with_file_name(name);
+    let (etcdctl, etcdutl) = (sibling("etcdctl"), sibling("etcdutl"));
+    let binaries = shell::link_binaries(
+        dir,
         &[
             ("quorate", Path::new(env!("CARGO_BIN_EXE_quorate"))),
             ("etcd", &etcd),
@@ -25,10 +25,10 @@ fn shell(folder: &Path, ports: &[&str]) -> Shell {
             ("etcdutl", &etcdutl),
         ],
     );
-    std::os::unix::fs::symlink(Path::new(ROOT).join("examples"), folder.join("examples")).unwrap();
+    std::os::unix::fs::symlink(Path::new(ROOT).join("examples"), dir.join("examples")).unwrap();
     Shell {
-        dir: folder.to_owned(),
-        path_dirs: vec![programs],
+        dir: dir.to_owned(),
+        path_dirs: vec![binaries],
         replacements: ports.iter().map(|port| ((*port).to_owned(), free_port().to_string())).collect(),
         limit: Duration::from_secs(240),
         variables: vec![],
@@ -37,13 +37,13 @@ fn shell(folder: &Path, ports: &[&str]) -> Shell {
 
 #[test]
 fn the_local_mode_tutorial_runs() {
-    let folder = tempfile::tempdir().unwrap();
-    shell(folder.path(), &[]).run(&Page::read("docs/getting-started/local.md"));
+    let dir = tempfile::tempdir().unwrap();
+    shell(dir.path(), &[]).run(&Page::read("docs/getting-started/local.md"));
 }
 
 #[test]
 fn the_manual_operation_tutorial_runs() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let ports = ["12379", "12380", "22379", "22380", "32379", "32380", "42379", "42380"];
-    shell(folder.path(), &ports).run(&Page::read("docs/concepts/manual-operation.md"));
+    shell(dir.path(), &ports).run(&Page::read("docs/concepts/manual-operation.md"));
 }

@@ -49,25 +49,25 @@ pub fn read(page: &str) -> Families {
     let mut families = Families::new();
     for line in page.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let name = line.split(['{', ' ']).next().unwrap();
-        let (base, ending) = ["", "_bucket", "_sum", "_count", "_total", "_info"]
+        let (base, suffix) = ["", "_bucket", "_sum", "_count", "_total", "_info"]
             .iter()
-            .find_map(|ending| {
-                let base = name.strip_suffix(ending)?;
-                described.contains_key(base).then_some((base, *ending))
+            .find_map(|suffix| {
+                let base = name.strip_suffix(suffix)?;
+                described.contains_key(base).then_some((base, *suffix))
             })
             .unwrap_or_else(|| panic!("no TYPE for {line}"));
-        let told = match ending {
+        let reported = match suffix {
             "_total" | "_info" => name,
             _ => base,
         };
-        let family = families.entry(told.to_owned()).or_insert_with(|| described[base].clone());
+        let family = families.entry(reported.to_owned()).or_insert_with(|| described[base].clone());
         if let Some((_, rest)) = line.split_once('{') {
             let labels = rest.rsplit_once('}').unwrap().0;
-            let names = labels.split("\",").filter_map(|one| one.split('=').next());
+            let names = labels.split("\",").filter_map(|label| label.split('=').next());
             family.labels.extend(
                 names
-                    .map(|one| one.trim_matches(',').to_owned())
-                    .filter(|one| one != "le" && !one.is_empty()),
+                    .map(|item| item.trim_matches(',').to_owned())
+                    .filter(|item| item != "le" && !item.is_empty()),
             );
         }
     }

@@ -25,17 +25,17 @@ pub fn etcdctl(namespace: &TestNamespace, args: &[&str]) -> String {
 }
 
 /// Polls `observe` until `done` accepts the result, and returns that result.
-pub fn until<T: Debug>(what: &str, observe: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
+pub fn until<T: Debug>(description: &str, observe: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
     let start = Instant::now();
     loop {
         let seen = observe();
         if done(&seen) {
-            println!("{what} after {:.1} s", start.elapsed().as_secs_f64());
+            println!("{description} after {:.1} s", start.elapsed().as_secs_f64());
             return seen;
         }
         assert!(
             start.elapsed() < HANG_TIMEOUT,
-            "{what}: timed out after {HANG_TIMEOUT:?}, last value: {seen:?}"
+            "{description}: timed out after {HANG_TIMEOUT:?}, last value: {seen:?}"
         );
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -45,8 +45,8 @@ pub fn until<T: Debug>(what: &str, observe: impl Fn() -> T, done: impl Fn(&T) ->
 fn has_key(namespace: &TestNamespace, key: &str) -> bool {
     let urls = namespace.endpoints("demo");
     let ask = || namespace.wait_for(async { connect(urls().first()?).await?.get(key, None).await.ok() });
-    let answer = until("a member responded", ask, Option::is_some);
-    answer.is_some_and(|answer| !answer.kvs().is_empty())
+    let response = until("a member responded", ask, Option::is_some);
+    response.is_some_and(|response| !response.kvs().is_empty())
 }
 
 fn delete(namespace: &TestNamespace) {
@@ -68,27 +68,27 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
 
     namespace.apply("demo", DISABLED);
     namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
-        status.condition("SpecApplied").is_some_and(|one| one.reason == "VolumesLeft")
+        status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
     });
     std::thread::sleep(SECONDS(3));
     assert!(namespace.members().is_empty(), "no member may be created while old volumes exist");
 
     // The stored peer URLs use TLS, so the members restart with TLS and then migrate to plain text.
     namespace.apply("demo", &format!("{DISABLED}\nbootstrap: {{adopt: true}}"));
-    let took = namespace.wait("demo", "the adopted cluster is available", SECONDS(60), |status| {
+    let elapsed = namespace.wait("demo", "the adopted cluster is available", SECONDS(60), |status| {
         status.is("Available") && status.cluster_id.is_some()
     });
-    println!("adopted the volumes after {:.1} s", took.as_secs_f64());
+    println!("adopted the volumes after {:.1} s", elapsed.as_secs_f64());
     assert_eq!(namespace.status("demo").cluster_id, id);
     assert_eq!(namespace.names(), names);
-    let took = namespace.wait("demo", "migrated to plain text", TLS_MIGRATION_TIMEOUT, |status| {
+    let elapsed = namespace.wait("demo", "migrated to plain text", TLS_MIGRATION_TIMEOUT, |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && status.updated_members == 3
-            && status.members.iter().all(|one| one.peer_url.starts_with("http://"))
-            && status.members.iter().all(|one| one.client_url.starts_with("http://"))
+            && status.members.iter().all(|member| member.peer_url.starts_with("http://"))
+            && status.members.iter().all(|member| member.client_url.starts_with("http://"))
     });
-    println!("migrated to plain text after another {:.1} s", took.as_secs_f64());
+    println!("migrated to plain text after another {:.1} s", elapsed.as_secs_f64());
     assert_eq!(namespace.names(), names, "no member may be replaced");
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     assert!(has_key(&namespace, "before"));
@@ -102,11 +102,11 @@ fn one_volume_that_is_left_is_enough() {
     delete(&namespace);
     namespace.kubectl.must(&["delete", "pvc", &names[0], &names[1]], "");
     namespace.apply("demo", ADOPT);
-    let took = namespace.wait_ready("demo", 3);
-    println!("three members from one volume after {:.1} s", took.as_secs_f64());
+    let elapsed = namespace.wait_ready("demo", 3);
+    println!("three members from one volume after {:.1} s", elapsed.as_secs_f64());
     assert!(has_key(&namespace, "before"));
     let status = namespace.status("demo");
-    assert!(status.members.iter().any(|one| one.name == names[2]), "{status:?}");
+    assert!(status.members.iter().any(|member| member.name == names[2]), "{status:?}");
 }
 
 /// The operator reverts manual edits of the fields that it sets, and keeps edits of other fields.
@@ -121,8 +121,8 @@ fn manual_edits_are_reverted() {
         namespace.kubectl.must(&["get", kind, name, &format!("--output=jsonpath={{.{path}}}")], "")
     };
     let wait_reverted = |kind: &str, name: &str, path: &str, value: &str| {
-        let what = format!("{kind} {name}: {path} was reverted to {value}");
-        until(&what, || field(kind, name, path), |now| now == value);
+        let description = format!("{kind} {name}: {path} was reverted to {value}");
+        until(&description, || field(kind, name, path), |now| now == value);
     };
     patch("pdb", "demo", r#"{"spec":{"minAvailable":0}}"#);
     wait_reverted("pdb", "demo", "spec.minAvailable", "2");
@@ -146,7 +146,7 @@ fn volumes_go_or_stay_according_to_the_last_deletion_policy() {
         list.expect("the request succeeds")
             .items
             .iter()
-            .filter(|one| !one.owner_references().is_empty())
+            .filter(|object| !object.owner_references().is_empty())
             .count()
     };
     assert_eq!(owned(), 0, "PVCs must be retained by default");
@@ -164,10 +164,9 @@ fn a_service_of_another_owner_is_not_modified() {
     namespace.kubectl.must(&["create", "service", "clusterip", "demo", "--tcp=80:80"], "");
     namespace.apply("demo", "size: 3");
     namespace.wait("demo", "a condition names the Service", SECONDS(20), |status| {
-        status
-            .conditions
-            .iter()
-            .any(|one| one.message.contains("Service demo already exists and is not managed by the operator"))
+        status.conditions.iter().any(|condition| {
+            condition.message.contains("Service demo already exists and is not managed by the operator")
+        })
     });
     let ports =
         namespace.kubectl.must(&["get", "service", "demo", "--output=jsonpath={.spec.ports[*].port}"], "");
@@ -191,7 +190,7 @@ fn a_member_object_that_is_deleted_is_recreated_from_its_volume() {
     namespace.kubectl.must(&["delete", "etcdmember", &name], "");
     namespace.wait("demo", "the same three members are ready", SECONDS(60), |status| {
         status.is("Ready")
-            && status.members.iter().any(|one| one.name == name)
+            && status.members.iter().any(|member| member.name == name)
             && namespace.members().len() == 3
     });
 }

@@ -32,11 +32,11 @@ fn an_idle_cluster_is_observed_without_a_write() {
     std::thread::sleep(IDLE);
     until_all_gone();
     let before = operator::calls(&namespace.kubectl);
-    let asked = |call| operator::call_count(&namespace.kubectl, call);
-    let (status, ready) = (asked("status"), asked("ready"));
+    let call_count = |call| operator::call_count(&namespace.kubectl, call);
+    let (status, ready) = (call_count("status"), call_count("ready"));
     std::thread::sleep(SECONDS(60));
-    assert!(asked("status") > status, "the operator must observe the members");
-    assert_eq!(asked("ready"), ready, "only the kubelet may check readiness");
+    assert!(call_count("status") > status, "the operator must observe the members");
+    assert_eq!(call_count("ready"), ready, "only the kubelet may check readiness");
     let calls = operator::increases(&before, &operator::calls(&namespace.kubectl));
     assert_eq!(operator::mutating(&calls), 0, "{calls:?}");
 }

@@ -14,21 +14,22 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     namespace.apply_spec("demo", "size: 3");
     namespace.wait_ready("demo", 3);
     let before = restarts(&namespace);
-    let ready = |wanted: &str| {
+    let ready = |expected: &str| {
         let status = namespace.status("demo");
-        status.condition("CertificatesReady").is_some_and(|one| one.status == wanted)
+        status.condition("CertificatesReady").is_some_and(|item| item.status == expected)
     };
-    let mut kept = namespace.wait_for(namespace.api::<Secret>().get("demo-peer-ca")).unwrap();
+    let mut stored = namespace.wait_for(namespace.api::<Secret>().get("demo-peer-ca")).unwrap();
     namespace.kubectl.must(&["delete", "secret", "demo-peer-ca"], "");
     eventually("the lost CA is reported", || ready("False"));
     assert!(secret(&namespace, "demo-peer-ca").is_none(), "the CA must not be regenerated");
     assert!(namespace.status("demo").is("Available"));
-    (kept.metadata.uid, kept.metadata.resource_version, kept.metadata.managed_fields) = (None, None, None);
-    namespace.wait_for(namespace.api::<Secret>().create(&Default::default(), &kept)).unwrap();
+    (stored.metadata.uid, stored.metadata.resource_version, stored.metadata.managed_fields) =
+        (None, None, None);
+    namespace.wait_for(namespace.api::<Secret>().create(&Default::default(), &stored)).unwrap();
     eventually("the condition clears after the Secret is restored", || ready("True"));
 
-    let kept = secret(&namespace, "demo-client-ca").unwrap();
-    let authority = format!("{}.crt", kept["issuer"].trim());
+    let stored = secret(&namespace, "demo-client-ca").unwrap();
+    let authority = format!("{}.crt", stored["issuer"].trim());
     let write = |text: &str| {
         let change = serde_json::json!({ "stringData": { (authority.as_str()): text } }).to_string();
         let patch = ["patch", "secret", "demo-client-ca", "--type=merge", "--patch", &change];
@@ -37,9 +38,9 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
     write("garbage");
     eventually("the corrupt CA is reported", || {
         let status = namespace.status("demo");
-        status
-            .condition("CertificatesReady")
-            .is_some_and(|one| one.status == "False" && one.message.contains("Secret demo-client-ca"))
+        status.condition("CertificatesReady").is_some_and(|condition| {
+            condition.status == "False" && condition.message.contains("Secret demo-client-ca")
+        })
     });
     assert_eq!(
         secret(&namespace, "demo-client-ca").unwrap()[&authority],
@@ -47,7 +48,7 @@ fn a_lost_or_corrupt_ca_is_reported_and_not_regenerated() {
         "the CA must not be regenerated"
     );
     assert!(namespace.status("demo").is("Available"));
-    write(&kept[&authority]);
+    write(&stored[&authority]);
     eventually("the condition clears after the Secret is fixed", || ready("True"));
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");

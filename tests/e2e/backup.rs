@@ -65,9 +65,9 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
         kubectl.must(&["apply", "--filename", "-"], &INVALID_BACKUP.replace("NUMBER", &number.to_string()));
     }
 
-    let said = namespace.quorate(&["backup", "demo"]);
-    let place = format!("/backups/{}/demo/", kubectl.name());
-    assert!(said.contains("verified  yes") && said.contains(&place), "{said}");
+    let output = namespace.quorate(&["backup", "demo"]);
+    let location = format!("/backups/{}/demo/", kubectl.name());
+    assert!(output.contains("verified  yes") && output.contains(&location), "{output}");
     let log = || kubectl.run(&["logs", "--selector=quorate.dev/records=demo", "--container=backup"], "").out;
     until("changes are recorded", log, |log| log.contains("recording changes, the change log is up to date"));
     assert_eq!(etcdctl(&namespace, &["put", "before", "between"]), "OK");
@@ -80,8 +80,8 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     let from =
         format!("{{store: {{claimName: backups}}, cluster: {}/demo, at: '{revision}'}}", kubectl.name());
     namespace.apply_spec("second", &format!("size: 3\nbootstrap: {{from: {from}}}"));
-    let took = namespace.wait_ready("second", 3);
-    println!("restored the backup into three members after {:.1} s", took.as_secs_f64());
+    let elapsed = namespace.wait_ready("second", 3);
+    println!("restored the backup into three members after {:.1} s", elapsed.as_secs_f64());
     let status = namespace.status("second");
     assert_ne!(status.cluster_id, namespace.status("demo").cluster_id);
     let restored = &status.condition("Restored").unwrap().message;
@@ -115,11 +115,11 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
     until("only the previous members are left", || namespace.names(), |names| *names == members);
 
     // Restore in place. The cluster keeps serving until a member serves the restored data.
-    let time = said.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
-    let (before, took) = (namespace.status("demo"), Instant::now());
+    let time = output.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
+    let (before, elapsed) = (namespace.status("demo"), Instant::now());
     let restored = namespace.quorate(&["restore", "demo", "--at", time, "--yes"]);
-    println!("the data of three members was replaced after {:.1} s", took.elapsed().as_secs_f64());
-    assert!(restored.contains(&format!("restored  {place}")), "{restored}");
+    println!("the data of three members was replaced after {:.1} s", elapsed.elapsed().as_secs_f64());
+    assert!(restored.contains(&format!("restored  {location}")), "{restored}");
     assert_ne!(namespace.status("demo").cluster_id, before.cluster_id);
     assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
     let left = ["get", "pvc", "--selector=quorate.dev/former-data-of=demo", "--output=name"];
@@ -129,10 +129,10 @@ fn a_backup_is_proven_and_another_cluster_begins_with_it() {
         || namespace.wait_for(namespace.api::<EtcdBackup>().list(&ListParams::default())).unwrap().items;
     let verified = |all: &Vec<EtcdBackup>| {
         let verified = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.verified);
-        all.iter().any(|one| one.labels().contains_key("quorate.dev/scheduled") && verified(one))
+        all.iter().any(|object| object.labels().contains_key("quorate.dev/scheduled") && verified(object))
     };
     until("a scheduled backup was verified", all, verified);
-    assert!(all().iter().filter(|one| one.name_any().starts_with("unfit")).count() <= 3);
+    assert!(all().iter().filter(|object| object.name_any().starts_with("unfit")).count() <= 3);
     namespace.wait("demo", "backed up and recorded", SECONDS(60), |status| {
         status.is("BackedUp") && status.is("Recording") && status.backup.is_some()
     });
@@ -177,7 +177,7 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
     // Velero restores an object without its status, and the backup must not run again.
     let read = || home.wait_for(home.api::<EtcdBackup>().get("now")).unwrap();
     let finished =
-        until("the result is annotated", read, |one| one.annotations().contains_key(labels::RESULT));
+        until("the result is annotated", read, |item| item.annotations().contains_key(labels::RESULT));
     home.kubectl.must(&["delete", "etcdbackup", "now"], "");
     let mut copy = EtcdBackup::new("now", finished.spec.clone());
     copy.annotations_mut().clone_from(finished.annotations());

@@ -32,12 +32,12 @@ fn reload_delay(namespace: &TestNamespace, member: &str, known: &mut Process) ->
     if known.as_ref().is_none_or(|(of, ..)| *of != pod) {
         *known = Some((pod, shows.clone(), None));
     }
-    let (_, first, made) = known.as_mut()?;
-    let kept = der(&secret(namespace, &format!("{member}-tls"))?["server.crt"]);
-    if made.is_none() && kept != *first {
-        *made = Some(Instant::now());
+    let (_, first, created) = known.as_mut()?;
+    let stored = der(&secret(namespace, &format!("{member}-tls"))?["server.crt"]);
+    if created.is_none() && stored != *first {
+        *created = Some(Instant::now());
     }
-    (shows != *first).then(|| made.map(|made| made.elapsed()).unwrap_or_default())
+    (shows != *first).then(|| created.map(|created| created.elapsed()).unwrap_or_default())
 }
 
 #[test]
@@ -57,10 +57,10 @@ fn cas_are_rotated_under_load() {
     let load = namespace.load(20);
     let now = format!("quorate.dev/rotateCertificates={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
-    let (swapped, process, asked) = (Cell::new(None), RefCell::default(), Cell::new(Instant::now()));
-    let took = namespace.wait("demo", "CA rotation", ROTATED, |status| {
-        if swapped.get().is_none() && asked.get().elapsed() > Duration::from_secs(1) {
-            asked.set(Instant::now());
+    let (swapped, process, requested) = (Cell::new(None), RefCell::default(), Cell::new(Instant::now()));
+    let elapsed = namespace.wait("demo", "CA rotation", ROTATED, |status| {
+        if swapped.get().is_none() && requested.get().elapsed() > Duration::from_secs(1) {
+            requested.set(Instant::now());
             swapped.set(reload_delay(&namespace, &names[0], &mut process.borrow_mut()));
         }
         let now = signs(status);
@@ -71,15 +71,15 @@ fn cas_are_rotated_under_load() {
             && status.is("Ready")
             && status.is("CertificatesReady")
     });
-    println!("CA rotation: {:.1} s", took.as_secs_f64());
+    println!("CA rotation: {:.1} s", elapsed.as_secs_f64());
     let swapped: Duration = swapped.get().expect("a running member must present its renewed certificate");
     println!("a member presented its renewed certificate after {:.1} s", swapped.as_secs_f64());
     planned("CA rotation", &load.finish());
     assert_eq!(namespace.names(), names, "no member may be replaced");
     for side in ["peer", "client"] {
-        let kept = secret(&namespace, &format!("demo-{side}-ca")).unwrap();
-        let certificates: Vec<_> = kept.iter().filter(|(name, _)| name.ends_with(".crt")).collect();
-        let [(_, authority)] = certificates.as_slice() else { panic!("{:?}", kept.keys()) };
+        let stored = secret(&namespace, &format!("demo-{side}-ca")).unwrap();
+        let certificates: Vec<_> = stored.iter().filter(|(name, _)| name.ends_with(".crt")).collect();
+        let [(_, authority)] = certificates.as_slice() else { panic!("{:?}", stored.keys()) };
         for member in &names {
             let trusted = &secret(&namespace, &format!("{member}-tls")).unwrap()[&format!("{side}-ca.crt")];
             assert_eq!(trusted, *authority, "{member} must trust only the new {side} CA");

@@ -21,25 +21,25 @@ pub enum Direction {
     PlainText,
 }
 
-/// Waits for the client Secret of the cluster `demo` and writes the TLS client's files to `folder`.
-pub fn fetch(namespace: &TestNamespace, folder: &Path) {
+/// Waits for the client Secret of the cluster `demo` and writes the TLS client's files to `dir`.
+pub fn fetch(namespace: &TestNamespace, dir: &Path) {
     eventually("the client Secret exists", || secret(namespace, "demo-client").is_some());
-    let held = secret(namespace, "demo-client").unwrap();
+    let data = secret(namespace, "demo-client").unwrap();
     let name = format!("demo.{}.svc", namespace.kubectl.name());
     for (file, text) in [
         ("name", &name),
-        ("client.crt", &held["tls.crt"]),
-        ("client.key", &held["tls.key"]),
-        ("ca.crt", &held["ca.crt"]),
+        ("client.crt", &data["tls.crt"]),
+        ("client.key", &data["tls.key"]),
+        ("ca.crt", &data["ca.crt"]),
     ] {
-        fs::write(folder.join(file), text).unwrap();
+        fs::write(dir.join(file), text).unwrap();
     }
 }
 
 /// Starts a write load through the client Service, which switches to the target port as soon as it appears.
-/// The clients read their certificates from `folder`, and use plain text until the certificates are there.
-pub fn load(namespace: &TestNamespace, rate: u32, to: Direction, folder: &TempDir) -> Load {
-    let path = folder.path().to_owned();
+/// The clients read their certificates from `dir`, and use plain text until the certificates are there.
+pub fn load(namespace: &TestNamespace, rate: u32, to: Direction, dir: &TempDir) -> Load {
+    let path = dir.path().to_owned();
     let authorities = path.join("ca.crt");
     let endpoints = namespace.endpoints_by("demo", move |slice| {
         let plain = port(slice, "client") == Some(PLAIN);

@@ -52,8 +52,10 @@ impl Release {
         self.namespace.kubectl.must(&["logs", "shop-test"], "")
     }
 
-    fn get(&self, what: &[&str], path: &str) -> String {
-        self.namespace.kubectl.must(&[&["get", &format!("--output=jsonpath={path}")], what].concat(), "")
+    fn get(&self, description: &[&str], path: &str) -> String {
+        self.namespace
+            .kubectl
+            .must(&[&["get", &format!("--output=jsonpath={path}")], description].concat(), "")
     }
 
     /// Returns what a change of the spec or a restart of a member would change.
@@ -104,8 +106,8 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
     namespace.wait_ready(CLUSTER, 3);
     assert_eq!(release.generation_and_pods(), before, "the spec and the members must be unchanged");
 
-    let claims = release.pvcs();
-    assert!(claims.len() == 4 && claims.contains("shop-etcd-backups"), "{claims:?}");
+    let pvcs = release.pvcs();
+    assert!(pvcs.len() == 4 && pvcs.contains("shop-etcd-backups"), "{pvcs:?}");
     release.helm(&["uninstall", "shop", "--wait"]);
     let left = || {
         let resources = release.get(&["etcdclusters,etcdusers,etcdmembers"], "{.items[*].metadata.name}");
@@ -117,7 +119,7 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
     };
     until("the cluster is deleted", left, String::is_empty);
     until("the user's Secret is deleted", || secret(namespace, "shop-etcd-app-etcd").is_none(), |gone| *gone);
-    assert_eq!(release.pvcs(), claims, "the data and the backups must be kept");
+    assert_eq!(release.pvcs(), pvcs, "the data and the backups must be kept");
 
     release.deploy(&["--set=etcd.spec.bootstrap.adopt=true", "--set=etcdctl={get,/app/greeting}"]);
     assert_eq!(namespace.status(CLUSTER).cluster_id, status.cluster_id);

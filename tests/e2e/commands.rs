@@ -14,9 +14,9 @@ use crate::{adoption::until, namespace::TestNamespace};
 
 const QUORATE: &str = env!("CARGO_BIN_EXE_quorate");
 
-fn run(program: &Path, args: &[&str]) -> Output {
+fn run(binary: &Path, args: &[&str]) -> Output {
     // `QUORATE_DIR` must not select local mode.
-    Command::new(program).args(args).env("QUORATE_DIR", "/nowhere").output().unwrap()
+    Command::new(binary).args(args).env("QUORATE_DIR", "/nowhere").output().unwrap()
 }
 
 /// Asserts that a command succeeded and returns its stdout.
@@ -27,12 +27,12 @@ fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Asserts that a command exited with `code` and that its stderr contains all `words`.
+/// Asserts that a command exited with `code` and that its stderr contains all `expected`.
 #[track_caller]
-fn assert_fails(output: &Output, code: i32, words: &[&str]) {
+fn assert_fails(output: &Output, code: i32, expected: &[&str]) {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{stderr}{}", String::from_utf8_lossy(&output.stdout));
-    for word in words {
+    for word in expected {
         assert!(stderr.contains(word), "{word:?} is not in\n{stderr}");
     }
 }
@@ -43,8 +43,8 @@ fn the_commands_show_a_cluster_and_refuse_bad_requests() {
     // TLS is enabled by default.
     namespace.apply_spec("demo", "size: 3");
     namespace.wait_ready("demo", 3);
-    let folder = tempfile::tempdir().unwrap();
-    let plugin = folder.path().join("kubectl-quorate");
+    let dir = tempfile::tempdir().unwrap();
+    let plugin = dir.path().join("kubectl-quorate");
     symlink(QUORATE, &plugin).unwrap();
     let name = namespace.kubectl.name().to_owned();
     let own = |args: &[&str]| run(Path::new(QUORATE), &[args, &["-n", &name]].concat());
@@ -110,7 +110,8 @@ fn check_read_commands(
         let log = namespace.kubectl.must(&["logs", name, "--container=etcd"], "");
         let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let running = lines.rfind(|line| line["msg"] == "Running: ").expect("etcd's startup log line");
-        let member = explained["members"].as_array().unwrap().iter().find(|one| one["name"] == name.as_str());
+        let member =
+            explained["members"].as_array().unwrap().iter().find(|member| member["name"] == name.as_str());
         let flags = member.expect("the member")["flags"].as_array().expect("its flags");
         // `explain` shows the flags for the next start, when the cluster already exists.
         let running = running["args"].to_string().replace("cluster-state=new", "cluster-state=existing");

@@ -20,12 +20,12 @@ async fn fingerprint(client: &mut Client, revision: i64) -> Result<(u64, u32, i6
 
 /// Asserts that the members of the plain-text cluster `demo` have the same cluster ID and the same data at
 /// the current revision.
-pub fn assert_one_state(namespace: &TestNamespace, what: &str) {
+pub fn assert_one_state(namespace: &TestNamespace, description: &str) {
     let urls: Vec<_> =
         namespace.names().iter().map(|name| format!("http://{}:2379", namespace.address(name))).collect();
     let start = Instant::now();
     let (revision, all) = loop {
-        let asked = namespace.wait_for(async {
+        let response = namespace.wait_for(async {
             // A linearizable read, which fails on a member that is cut off from the quorum.
             let newest = connect(&urls[0]).await?.get("newest", None).await.ok()?;
             let revision = newest.header()?.revision();
@@ -35,16 +35,16 @@ pub fn assert_one_state(namespace: &TestNamespace, what: &str) {
             }
             Some((revision, all))
         });
-        match asked {
-            Some(asked) => break asked,
-            None => assert!(start.elapsed() < CATCH_UP_TIMEOUT, "{what}: not all of {urls:?} respond"),
+        match response {
+            Some(response) => break response,
+            None => assert!(start.elapsed() < CATCH_UP_TIMEOUT, "{description}: not all of {urls:?} respond"),
         }
         std::thread::sleep(Duration::from_millis(200));
     };
-    let [cluster, others @ ..] = all.as_slice() else { panic!("{what}: no members") };
+    let [cluster, others @ ..] = all.as_slice() else { panic!("{description}: no members") };
     assert!(
-        others.iter().all(|one| one == cluster),
-        "{what}: members differ at revision {revision}: {all:x?}"
+        others.iter().all(|other| other == cluster),
+        "{description}: members differ at revision {revision}: {all:x?}"
     );
-    println!("{what}: {} members hold the same {} keys at revision {revision}", all.len(), cluster.2);
+    println!("{description}: {} members hold the same {} keys at revision {revision}", all.len(), cluster.2);
 }

@@ -27,10 +27,10 @@ fn the_getting_started_guide_runs() {
     crate::common::volumes::keep_open();
     let name = format!("{NAMESPACE}-{}", std::process::id());
     let _cleanup = NamespaceCleanup(name.clone());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let kubectl = kubectl_path().parent().unwrap().to_owned();
     Shell {
-        dir: folder.path().to_owned(),
+        dir: dir.path().to_owned(),
         path_dirs: vec![kubectl],
         replacements: vec![(NAMESPACE.to_owned(), name)],
         limit: SECONDS(540),
@@ -40,9 +40,9 @@ fn the_getting_started_guide_runs() {
 }
 
 /// Returns the manifests in a directory of examples.
-fn manifests(folder: &str) -> Vec<PathBuf> {
-    let files = std::fs::read_dir(Path::new(ROOT).join(folder)).unwrap().flatten().map(|entry| entry.path());
-    files.filter(|path| path.extension().is_some_and(|one| one == "yaml")).collect()
+fn manifests(dir: &str) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(Path::new(ROOT).join(dir)).unwrap().flatten().map(|entry| entry.path());
+    files.filter(|path| path.extension().is_some_and(|item| item == "yaml")).collect()
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn the_api_server_accepts_every_example() {
     assert!(all.len() >= 8, "too few examples: {all:?}");
     // Only `quorate up` reads EtcdHosts.
     for path in all.into_iter().filter(|path| !text(path).contains("kind: EtcdHosts")) {
-        let said = namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &text(&path));
-        assert!(said.ok, "{}: {}", path.display(), said.err);
+        let output = namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &text(&path));
+        assert!(output.ok, "{}: {}", path.display(), output.err);
     }
 }

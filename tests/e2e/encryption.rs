@@ -69,10 +69,10 @@ fn an_encrypted_backup_brings_back_the_data_and_the_cas() {
 
     let refused = |arguments: &[&str], cause: &str| {
         let output = quorate(&[arguments, &["demo", "--namespace", home.kubectl.name()]].concat(), &[]);
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let stdout = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(
-            output.status.code() == Some(3) && said.contains(cause) && !said.contains("damaged"),
-            "{said}"
+            output.status.code() == Some(3) && stdout.contains(cause) && !stdout.contains("damaged"),
+            "{stdout}"
         );
     };
     refused(&["backup", "verify"], "no private key was given");

@@ -110,7 +110,7 @@ async fn follow(namespace: &str, seen: &Mutex<EndpointHistory>) {
         // Check immediately, because a violation may last only a moment.
         let mut wrong = Vec::new();
         let formed = clusters.get_opt("demo").await.expect("the request succeeds");
-        if !formed.is_some_and(|one| one.annotations().contains_key(labels::FORMED)) {
+        if !formed.is_some_and(|item| item.annotations().contains_key(labels::FORMED)) {
             wrong.push(format!("{new:?} are ready, but the cluster has not formed"));
         }
         for url in &new {

@@ -77,8 +77,8 @@ fn apply_secret(namespace: &TestNamespace, name: &str, authorities: &str, issued
         .must(&["apply", "--server-side", "--force-conflicts", "--filename=-"], &manifest.to_string());
 }
 
-fn reported(namespace: &TestNamespace, words: &str) -> bool {
-    namespace.status("demo").conditions.iter().any(|one| one.message.contains(words))
+fn reported(namespace: &TestNamespace, expected: &str) -> bool {
+    namespace.status("demo").conditions.iter().any(|condition| condition.message.contains(expected))
 }
 
 fn usable(namespace: &TestNamespace) -> bool {
@@ -116,11 +116,11 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
             && reported(&namespace, "Secret my-server: tls.crt lacks the extended key usage clientAuth")
     });
     eventually("the certificate is still used", || {
-        member_files(&namespace, "server.crt").iter().all(|one| *one == short.certificate)
+        member_files(&namespace, "server.crt").iter().all(|file| *file == short.certificate)
     });
     assert!(namespace.status("demo").is("Ready"));
     let status = namespace.status("demo");
-    assert!(status.members.iter().all(|one| one.peer_url.starts_with("https://")), "{status:?}");
+    assert!(status.members.iter().all(|member| member.peer_url.starts_with("https://")), "{status:?}");
 
     let before = restarts(&namespace);
     let garbage = Issued { certificate: "garbage".into(), key: peer.key.clone() };
@@ -149,7 +149,7 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     apply_secret(&namespace, "my-peer", old.certificate(), &renewed);
     eventually("the condition clears after the Secrets are fixed", || usable(&namespace));
     eventually("the renewed certificate reaches all members", || {
-        member_files(&namespace, "peer.crt").iter().all(|one| *one == renewed.certificate)
+        member_files(&namespace, "peer.crt").iter().all(|file| *file == renewed.certificate)
     });
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
 
@@ -171,33 +171,33 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     apply_secret(&namespace, "my-peer", &both, &peer);
     apply_secret(&namespace, "my-server", &both, &server);
     apply_secret(&namespace, "my-client", "", &mine(&new));
-    let uses = |file: &str, text: &str| member_files(&namespace, file).iter().all(|one| one == text);
-    let begun = Instant::now();
+    let uses = |file: &str, text: &str| member_files(&namespace, file).iter().all(|item| item == text);
+    let started = Instant::now();
     while !(uses("peer.crt", &peer.certificate) && uses("server.crt", &server.certificate)) {
-        assert!(begun.elapsed() < ROLLOUT_TIMEOUT, "{:?}", namespace.status("demo").conditions);
+        assert!(started.elapsed() < ROLLOUT_TIMEOUT, "{:?}", namespace.status("demo").conditions);
         std::thread::sleep(Duration::from_secs(1));
     }
     println!(
         "all members trust both CAs and use the new certificates: {:.1} s",
-        begun.elapsed().as_secs_f64()
+        started.elapsed().as_secs_f64()
     );
     apply_secret(&namespace, "my-peer", new.certificate(), &peer);
     apply_secret(&namespace, "my-server", new.certificate(), &server);
-    let took = namespace.wait("demo", "the old CA is removed", ROLLOUT_TIMEOUT, |status| {
+    let elapsed = namespace.wait("demo", "the old CA is removed", ROLLOUT_TIMEOUT, |status| {
         status.updated_members == 3
             && status.is("Ready")
             && status.is("CertificatesReady")
             && uses("peer-ca.crt", new.certificate())
             && uses("client-ca.crt", new.certificate())
     });
-    println!("no member trusts the old CA: {:.1} s", took.as_secs_f64());
+    println!("no member trusts the old CA: {:.1} s", elapsed.as_secs_f64());
     planned("external CA rotation", &load.finish());
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 
 /// Issues the certificate for a Certificate resource, as cert-manager would.
-fn sign(namespace: &TestNamespace, authority: &Authority, asked: &render::Certificate) {
-    let spec = &asked.spec;
+fn sign(namespace: &TestNamespace, authority: &Authority, requested: &render::Certificate) {
+    let spec = &requested.spec;
     assert_eq!((spec.private_key.algorithm.as_str(), spec.issuer_ref.name.as_str()), ("ECDSA", "stub"));
     let names = spec.dns_names.iter().chain(&spec.ip_addresses).cloned().collect();
     let request = Request { common_name: spec.common_name.clone(), names };
@@ -216,31 +216,31 @@ fn an_issuer_of_cert_manager_signs() {
         &["apply", "--server-side", "--filename=-"],
         include_str!("data/certificates.cert-manager.io.yaml"),
     );
-    let asked = || {
+    let requested = || {
         let found = namespace.wait_for(namespace.api::<render::Certificate>().list(&Default::default()));
         found.map(|list| list.items).unwrap_or_default()
     };
-    eventually("the Certificates are created", || asked().len() == 3);
+    eventually("the Certificates are created", || requested().len() == 3);
     eventually("the pending Certificate is reported", || {
         reported(&namespace, "check `kubectl describe certificate demo-peer-issued`")
     });
     let authority = authority("stub");
-    asked().iter().for_each(|one| sign(&namespace, &authority, one));
+    requested().iter().for_each(|item| sign(&namespace, &authority, item));
     namespace.wait_ready("demo", 3);
     let status = namespace.status("demo");
-    assert!(status.members.iter().all(|one| one.client_url.starts_with("https://")), "{status:?}");
+    assert!(status.members.iter().all(|member| member.client_url.starts_with("https://")), "{status:?}");
 
     let kinds: BTreeMap<_, _> =
-        asked().iter().map(|one| (one.name_any(), one.spec.issuer_ref.kind.clone())).collect();
+        requested().iter().map(|object| (object.name_any(), object.spec.issuer_ref.kind.clone())).collect();
     assert_eq!(
         (kinds["demo-peer-issued"].as_str(), kinds["demo-issued"].as_str()),
         ("Issuer", "ClusterIssuer")
     );
     let before = restarts(&namespace);
-    asked().iter().for_each(|one| sign(&namespace, &authority, one));
-    let made = || secret(&namespace, "demo-client-issued").unwrap()["tls.crt"].clone();
+    requested().iter().for_each(|item| sign(&namespace, &authority, item));
+    let created = || secret(&namespace, "demo-client-issued").unwrap()["tls.crt"].clone();
     eventually("the renewed certificate reaches all members", || {
-        member_files(&namespace, "server.crt").iter().all(|one| *one == made())
+        member_files(&namespace, "server.crt").iter().all(|file| *file == created())
     });
     let clients = || secret(&namespace, "demo-client").unwrap()["tls.crt"].clone();
     eventually("the client Secret is updated", || {
@@ -249,7 +249,7 @@ fn an_issuer_of_cert_manager_signs() {
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
     namespace.apply_spec("demo", &ISSUED.replace(", kind: ClusterIssuer", ""));
     eventually("the Certificates use the new issuer", || {
-        asked().iter().all(|one| one.spec.issuer_ref.kind == "Issuer")
+        requested().iter().all(|item| item.spec.issuer_ref.kind == "Issuer")
     });
 
     // With server-side TLS only, a user needs no certificate from the issuer.
@@ -257,8 +257,8 @@ fn an_issuer_of_cert_manager_signs() {
     let server_only = ISSUED.replace("client: {", "client: {serverOnly: true, ");
     namespace.apply_spec("demo", &format!("{server_only}\nauth: {{mode: Enabled}}"));
     eventually("the user has credentials", || secret(&namespace, "for-app").is_some());
-    let held = secret(&namespace, "for-app").unwrap();
-    let gateway = Gateway::new(&held, &["ca.crt"], Some(format!("demo.{}.svc", namespace.kubectl.name())));
+    let data = secret(&namespace, "for-app").unwrap();
+    let gateway = Gateway::new(&data, &["ca.crt"], Some(format!("demo.{}.svc", namespace.kubectl.name())));
     let members = namespace
         .endpoints_by("demo", |slice| addresses(slice).map(|address| format!("{address}:2384")).collect());
     let anonymous = gateway.keep_trying(move || members());
@@ -266,7 +266,7 @@ fn an_issuer_of_cert_manager_signs() {
         status.is("Ready") && restarts(&namespace).iter().all(|pod| !before.contains(pod))
     });
     let leader = format!("{}:2384", namespace.address(&namespace.leader()));
-    assert!(gateway.can_put(&leader, ("app", &held["password"]), "/app/a"));
+    assert!(gateway.can_put(&leader, ("app", &data["password"]), "/app/a"));
     anonymous.assert_refused();
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
@@ -281,17 +281,18 @@ fn authentication_beside_external_peer_certificates_keeps_all_members_in_service
     let spec = "size: 3\ntls:\n  peer: {mode: Secret, secretName: my-peer}\n  client: {mode: Disabled}";
     namespace.apply_spec("demo", spec);
     namespace.wait_ready("demo", 3);
-    let etcdctl = |words: &str| {
+    let etcdctl = |expected: &str| {
         let member = namespace.follower();
         let exec = ["exec", &member, "--container=etcd", "--", "etcdctl"];
-        namespace.kubectl.must(&exec.into_iter().chain(words.split(' ')).collect::<Vec<_>>(), "");
+        namespace.kubectl.must(&exec.into_iter().chain(expected.split(' ')).collect::<Vec<_>>(), "");
     };
-    for words in ["user add root:secret", "user grant-role root root", "auth enable"] {
-        etcdctl(words);
+    for expected in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        etcdctl(expected);
     }
     let lacks_role = || {
         let status = namespace.status("demo");
-        let degraded = status.condition("Degraded").is_some_and(|one| one.reason == "RoleMissing");
+        let degraded =
+            status.condition("Degraded").is_some_and(|condition| condition.reason == "RoleMissing");
         degraded && status.ready == "3/3" && status.is("Available") && status.leader.is_some()
     };
     namespace.wait("demo", "the missing role is reported", ROLLOUT_TIMEOUT, |_| lacks_role());
@@ -326,12 +327,12 @@ fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore()
         status.is("Ready") && status.is("AuthReady")
     });
     eventually("the user has credentials", || secret(&home, "for-app").is_some());
-    let held = secret(&home, "for-app").unwrap();
+    let data = secret(&home, "for-app").unwrap();
     let service = format!("demo.{}.svc.cluster.local", home.kubectl.name());
-    let gateway = Gateway::new(&held, &["ca.crt"], Some(service));
+    let gateway = Gateway::new(&data, &["ca.crt"], Some(service));
     let can_put = || {
         let leader = format!("{}:2384", home.address(&home.leader()));
-        gateway.can_put(&leader, ("app", &held["password"]), "/app/a")
+        gateway.can_put(&leader, ("app", &data["password"]), "/app/a")
     };
     assert!(can_put());
 

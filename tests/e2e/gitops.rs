@@ -30,8 +30,8 @@ fn helm_waits_until_a_cluster_is_ready() {
     };
 
     let unplaced = install("unplaced", "no-node-has-this", "10s");
-    let said = String::from_utf8_lossy(&unplaced.stderr);
-    assert!(!unplaced.status.success() && said.contains("InProgress"), "{unplaced:?}");
+    let stderr = String::from_utf8_lossy(&unplaced.stderr);
+    assert!(!unplaced.status.success() && stderr.contains("InProgress"), "{unplaced:?}");
 
     succeeded(install("good", "linux", "240s"));
     assert!(namespace.status("good").is("Ready"), "helm must not return before the cluster is ready");

@@ -13,16 +13,24 @@ const EARLY_CORRECTION: Duration = Duration::from_secs(15);
 /// The time within which the cluster must be ready after the correction.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Applies a wrong spec, waits until a condition contains `words`, and checks that the cluster recovers with
+/// Applies a wrong spec, waits until a condition contains `expected`, and checks that the cluster recovers with
 /// the corrected spec.
-fn assert_reported_and_recovers(prefix: &str, wrong: &str, words: &[&str], right: &str, noticed: Duration) {
+fn assert_reported_and_recovers(
+    prefix: &str,
+    wrong: &str,
+    expected: &[&str],
+    right: &str,
+    noticed: Duration,
+) {
     let namespace = TestNamespace::new(prefix);
     namespace.apply("demo", wrong);
     let reported =
-        namespace.wait("demo", &format!("{words:?} in a condition"), CONDITION_TIMEOUT, |status| {
-            let said =
-                status.conditions.iter().any(|one| words.iter().all(|word| one.message.contains(word)));
-            said && !status.is("Ready") && !status.is("Available")
+        namespace.wait("demo", &format!("{expected:?} in a condition"), CONDITION_TIMEOUT, |status| {
+            let output = status
+                .conditions
+                .iter()
+                .any(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)));
+            output && !status.is("Ready") && !status.is("Available")
         });
     // Simulate the time that an administrator takes to notice and fix the mistake.
     std::thread::sleep(noticed.saturating_sub(reported));
@@ -96,7 +104,7 @@ fn clusters_that_are_stuck_do_not_block_other_clusters() {
     }
     for name in &stuck {
         namespace.wait(name, "the unschedulable Pod is reported", CONDITION_TIMEOUT, |status| {
-            status.conditions.iter().any(|one| one.message.contains("scheduled"))
+            status.conditions.iter().any(|condition| condition.message.contains("scheduled"))
         });
     }
     namespace.scale(5);

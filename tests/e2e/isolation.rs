@@ -26,9 +26,9 @@ fn kubernetes() -> TestNamespace {
 
 /// Returns the number of ready endpoints of the client Service.
 fn endpoints(namespace: &TestNamespace) -> usize {
-    let own = ListParams::default().labels("kubernetes.io/service-name=demo");
+    let selector = ListParams::default().labels("kubernetes.io/service-name=demo");
     namespace
-        .wait_for(namespace.api::<EndpointSlice>().list(&own))
+        .wait_for(namespace.api::<EndpointSlice>().list(&selector))
         .unwrap()
         .iter()
         .flat_map(addresses)
@@ -137,8 +137,8 @@ fn templates_and_a_bootstrap_source_that_are_invalid() {
         "bootstrap: {from: {store: {claimName: backups}, at: '2026-02-31T00:00:00Z'}}",
     ];
     cluster.edit(&fields, "");
-    for words in ["nodeSelektor", "tpye", "spec.bootstrap.from.at"] {
-        cluster.reports("SpecApplied", words);
+    for expected in ["nodeSelektor", "tpye", "spec.bootstrap.from.at"] {
+        cluster.reports("SpecApplied", expected);
     }
     cluster.platform.kubectl.must(&["delete", "service", "demo"], "");
     cluster.wait("the Service is recreated", |_| endpoints(&cluster.platform) == 3);
@@ -159,11 +159,11 @@ fn members_stay_in_service_while_the_cluster_cannot_be_reconciled() {
 }
 
 /// Applies a new cluster that must not serve, and waits until a condition says why.
-fn assert_fails_closed(namespace: &TestNamespace, spec: &str, words: &str) {
+fn assert_fails_closed(namespace: &TestNamespace, spec: &str, expected: &str) {
     namespace.apply("demo", &format!("size: 3\n{spec}"));
-    namespace.wait("demo", words, SECONDS(45), |status| {
+    namespace.wait("demo", expected, SECONDS(45), |status| {
         assert!(!status.is("Ready") && endpoints(namespace) == 0, "the cluster serves");
-        status.conditions.iter().any(|condition| condition.message.contains(words))
+        status.conditions.iter().any(|condition| condition.message.contains(expected))
     });
 }
 

@@ -66,9 +66,9 @@ spec:
     namespace.kubectl.must(&["rollout", "status", "statefulset/old", "--timeout=240s"], "");
 }
 
-fn etcdctl(namespace: &TestNamespace, pod: &str, words: &str) -> String {
+fn etcdctl(namespace: &TestNamespace, pod: &str, expected: &str) -> String {
     let exec =
-        format!("exec {pod} --container=etcd -- etcdctl --command-timeout=30s --dial-timeout=30s {words}");
+        format!("exec {pod} --container=etcd -- etcdctl --command-timeout=30s --dial-timeout=30s {expected}");
     namespace.kubectl.must(&Vec::from_iter(exec.split(' ')), "").trim().to_owned()
 }
 
@@ -89,7 +89,7 @@ fn one_in_plain_text_is_migrated_and_exported() {
     };
     let refused = |name, words| {
         namespace.wait(name, words, LIMIT, |status| {
-            status.condition("SpecApplied").is_some_and(|one| one.message.contains(words))
+            status.condition("SpecApplied").is_some_and(|condition| condition.message.contains(words))
         })
     };
     namespace.apply("demo", &spec(1));
@@ -101,7 +101,7 @@ fn one_in_plain_text_is_migrated_and_exported() {
     let old = listed();
     namespace.apply("tried", &spec(2379));
     namespace.wait("tried", "a new member is ready", LIMIT, |status| {
-        status.members.iter().any(|one| one.ready && one.name.starts_with("tried"))
+        status.members.iter().any(|member| member.ready && member.name.starts_with("tried"))
     });
     namespace.quorate(&["join", "abandon", "tried", "--wait"]);
     namespace.kubectl.must(&["delete", "etcd", "tried"], "");
@@ -121,10 +121,9 @@ fn one_in_plain_text_is_migrated_and_exported() {
     ];
     namespace.kubectl.must(&["annotate", "etcd", "second", &formed, &record], "");
     namespace.wait("second", "a manually copied migration record is also rejected", LIMIT, |status| {
-        status
-            .conditions
-            .iter()
-            .any(|one| one.status == "Unknown" && one.message.contains("is migrating these members"))
+        status.conditions.iter().any(|condition| {
+            condition.status == "Unknown" && condition.message.contains("is migrating these members")
+        })
     });
     assert_eq!(namespace.members().len(), 2);
     namespace.kubectl.must(&["delete", "etcd", "second"], "");
@@ -135,8 +134,8 @@ fn one_in_plain_text_is_migrated_and_exported() {
     finish(&namespace);
     namespace.wait_ready("demo", 3);
 
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().join("out");
+    let dir = tempfile::tempdir().unwrap();
+    let out = dir.path().join("out");
     namespace.quorate(&["export", "--to", out.to_str().unwrap()]);
     let path =
         format!("{}:{}", std::env::var("PATH").unwrap(), kubectl::kubectl_path().parent().unwrap().display());
@@ -173,8 +172,8 @@ fn one_with_a_password_is_migrated_upgraded_and_backed_up() {
         format!("--advertise-client-urls=http://$(NAME).{service}:2379,http://{service}:2379"),
     ];
     start_old(&namespace, &format!("http://NAME.{service}"), &flags);
-    for words in ["put /billing/a kept", "user add root:sesame", "auth enable"] {
-        etcdctl(&namespace, "old-0", words);
+    for expected in ["put /billing/a kept", "user add root:sesame", "auth enable"] {
+        etcdctl(&namespace, "old-0", expected);
     }
     let spec = format!(
         "size: 3
@@ -193,10 +192,10 @@ podTemplate:
         status.is("Ready") && status.version.as_deref() == Some("3.6.16")
     });
     eventually("the user's Secret exists", || secret(&namespace, "billing-etcd").is_some());
-    let held = secret(&namespace, "billing-etcd").unwrap();
+    let data = secret(&namespace, "billing-etcd").unwrap();
     let get = format!(
         "--endpoints={} --user=billing:{} get /billing/a --print-value-only",
-        held["endpoints"], held["password"]
+        data["endpoints"], data["password"]
     );
     assert_eq!(etcdctl(&namespace, &namespace.leader(), &get), "kept");
     let backup = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {name: now}\nspec: {cluster: demo, store: {claimName: backups}}";
@@ -220,7 +219,7 @@ fn one_with_tls_is_migrated_with_its_ca() {
     etcdctl(&namespace, "old-0", &format!("{files} --endpoints=https://demo:2379 put old client"));
     finish(&namespace);
     let rotates = |status: &quorate_plan::status::ClusterStatus| {
-        status.condition("CertificatesReady").is_some_and(|one| one.reason == "Rotating")
+        status.condition("CertificatesReady").is_some_and(|condition| condition.reason == "Rotating")
     };
     namespace.wait("demo", "the rotation to a separate peer CA starts", LIMIT, rotates);
 }

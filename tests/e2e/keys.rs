@@ -118,8 +118,8 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     assert!(String::from_utf8_lossy(&by_time.stdout).contains(" in etcd's history"), "{by_time:?}");
 
     namespace.wait_for(admin(&namespace).compact(last)).unwrap();
-    let said = refused(&namespace, &["restore", "--prefix=/app/", "--at", &good, "--yes"]);
-    assert!(said.contains("encrypted"), "{said}");
+    let output = refused(&namespace, &["restore", "--prefix=/app/", "--at", &good, "--yes"]);
+    assert!(output.contains("encrypted"), "{output}");
     let both = namespace.quorate(&["diff", "--from=1", "--to", &good, "--values", key]);
     assert!(both.contains("/app/b\n  + two\n") && both.contains("2 created, 0 changed"), "{both}");
     let output = namespace.quorate(&["restore", "--prefix=/app/", "--at", &good, "--yes", key]);

@@ -48,22 +48,22 @@ async fn transfer_lease(namespace: &str) {
         second
     });
     assert_eq!(first.lead(sleep(Duration::from_secs(5))).await, Ok(()));
-    let held = leases.get("quorate").await.unwrap();
-    let spec = held.spec.clone().unwrap();
+    let lease = leases.get("quorate").await.unwrap();
+    let spec = lease.spec.clone().unwrap();
     assert_eq!((spec.holder_identity.as_deref(), spec.lease_duration_seconds), (Some("a"), Some(15)));
     assert!(spec.renew_time > spec.acquire_time, "{spec:?}");
 
     first.release().await;
     let mut second = waiting.await.unwrap();
-    assert_released(&leases, &held).await;
+    assert_released(&leases, &lease).await;
     let spec = leases.get("quorate").await.unwrap().spec.unwrap();
     assert_eq!((spec.holder_identity.as_deref(), spec.lease_transitions), (Some("b"), Some(1)));
 
     // The server rejects a write based on a resourceVersion from before the takeover, as the fake one does.
-    let version = held.metadata.resource_version;
+    let version = lease.metadata.resource_version;
     let old = json!({ "metadata": { "resourceVersion": version }, "spec": { "holderIdentity": "a" } });
-    let said = leases.patch("quorate", &PatchParams::default(), &Patch::Merge(old)).await.unwrap_err();
-    assert!(matches!(&said, kube::Error::Api(status) if status.code == 409), "{said}");
+    let error = leases.patch("quorate", &PatchParams::default(), &Patch::Merge(old)).await.unwrap_err();
+    assert!(matches!(&error, kube::Error::Api(status) if status.code == 409), "{error}");
 
     // The leader steps down when the holder is changed manually.
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
@@ -77,15 +77,15 @@ async fn transfer_lease(namespace: &str) {
     }
 }
 
-/// Checks that the holder of `held` released the Lease, so that the next holder did not have to wait for it
+/// Checks that the holder of `previous` released the Lease, so that the next holder did not have to wait for it
 /// to expire.
-async fn assert_released(leases: &Api<Lease>, held: &Lease) {
+async fn assert_released(leases: &Api<Lease>, previous: &Lease) {
     let holder = |lease: &Lease| lease.spec.as_ref().unwrap().holder_identity.clone().unwrap_or_default();
-    let version = held.metadata.resource_version.as_deref().unwrap();
+    let version = previous.metadata.resource_version.as_deref().unwrap();
     let mut changes = leases.watch(&WatchParams::default(), version).await.unwrap().boxed();
     loop {
         if let WatchEvent::Modified(lease) = changes.try_next().await.unwrap().expect("the holder changes")
-            && holder(&lease) != holder(held)
+            && holder(&lease) != holder(previous)
         {
             return assert_eq!(holder(&lease), "");
         }
@@ -126,16 +126,16 @@ impl Operator {
         text
     }
 
-    async fn until(&self, path: &str, words: &str) {
+    async fn until(&self, path: &str, expected: &str) {
         let start = Instant::now();
         loop {
-            let said = self.get(path);
-            if said.contains(words) {
+            let error = self.get(path);
+            if error.contains(expected) {
                 return;
             }
             assert!(
                 start.elapsed() < HANG_TIMEOUT,
-                "{path} has no {words:?} after {HANG_TIMEOUT:?}:\n{said}"
+                "{path} has no {expected:?} after {HANG_TIMEOUT:?}:\n{error}"
             );
             sleep(Duration::from_millis(20)).await;
         }
@@ -145,9 +145,9 @@ impl Operator {
         let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
-                let mut said = String::new();
-                self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-                return (status, said);
+                let mut error = String::new();
+                self.child.stderr.take().unwrap().read_to_string(&mut error).unwrap();
+                return (status, error);
             }
             assert!(start.elapsed() < HANG_TIMEOUT, "the operator did not exit within {HANG_TIMEOUT:?}");
             sleep(Duration::from_millis(20)).await;
@@ -172,19 +172,19 @@ async fn take_over(namespace: &str) {
     second.until("/metrics", "\nquorate_leader 0\n").await;
 
     let leases: Api<Lease> = Api::namespaced(connected().await.0, namespace);
-    let held = leases.get("quorate").await.unwrap();
+    let lease = leases.get("quorate").await.unwrap();
     let pid = rustix::process::Pid::from_child(&first.child);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-    let (status, said) = first.wait_for_exit().await;
-    assert_eq!(status.code(), Some(0), "{said}");
+    let (status, error) = first.wait_for_exit().await;
+    assert_eq!(status.code(), Some(0), "{error}");
     second.until("/metrics", "\nquorate_leader 1\n").await;
-    assert_released(&leases, &held).await;
+    assert_released(&leases, &lease).await;
 
     let patch = json!({ "spec": { "holderIdentity": "somebody" } });
     leases.patch("quorate", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
-    let (status, said) = second.wait_for_exit().await;
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("is no longer held by this replica (current holder: \"somebody\")"), "{said}");
+    let (status, error) = second.wait_for_exit().await;
+    assert_eq!(status.code(), Some(1), "{error}");
+    assert!(error.contains("is no longer held by this replica (current holder: \"somebody\")"), "{error}");
 }
 
 #[test]
@@ -215,11 +215,11 @@ async fn events_of_an_object(namespace: &str) {
     let mut events: Vec<_> = events.list(&Default::default()).await.unwrap().items;
     events.retain(|event| event.regarding.as_ref().unwrap().uid == object.metadata.uid);
     events.sort_by(|a, b| b.note.cmp(&a.note));
-    let told: Vec<_> = events
+    let reported: Vec<_> = events
         .iter()
         .map(|event| (event.note.as_deref().unwrap(), event.series.as_ref().map_or(1, |series| series.count)))
         .collect();
-    assert_eq!(told, [("one is down", 2), ("another is down", 1)]);
+    assert_eq!(reported, [("one is down", 2), ("another is down", 1)]);
     assert_eq!(events[0].reporting_controller.as_deref(), Some("quorate"));
     assert_eq!(events[0].reporting_instance.as_deref(), Some("pod-1"));
     assert!(metrics.render().unwrap().contains("quorate_events_total{result=\"sent\"} 4"));

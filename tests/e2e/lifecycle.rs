@@ -51,10 +51,10 @@ fn the_leader_is_removed_without_a_gap() {
     namespace.scale(5);
     namespace.wait_ready("demo", 5);
     // When all members are healthy, the youngest are removed first.
-    let youngest = namespace.members().into_iter().max_by_key(|one| one.spec.serial).unwrap();
+    let youngest = namespace.members().into_iter().max_by_key(|member| member.spec.serial).unwrap();
     let youngest = youngest.metadata.name.unwrap();
     let status = namespace.status("demo");
-    let id = status.members.iter().find(|one| one.name == youngest).unwrap().id.clone().unwrap();
+    let id = status.members.iter().find(|member| member.name == youngest).unwrap().id.clone().unwrap();
     if namespace.leader() != youngest {
         let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
         let id = u64::from_str_radix(&id, 16).unwrap();
@@ -96,10 +96,10 @@ fn drain(namespace: &TestNamespace) -> usize {
 #[test]
 fn a_drain_during_membership_changes_never_breaks_quorum() {
     let namespace = TestNamespace::with_cluster("quorate-drain", 3);
-    for (what, size) in [("3 to 5", 5), ("5 to 3", 3), ("a member replaced", 3)] {
+    for (description, size) in [("3 to 5", 5), ("5 to 3", 3), ("a member replaced", 3)] {
         let load = namespace.load(RATE);
         let start = Instant::now();
-        match what {
+        match description {
             "a member replaced" => namespace.delete_with_data(&namespace.follower()),
             _ => namespace.scale(size),
         }
@@ -107,7 +107,7 @@ fn a_drain_during_membership_changes_never_breaks_quorum() {
         namespace.wait_ready("demo", size);
         std::thread::sleep(Duration::from_secs(1));
         let outcome = load.finish();
-        let what = format!("{what} during a drain, {refused} evictions rejected");
-        unplanned(&what, start.elapsed(), &outcome);
+        let description = format!("{description} during a drain, {refused} evictions rejected");
+        unplanned(&description, start.elapsed(), &outcome);
     }
 }

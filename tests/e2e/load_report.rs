@@ -5,30 +5,34 @@ use std::time::Duration;
 use crate::common::load::{Load, Outcome};
 
 /// Reports a load that ran during a failure. No acknowledged write may be lost, and most writes must succeed.
-pub fn unplanned(what: &str, took: Duration, outcome: &Outcome) {
-    println!("{what}: {:.1} s, {outcome}", took.as_secs_f64());
-    assert_nothing_lost(what, outcome);
-    outcome.assert_most_acknowledged(what);
+pub fn unplanned(description: &str, elapsed: Duration, outcome: &Outcome) {
+    println!("{description}: {:.1} s, {outcome}", elapsed.as_secs_f64());
+    assert_nothing_lost(description, outcome);
+    outcome.assert_most_acknowledged(description);
 }
 
 /// Reports a load that ran while all members failed. Writes must resume, and no acknowledged write may be
 /// lost.
-pub fn interrupted(what: &str, took: Duration, load: Load) {
+pub fn interrupted(description: &str, elapsed: Duration, load: Load) {
     load.wait_for_write();
     let outcome = load.finish();
-    println!("{what}: {:.1} s, {outcome}", took.as_secs_f64());
-    assert_nothing_lost(what, &outcome);
+    println!("{description}: {:.1} s, {outcome}", elapsed.as_secs_f64());
+    assert_nothing_lost(description, &outcome);
 }
 
 /// Reports a load that ran during a planned change. On an idle machine no put fails after a retry, but one in
 /// 500 may fail to allow for a busy machine. The longest gap between writes is printed and not checked.
-pub fn planned(what: &str, outcome: &Outcome) {
-    println!("{what}: {outcome}");
-    assert_nothing_lost(what, outcome);
-    outcome.assert_most_acknowledged(what);
-    assert!(outcome.rejected <= outcome.puts / 500, "{what}: {} puts failed after a retry", outcome.rejected);
+pub fn planned(description: &str, outcome: &Outcome) {
+    println!("{description}: {outcome}");
+    assert_nothing_lost(description, outcome);
+    outcome.assert_most_acknowledged(description);
+    assert!(
+        outcome.rejected <= outcome.puts / 500,
+        "{description}: {} puts failed after a retry",
+        outcome.rejected
+    );
 }
 
-fn assert_nothing_lost(what: &str, outcome: &Outcome) {
-    assert_eq!(outcome.lost, 0, "{what}: acknowledged writes were lost");
+fn assert_nothing_lost(description: &str, outcome: &Outcome) {
+    assert_eq!(outcome.lost, 0, "{description}: acknowledged writes were lost");
 }

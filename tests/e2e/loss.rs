@@ -15,12 +15,12 @@ use crate::{
 /// The time within which a member that lost its data must be replaced.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns a check that three members are ready and that `name` is among them, or is not if `there` is false.
-fn all_ready(name: &str, there: bool) -> impl Fn(&ClusterStatus) -> bool {
+/// Returns a check that three members are ready and that `name` is among them, or is not if `present` is false.
+fn all_ready(name: &str, present: bool) -> impl Fn(&ClusterStatus) -> bool {
     move |status| {
         status.is("Ready")
             && status.ready_members == 3
-            && status.members.iter().any(|one| one.name == name) == there
+            && status.members.iter().any(|member| member.name == name) == present
     }
 }
 
@@ -32,11 +32,11 @@ fn a_deleted_pod_is_recreated_with_its_data() {
         let before = namespace.pod_uid(&name);
         let load = namespace.load(RATE);
         namespace.delete_pod(&name);
-        let took = namespace.wait("demo", "the Pod is recreated", SECONDS(60), |status| {
+        let elapsed = namespace.wait("demo", "the Pod is recreated", SECONDS(60), |status| {
             let uid = namespace.pod_uid(&name);
             uid.is_some() && uid != before && all_ready(&name, true)(status)
         });
-        unplanned(&format!("Pod of the {role} deleted"), took, &load.finish());
+        unplanned(&format!("Pod of the {role} deleted"), elapsed, &load.finish());
     }
 }
 
@@ -47,8 +47,8 @@ fn a_member_whose_volume_is_lost_is_replaced() {
         let name = if role == "leader" { namespace.leader() } else { namespace.follower() };
         let load = namespace.load(RATE);
         namespace.delete_with_data(&name);
-        let took = namespace.wait("demo", "a new member", REPLACEMENT_TIMEOUT, all_ready(&name, false));
-        unplanned(&format!("Pod and PVC of the {role} deleted"), took, &load.finish());
+        let elapsed = namespace.wait("demo", "a new member", REPLACEMENT_TIMEOUT, all_ready(&name, false));
+        unplanned(&format!("Pod and PVC of the {role} deleted"), elapsed, &load.finish());
     }
     assert_one_state(&namespace, "two volumes lost");
     assert_eq!(namespace.pvcs().len(), 3);
@@ -60,8 +60,8 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     let mut before = namespace.names();
     before.sort();
     namespace.delete_all_with_data(&before[..2]);
-    let took = namespace.wait("demo", "QuorumLost", SECONDS(15), |status| status.is("QuorumLost"));
-    println!("quorum loss reported after {:.1} s", took.as_secs_f64());
+    let elapsed = namespace.wait("demo", "QuorumLost", SECONDS(15), |status| status.is("QuorumLost"));
+    println!("quorum loss reported after {:.1} s", elapsed.as_secs_f64());
     std::thread::sleep(SECONDS(10));
     let status = namespace.status("demo");
     let lost = status.condition("QuorumLost").unwrap();
@@ -71,8 +71,8 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
         "{lost:?}"
     );
     // The message names the members that lost their data and both ways to recover.
-    for words in [before[0].as_str(), &before[1], "put them in place", "`quorate recover`"] {
-        assert!(lost.message.contains(words), "{words:?} is not in {lost:?}");
+    for expected in [before[0].as_str(), &before[1], "put them in place", "`quorate recover`"] {
+        assert!(lost.message.contains(expected), "{expected:?} is not in {lost:?}");
     }
     assert!(!status.is("Available") && !status.is("Ready"), "{status:?}");
     let mut members: Vec<_> = namespace.members().iter().map(ResourceExt::name_any).collect();
@@ -99,9 +99,9 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
     for name in &before {
         namespace.delete_pod(name);
     }
-    let took = namespace.wait("demo", "not available", SECONDS(20), |status| !status.is("Ready"));
-    let took = took + namespace.wait_ready("demo", 3);
-    interrupted("all Pods deleted", took, load);
+    let elapsed = namespace.wait("demo", "not available", SECONDS(20), |status| !status.is("Ready"));
+    let elapsed = elapsed + namespace.wait_ready("demo", 3);
+    interrupted("all Pods deleted", elapsed, load);
     assert_one_state(&namespace, "all Pods deleted");
     assert_eq!(namespace.names(), before, "no member may be replaced");
 }
@@ -113,8 +113,8 @@ fn volume_dir(namespace: &TestNamespace, member: &str) -> PathBuf {
     PathBuf::from(path)
 }
 
-fn empty(folder: &PathBuf) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+fn empty(dir: &PathBuf) {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             std::fs::remove_dir_all(path).unwrap()
@@ -139,21 +139,21 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
         let name = if n == 0 { oldest_member(&namespace) } else { namespace.leader() };
         let load = namespace.load(RATE);
         std::thread::sleep(SECONDS(1));
-        let folder = volume_dir(&namespace, &name);
-        empty(&folder);
+        let dir = volume_dir(&namespace, &name);
+        empty(&dir);
         if !running {
             kill(&name);
         }
-        let what =
+        let description =
             if running { "volume emptied while etcd is running" } else { "volume emptied, etcd killed" };
-        let took = namespace.wait("demo", what, SECONDS(30), all_ready(&name, false));
-        unplanned(what, took, &load.finish());
-        assert_one_state(&namespace, what);
+        let elapsed = namespace.wait("demo", description, SECONDS(30), all_ready(&name, false));
+        unplanned(description, elapsed, &load.finish());
+        assert_one_state(&namespace, description);
     }
 }
 
 /// Returns the oldest founding member, which could bootstrap a separate cluster after losing its data.
 fn oldest_member(namespace: &TestNamespace) -> String {
-    let first = namespace.members().into_iter().min_by_key(|one| one.spec.serial).expect("members");
+    let first = namespace.members().into_iter().min_by_key(|member| member.spec.serial).expect("members");
     first.metadata.name.expect("a name")
 }

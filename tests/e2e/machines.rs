@@ -15,9 +15,9 @@ pub const LOCAL: &str = "storage: {volumeClaimTemplate: {spec: {storageClassName
 
 /// Runs the command that controls the nodes.
 pub fn nodes(args: &[&str]) {
-    let program =
+    let binary =
         std::env::var("QUORATE_NODES").expect("QUORATE_NODES names the command that controls the nodes");
-    let output = Command::new(program).args(args).output().unwrap();
+    let output = Command::new(binary).args(args).output().unwrap();
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -10,16 +10,16 @@ fn each_cluster_and_member_has_metrics_until_it_is_deleted() {
     let of_cluster = format!(r#"etcd_namespace="{}",etcd_cluster="demo""#, namespace.kubectl.name());
     let scrape = || operator::metrics(&namespace.kubectl);
     let text = scrape();
-    let mut wanted = vec![
+    let mut expected = vec![
         format!("quorate_cluster_size_wanted{{{of_cluster}}} 3\n"),
         format!("quorate_cluster_has_leader{{{of_cluster}}} 1\n"),
         format!("quorate_cluster_condition{{{of_cluster},condition=\"QuorumLost\"}} 0\n"),
     ];
     for name in namespace.names() {
-        wanted.push(format!("quorate_member_ready{{{of_cluster},etcd_member=\"{name}\"}} 1\n"));
-        wanted.push(format!("quorate_member_db_size_bytes{{{of_cluster},etcd_member=\"{name}\"}} "));
+        expected.push(format!("quorate_member_ready{{{of_cluster},etcd_member=\"{name}\"}} 1\n"));
+        expected.push(format!("quorate_member_db_size_bytes{{{of_cluster},etcd_member=\"{name}\"}} "));
     }
-    for line in wanted {
+    for line in expected {
         assert!(text.contains(&line), "{line} is not in\n{text}");
     }
     namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");

@@ -100,9 +100,9 @@ impl TestNamespace {
         let mut command = Command::new("timeout");
         command.args(["240", env!("CARGO_BIN_EXE_quorate")]);
         let output = command.args(args).args(["--namespace", self.kubectl.name()]).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success(), "{args:?}: {said}{}", String::from_utf8_lossy(&output.stderr));
-        said
+        let message = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(output.status.success(), "{args:?}: {message}{}", String::from_utf8_lossy(&output.stderr));
+        message
     }
 
     /// Scales the cluster `demo` with `kubectl scale`.
@@ -120,19 +120,23 @@ impl TestNamespace {
     pub fn wait(
         &self,
         name: &str,
-        what: &str,
+        description: &str,
         limit: Duration,
         done: impl Fn(&ClusterStatus) -> bool,
     ) -> Duration {
         let start = Instant::now();
         loop {
             let status = self.status(name);
-            let took = start.elapsed();
+            let elapsed = start.elapsed();
             if done(&status) {
-                return took;
+                return elapsed;
             }
             let limit = HANG_TIMEOUT.max(limit * TIMEOUT_FACTOR);
-            assert!(took < limit, "{what}: timed out after {limit:?}\n{}", self.describe(name, &status));
+            assert!(
+                elapsed < limit,
+                "{description}: timed out after {limit:?}\n{}",
+                self.describe(name, &status)
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -141,11 +145,8 @@ impl TestNamespace {
     pub fn wait_for_pvcs(&self) {
         let start = Instant::now();
         while self.pvcs() != self.names() {
-            let claims = self.pvcs();
-            assert!(
-                start.elapsed() < Duration::from_secs(60),
-                "the PVCs do not match the members: {claims:?}"
-            );
+            let pvcs = self.pvcs();
+            assert!(start.elapsed() < Duration::from_secs(60), "the PVCs do not match the members: {pvcs:?}");
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -159,19 +160,19 @@ impl TestNamespace {
 
     /// Returns the status, objects and Events to print when a wait times out.
     pub fn describe(&self, name: &str, status: &ClusterStatus) -> String {
-        let said = |args: &[&str]| self.kubectl.run(args, "").out;
+        let output = |args: &[&str]| self.kubectl.run(args, "").out;
         format!(
             "{}\n{}\n{}\n{}",
             serde_json::to_string_pretty(status).unwrap(),
-            said(&["get", "etcdmembers,pods,pvc", "--output=wide"]),
-            said(&["describe", "etcd", name]),
-            said(&["get", "events", "--sort-by=.lastTimestamp"]),
+            output(&["get", "etcdmembers,pods,pvc", "--output=wide"]),
+            output(&["describe", "etcd", name]),
+            output(&["get", "events", "--sort-by=.lastTimestamp"]),
         )
     }
 
     /// Returns the member names from the status.
     pub fn names(&self) -> Vec<String> {
-        self.status("demo").members.into_iter().map(|one| one.name).collect()
+        self.status("demo").members.into_iter().map(|member| member.name).collect()
     }
 
     /// Returns the name of the leader.
@@ -183,7 +184,7 @@ impl TestNamespace {
     pub fn follower(&self) -> String {
         let status = self.status("demo");
         let follows = |name: &String| Some(name) != status.leader.as_ref();
-        status.members.iter().map(|one| one.name.clone()).find(follows).expect("a follower")
+        status.members.iter().map(|member| member.name.clone()).find(follows).expect("a follower")
     }
 
     /// Returns the names of the Pods that are not terminating.
@@ -223,7 +224,7 @@ impl TestNamespace {
         let pod = self.wait_for(self.api::<Pod>().get_opt(name)).expect("the request succeeds");
         let conditions =
             pod.and_then(|pod| pod.status).and_then(|status| status.conditions).unwrap_or_default();
-        conditions.iter().any(|one| one.type_ == "Ready" && one.status == "True")
+        conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
     }
 
     /// Returns the EtcdMembers.
@@ -300,7 +301,7 @@ impl TestNamespace {
                 let mut events =
                     Box::pin(watcher(Api::<EndpointSlice>::namespaced(client, &namespace), config));
                 loop {
-                    let (slice, there) = match events.try_next().await {
+                    let (slice, present) = match events.try_next().await {
                         Ok(Some(watcher::Event::Apply(slice) | watcher::Event::InitApply(slice))) => {
                             (slice, true)
                         }
@@ -311,7 +312,7 @@ impl TestNamespace {
                             continue;
                         }
                     };
-                    let urls = if there { urls(&slice) } else { Vec::new() };
+                    let urls = if present { urls(&slice) } else { Vec::new() };
                     shared.lock().unwrap().insert(slice.name_any(), urls);
                 }
             })
@@ -357,7 +358,7 @@ pub fn until_all_gone() {
             Api::<v1::Namespace>::all(Client::try_default().await.expect("KUBECONFIG selects a cluster"));
         loop {
             let list = api.list_metadata(&ListParams::default()).await.expect("the request succeeds");
-            if list.items.iter().all(|one| one.metadata.deletion_timestamp.is_none()) {
+            if list.items.iter().all(|object| object.metadata.deletion_timestamp.is_none()) {
                 return;
             }
             assert!(start.elapsed() < Duration::from_secs(120), "deleted namespaces are still terminating");
@@ -385,8 +386,8 @@ pub fn addresses(slice: &EndpointSlice) -> impl Iterator<Item = &String> {
     slice
         .endpoints
         .iter()
-        .filter(|one| one.conditions.as_ref().and_then(|conditions| conditions.ready) == Some(true))
-        .flat_map(|one| &one.addresses)
+        .filter(|endpoint| endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) == Some(true))
+        .flat_map(|endpoint| &endpoint.addresses)
 }
 
 /// Returns the target port of a named Service port in an EndpointSlice.

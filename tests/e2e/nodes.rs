@@ -13,18 +13,21 @@ use crate::{
     namespace::TestNamespace,
 };
 
-/// Waits until a condition has this status and reason, as in `True MajorityDown`, and its message contains `words`.
+/// Waits until a condition has this status and reason, as in `True MajorityDown`, and its message contains `expected`.
 /// Returns the message.
-fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, words: &str) -> String {
+fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, expected: &str) -> String {
     let message = std::cell::RefCell::default();
-    let took = namespace.wait("demo", &format!("{kind} is {verdict}: {words}"), SECONDS(60), |status| {
-        let found = status.condition(kind).filter(|one| format!("{} {}", one.status, one.reason) == verdict);
-        found
-            .filter(|one| one.message.contains(words))
-            .map(|one| message.replace(one.message.clone()))
-            .is_some()
-    });
-    println!("{kind} is {verdict} after {:.1} s: {}", took.as_secs_f64(), message.borrow());
+    let elapsed =
+        namespace.wait("demo", &format!("{kind} is {verdict}: {expected}"), SECONDS(60), |status| {
+            let found = status
+                .condition(kind)
+                .filter(|condition| format!("{} {}", condition.status, condition.reason) == verdict);
+            found
+                .filter(|condition| condition.message.contains(expected))
+                .map(|condition| message.replace(condition.message.clone()))
+                .is_some()
+        });
+    println!("{kind} is {verdict} after {:.1} s: {}", elapsed.as_secs_f64(), message.borrow());
     message.into_inner()
 }
 
@@ -45,7 +48,7 @@ fn member_on(namespace: &TestNamespace, node: &str) -> String {
 
 fn wait_until_replaced(namespace: &TestNamespace, member: &str) -> Duration {
     namespace.wait("demo", "the member is replaced", SECONDS(120), |status| {
-        status.is("Ready") && status.members.iter().all(|one| one.name != member)
+        status.is("Ready") && status.members.iter().all(|item| item.name != member)
     })
 }
 
@@ -69,8 +72,8 @@ fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_deleted() {
     );
     assert!(message.contains(&lost) && namespace.status("demo").is("Available"), "{message}");
     follow(&namespace, &message);
-    let took = wait_until_replaced(&namespace, &lost);
-    interrupted("the leader's node is lost", took, load);
+    let elapsed = wait_until_replaced(&namespace, &lost);
+    interrupted("the leader's node is lost", elapsed, load);
     assert_eq!(
         namespace.pod_uids().iter().filter(|uid| before.contains(uid)).count(),
         2,
@@ -101,14 +104,14 @@ fn a_member_whose_node_is_lost_before_its_first_start_is_discarded() {
     let is_new = |name: &String| !names.contains(name);
     reported(&namespace, "Degraded", "True MissingVoters", "with 2 of 3 voters");
     wait_until("the new member has a Pod", || namespace.pods().iter().any(is_new));
-    let unborn = namespace.pods().into_iter().find(is_new).unwrap();
+    let unstarted = namespace.pods().into_iter().find(is_new).unwrap();
     nodes(&["off", "node5"]);
     namespace.kubectl.must(&["uncordon", "node5"], "");
     namespace
         .kubectl
-        .must(&["wait", "pod", &unborn, "--for=jsonpath={.spec.nodeName}=node5", "--timeout=60s"], "");
+        .must(&["wait", "pod", &unstarted, "--for=jsonpath={.spec.nodeName}=node5", "--timeout=60s"], "");
     namespace.kubectl.must(&["uncordon", "node2"], "");
-    wait_until_replaced(&namespace, &unborn);
+    wait_until_replaced(&namespace, &unstarted);
     assert_one_state(&namespace, "a new member's node is lost");
 }
 
@@ -120,11 +123,14 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     for name in namespace.names() {
         let pod = || namespace.wait_for(namespace.api::<Pod>().get(&name)).unwrap();
         let mut tolerations = pod().spec.unwrap().tolerations.unwrap();
-        assert!(tolerations.iter().all(|one| one.toleration_seconds.is_none()), "{tolerations:?}");
+        assert!(
+            tolerations.iter().all(|toleration| toleration.toleration_seconds.is_none()),
+            "{tolerations:?}"
+        );
         tolerations
             .iter_mut()
-            .filter(|one| one.effect.is_some())
-            .for_each(|one| one.toleration_seconds = Some(1));
+            .filter(|toleration| toleration.effect.is_some())
+            .for_each(|toleration| toleration.toleration_seconds = Some(1));
         let patch = serde_json::json!({ "spec": { "tolerations": tolerations } }).to_string();
         namespace.kubectl.must(&["patch", "pod", &name, "--type=merge", "--patch", &patch], "");
     }
@@ -153,8 +159,8 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     std::thread::sleep(SECONDS(5));
     assert!(namespace.status("demo").is("Available"));
     nodes(&["mend", NODES[0], NODES[1]]);
-    let took = namespace.wait_ready("demo", 3);
-    interrupted("two nodes lose the API server", took, load);
+    let elapsed = namespace.wait_ready("demo", 3);
+    interrupted("two nodes lose the API server", elapsed, load);
     assert_eq!(namespace.pod_uids(), before, "no member is evicted");
 }
 
@@ -167,7 +173,10 @@ fn a_lost_majority_and_an_operator_that_is_cut_off_are_told_apart() {
     }
     reported(&namespace, "Available", "Unknown Unreachable", "cannot tell whether the cluster is serving");
     let status = namespace.status("demo");
-    assert!(!status.is("QuorumLost") && status.members.iter().all(|one| one.role == "voter"), "{status:?}");
+    assert!(
+        !status.is("QuorumLost") && status.members.iter().all(|member| member.role == "voter"),
+        "{status:?}"
+    );
     nodes(&["mend", NODES[0], NODES[1], NODES[2]]);
     namespace.wait_ready("demo", 3);
 
@@ -185,8 +194,8 @@ fn a_lost_majority_and_an_operator_that_is_cut_off_are_told_apart() {
     let message =
         reported(&namespace, "Degraded", "True MembersUnhealthy", &format!("`quorate replace {wiped}`"));
     follow(&namespace, &message);
-    let took = wait_until_replaced(&namespace, &wiped);
-    interrupted("two nodes lose power", took, load);
+    let elapsed = wait_until_replaced(&namespace, &wiped);
+    interrupted("two nodes lose power", elapsed, load);
     assert_one_state(&namespace, "two nodes lose power");
 }
 
@@ -205,14 +214,14 @@ fn a_zone_can_be_lost_and_scaling_in_keeps_the_spread() {
     }
     load.wait_for_write();
     nodes(&["on", "node2", "node5"]);
-    let took = namespace.wait_ready("demo", 5);
+    let elapsed = namespace.wait_ready("demo", 5);
     namespace.scale(3);
     namespace.wait_ready("demo", 3);
-    interrupted("zone a loses power", took, load);
+    interrupted("zone a loses power", elapsed, load);
     let zones = |status: &ClusterStatus| {
         let mut zones: Vec<_> = placement(status)
             .iter()
-            .map(|node| NODES.iter().position(|one| one == node).unwrap() % 3)
+            .map(|node| NODES.iter().position(|item| item == node).unwrap() % 3)
             .collect();
         zones.sort_unstable();
         zones

@@ -64,9 +64,9 @@ pub fn metrics(kubectl: &Namespace) -> String {
     for pod in pods.lines() {
         let pod = pod.trim_start_matches("pod/");
         let path = format!("/api/v1/namespaces/{SYSTEM}/pods/{pod}:9180/proxy/metrics");
-        let said = kubectl.run(&["get", "--raw", &path], "");
-        if said.ok && said.out.contains("\nquorate_leader 1") {
-            return said.out;
+        let output = kubectl.run(&["get", "--raw", &path], "");
+        if output.ok && output.out.contains("\nquorate_leader 1") {
+            return output.out;
         }
     }
     panic!("no operator replica is the leader: {pods}");

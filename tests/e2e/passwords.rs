@@ -42,10 +42,10 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     set_password("first");
     eventually("the user is granted access", || reason() == "Granted");
 
-    let held = secret(&home, "for-app").unwrap();
+    let data = secret(&home, "for-app").unwrap();
     let service = format!("demo.{}.svc", home.kubectl.name());
-    assert_eq!(held["hosts"], format!("{service}:2384"));
-    assert!(held.keys().eq([
+    assert_eq!(data["hosts"], format!("{service}:2384"));
+    assert!(data.keys().eq([
         "endpoints",
         "etcd-ca.crt",
         "etcd.crt",
@@ -57,7 +57,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     let can_put = |gateway: &Gateway, password| {
         gateway.can_put(&format!("{}:2384", home.address(&home.leader())), ("app", password), "/app/a")
     };
-    let gateway = Gateway::new(&held, &KEYS, Some(service.clone()));
+    let gateway = Gateway::new(&data, &KEYS, Some(service.clone()));
     assert!(can_put(&gateway, "first"));
 
     // The guard takes a snapshot before each change of the minor version, which requires the root role.
@@ -73,7 +73,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     apply("3.6.16", "client: {serverOnly: true}");
     apply("3.5.35", "client: {serverOnly: true}");
     anonymous.assert_refused();
-    assert!(can_put(&Gateway::new(&held, &KEYS[..1], Some(service)), "second"));
+    assert!(can_put(&Gateway::new(&data, &KEYS[..1], Some(service)), "second"));
     let events = home.events().join("\n");
     assert!(home.names().iter().all(|member| !events.contains(&format!("user {member}"))), "{events}");
 }

@@ -57,16 +57,16 @@ fn a_report_has_no_secrets_and_survives_failures() {
     namespace
         .wait("demo", "authentication", SECONDS(90), |status| status.is("Ready") && status.is("AuthReady"));
     eventually("the Secrets exist", || {
-        ["demo-client", "billing-etcd"].iter().all(|one| secret(&namespace, one).is_some())
+        ["demo-client", "billing-etcd"].iter().all(|item| secret(&namespace, item).is_some())
     });
     let mut secrets = generated(&namespace);
 
-    let (held, dir) = (secret(&namespace, "demo-client").unwrap(), tempfile::tempdir().unwrap());
+    let (data, dir) = (secret(&namespace, "demo-client").unwrap(), tempfile::tempdir().unwrap());
     for (file, text) in [
         ("name", &format!("demo.{name}.svc")),
-        ("client.crt", &held["tls.crt"]),
-        ("client.key", &held["tls.key"]),
-        ("ca.crt", &held["ca.crt"]),
+        ("client.crt", &data["tls.crt"]),
+        ("client.key", &data["tls.key"]),
+        ("ca.crt", &data["ca.crt"]),
     ] {
         fs::write(dir.path().join(file), text).unwrap();
     }
@@ -97,7 +97,8 @@ fn a_report_has_no_secrets_and_survives_failures() {
     apply(&namespace, &format!("{ALWAYS_SLOW}, {INVALID}"));
     let crashed = || {
         let mut members = namespace.status("demo").members.into_iter();
-        members.find(|one| one.message.as_ref().is_some_and(|message| message.contains("in a row")))
+        members
+            .find(|condition| condition.message.as_ref().is_some_and(|message| message.contains("in a row")))
     };
     let found = std::cell::RefCell::new(None);
     eventually("a member is in a crash loop", || {

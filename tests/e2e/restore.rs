@@ -21,8 +21,8 @@ fn a_members_volume_is_never_taken_while_a_quorum_has_its_data() {
     assert_eq!(etcdctl(&namespace, &["put", "key", "kept"]), "OK");
     let (members, pods) = (namespace.names(), namespace.pod_uids());
     let mistyped = format!("{}/snapshots/missing.db", members[2]);
-    let said = refused(&namespace, &["restore", "demo", "--claim", &mistyped, "--yes"]);
-    assert!(said.contains("changed nothing") && said.contains("it still has a quorum"), "{said}");
+    let output = refused(&namespace, &["restore", "demo", "--claim", &mistyped, "--yes"]);
+    assert!(output.contains("changed nothing") && output.contains("it still has a quorum"), "{output}");
     assert!(refused(&namespace, &["recover", "demo", "--yes"]).contains("it still has a quorum"));
     assert_eq!((namespace.names(), namespace.pod_uids()), (members.clone(), pods));
 
@@ -30,8 +30,8 @@ fn a_members_volume_is_never_taken_while_a_quorum_has_its_data() {
     namespace.apply_spec("demo", "size: 3\nasleep: true");
     namespace.wait("demo", "asleep", SECONDS(120), |status| status.holds(ConditionType::Asleep));
     assert!(refused(&namespace, &["recover", "demo", "--yes"]).contains("it is asleep"));
-    let said = refused(&namespace, &["restore", "demo", "--claim", &members[0], "--yes"]);
-    assert!(said.contains("3 of 3 members still have their data"), "{said}");
+    let output = refused(&namespace, &["restore", "demo", "--claim", &members[0], "--yes"]);
+    assert!(output.contains("3 of 3 members still have their data"), "{output}");
     namespace.apply_spec("demo", "size: 3");
     namespace.wait_ready("demo", 3);
     assert_eq!(namespace.names(), members);
@@ -52,8 +52,8 @@ fn a_sleeping_cluster_is_restored_without_capacity_for_another_pod() {
 
     namespace.apply_spec("demo", "size: 3\nasleep: true");
     namespace.wait("demo", "asleep", SECONDS(120), |status| status.holds(ConditionType::Asleep));
-    let said = namespace.quorate(&["restore", "demo", "--claim", "backups", "--yes"]);
-    assert!(said.contains("demo is asleep with the restored data"), "{said}");
+    let output = namespace.quorate(&["restore", "demo", "--claim", "backups", "--yes"]);
+    assert!(output.contains("demo is asleep with the restored data"), "{output}");
     namespace.apply_spec("demo", "size: 3");
     namespace.wait_ready("demo", 3);
     assert!(namespace.names().iter().all(|name| !members.contains(name)));

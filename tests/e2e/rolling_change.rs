@@ -38,14 +38,14 @@ struct Rolled<'a> {
 
 impl Rolled<'_> {
     /// Applies a spec under load, and checks that the members are updated one at a time.
-    fn to(&self, what: &str, spec: &str, done: impl Fn(&TestNamespace) -> bool) {
-        self.through(what, spec, |_| {}, done);
+    fn to(&self, description: &str, spec: &str, done: impl Fn(&TestNamespace) -> bool) {
+        self.through(description, spec, |_| {}, done);
     }
 
     /// Like `to`, but calls `meanwhile` right after applying the spec.
     fn through(
         &self,
-        what: &str,
+        description: &str,
         spec: &str,
         meanwhile: impl FnOnce(&TestNamespace),
         done: impl Fn(&TestNamespace) -> bool,
@@ -57,31 +57,34 @@ impl Rolled<'_> {
         self.served.min_ready();
         namespace.apply("demo", spec);
         meanwhile(namespace);
-        let took = namespace.wait("demo", what, ROLLOUT_TIMEOUT, |status| {
+        let elapsed = namespace.wait("demo", description, ROLLOUT_TIMEOUT, |status| {
             status.updated_members == 3 && status.is("Ready") && status.is("SpecApplied") && done(namespace)
         });
         std::thread::sleep(SECONDS(1));
         let (fewest, terms) = (self.served.min_ready(), term(namespace) - before);
-        println!("{what}: {:.1} s, {terms} terms, at least {fewest} ready endpoints", took.as_secs_f64());
-        planned(what, &load.finish());
-        assert!(fewest >= 2, "{what}: the client Service had only {fewest} ready endpoints");
-        assert!(terms <= TERMS, "{what}: used {terms} raft terms");
+        println!(
+            "{description}: {:.1} s, {terms} terms, at least {fewest} ready endpoints",
+            elapsed.as_secs_f64()
+        );
+        planned(description, &load.finish());
+        assert!(fewest >= 2, "{description}: the client Service had only {fewest} ready endpoints");
+        assert!(terms <= TERMS, "{description}: used {terms} raft terms");
     }
 }
 
 /// Returns how many members have the changed `snapshotCount`.
 fn flagged(namespace: &TestNamespace) -> usize {
-    namespace.members().iter().filter(|one| one.spec.options.snapshot_count == Some(5000)).count()
+    namespace.members().iter().filter(|member| member.spec.options.snapshot_count == Some(5000)).count()
 }
 
 /// Pauses a rolling update after it has reached a member, and then resumes it.
 fn paused(namespace: &TestNamespace, spec: &str) {
-    let begun =
+    let started =
         namespace.wait("demo", "the first member is updated", ROLLOUT_TIMEOUT, |_| flagged(namespace) > 0);
     namespace.apply("demo", &format!("{spec}\npaused: true"));
     let reported = namespace.wait("demo", "paused", SECONDS(10), |status| status.is("Paused"));
     let (changed, pods) = (flagged(namespace), namespace.pod_uids());
-    println!("paused {:.1} s after {begun:.1?}, {changed} members updated", reported.as_secs_f64());
+    println!("paused {:.1} s after {started:.1?}, {changed} members updated", reported.as_secs_f64());
     assert!((1..3).contains(&changed), "{changed} members are updated");
     // Without the pause, the next member would be updated within this time.
     std::thread::sleep(SECONDS(8));
@@ -141,55 +144,63 @@ podTemplate:
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
 /// Applies a spec that cannot work and checks that the rolling update stops at one member, with that member's
-/// name and `words` in the condition. Then reverts the spec.
-fn stops_at_one(namespace: &TestNamespace, what: &str, spec: &str, words: &[&str]) {
-    let was = namespace.pod_uids();
-    let untouched = || namespace.pod_uids().iter().filter(|uid| uid.is_some() && was.contains(uid)).count();
+/// name and `expected` in the condition. Then reverts the spec.
+fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expected: &[&str]) {
+    let previous = namespace.pod_uids();
+    let untouched =
+        || namespace.pod_uids().iter().filter(|uid| uid.is_some() && previous.contains(uid)).count();
     namespace.apply("demo", spec);
     // Keep the matching status, because a crash-looping container runs briefly at each restart.
     let seen = std::cell::RefCell::default();
-    let stopped =
-        namespace.wait("demo", &format!("{what}: the rolling update stopped"), ROLLOUT_TIMEOUT, |status| {
+    let stopped = namespace.wait(
+        "demo",
+        &format!("{description}: the rolling update stopped"),
+        ROLLOUT_TIMEOUT,
+        |status| {
             seen.replace(status.clone());
-            let stopped = status.condition("Progressing").filter(|one| one.reason == "RolloutStopped");
-            stopped.is_some_and(|one| words.iter().all(|word| one.message.contains(word)))
-        });
+            let stopped =
+                status.condition("Progressing").filter(|condition| condition.reason == "RolloutStopped");
+            stopped
+                .is_some_and(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)))
+        },
+    );
     let status = seen.into_inner();
-    let said = &status.condition("Progressing").unwrap().message;
-    assert!(status.is("Available") && status.ready_members >= 2, "{what}: {status:?}");
-    assert_eq!(untouched(), 2, "{what}: two members must be unchanged");
+    let output = &status.condition("Progressing").unwrap().message;
+    assert!(status.is("Available") && status.ready_members >= 2, "{description}: {status:?}");
+    assert_eq!(untouched(), 2, "{description}: two members must be unchanged");
     let uids = namespace.pod_uids();
-    let at = namespace.names().into_iter().zip(&uids).find(|(_, uid)| !was.contains(uid)).unwrap().0;
-    for word in words.iter().copied().chain([at.as_str()]) {
-        assert!(said.contains(word), "{what}: {word:?} is not in {said:?}");
+    let at = namespace.names().into_iter().zip(&uids).find(|(_, uid)| !previous.contains(uid)).unwrap().0;
+    for word in expected.iter().copied().chain([at.as_str()]) {
+        assert!(output.contains(word), "{description}: {word:?} is not in {output:?}");
     }
     namespace.apply("demo", "size: 3");
-    let recovered = namespace.wait("demo", &format!("{what}: recovered"), RECOVERY_TIMEOUT, |status| {
-        status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
-    });
+    let recovered =
+        namespace.wait("demo", &format!("{description}: recovered"), RECOVERY_TIMEOUT, |status| {
+            status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
+        });
     println!(
-        "{what}: the rolling update stopped after {:.1} s, recovered {:.1} s after the revert",
+        "{description}: the rolling update stopped after {:.1} s, recovered {:.1} s after the revert",
         stopped.as_secs_f64(),
         recovered.as_secs_f64()
     );
-    assert_eq!(untouched(), 2, "{what}: two members must be unchanged");
+    assert_eq!(untouched(), 2, "{description}: two members must be unchanged");
 }
 
 #[test]
 fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     let namespace = TestNamespace::with_cluster("quorate-again", 3);
-    let was = namespace.pod_uids();
+    let previous = namespace.pod_uids();
     let load = namespace.load(RATE);
     let now = format!("quorate.dev/restartedAt={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
-    let took = namespace.wait("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
-        status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !was.contains(uid))
+    let elapsed = namespace.wait("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !previous.contains(uid))
     });
-    println!("quorate.dev/restartedAt: {:.1} s", took.as_secs_f64());
+    println!("quorate.dev/restartedAt: {:.1} s", elapsed.as_secs_f64());
     planned("all restarted", &load.finish());
 
-    let ends = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}";
-    stops_at_one(&namespace, "a flag that makes etcd exit", ends, &["auth: invalid auth options"]);
+    let crashes = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}";
+    stops_at_one(&namespace, "a flag that makes etcd exit", crashes, &["auth: invalid auth options"]);
     let nowhere = "size: 3\nimage: localhost:1/etcd:v0.0.0";
     stops_at_one(&namespace, "a wrong image", nowhere, &["localhost:1/etcd:v0.0.0"]);
     // etcd itself keeps serving in this Pod.

@@ -50,27 +50,27 @@ async fn check_case(
         (case.before, case.after) = (Some(before.clone()), after);
         apply(client, namespace, &case, &before, "").await?;
     }
-    let answer = match case.verdict {
+    let response = match case.verdict {
         // kubectl drops these fields before the server sees them, so the case must go through kubectl.
         Verdict::Dropped(_) => {
-            let said =
+            let output =
                 namespace.run(&["apply", "--dry-run=server", "--filename", "-"], &case.manifest(&case.after));
-            if said.ok { Ok(()) } else { Err(said.err) }
+            if output.ok { Ok(()) } else { Err(output.err) }
         }
         _ => apply(client, namespace, &case, &case.after, "&dryRun=All").await,
     };
-    let right = match (&answer, case.verdict) {
+    let right = match (&response, case.verdict) {
         (Ok(()), Verdict::Accepted | Verdict::Dropped(_)) => true,
-        (Err(why), Verdict::Refused(words)) => why.contains(words),
-        (Err(why), Verdict::Malformed(_)) => {
-            let complaints =
+        (Err(error), Verdict::Refused(words)) => error.contains(words),
+        (Err(error), Verdict::Malformed(_)) => {
+            let messages =
                 ["is invalid", "unknown field", "failed to create typed patch object", "BadRequest"];
-            complaints.iter().any(|complaint| why.contains(complaint))
+            messages.iter().any(|message| error.contains(message))
         }
         _ => false,
     };
     let Case { before, after, verdict, .. } = case;
-    right.then_some(()).ok_or_else(|| format!("{before:?} -> {after}\n  {verdict:?}\n  {answer:?}"))
+    right.then_some(()).ok_or_else(|| format!("{before:?} -> {after}\n  {verdict:?}\n  {response:?}"))
 }
 
 /// Applies a spec like `kubectl apply --server-side`, without starting a process for each of hundreds of
@@ -106,17 +106,17 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     // Use a renamed copy of the CRD, because it lacks a rule at first and other tests use the real one.
     let text = std::fs::read_to_string(CRD).unwrap();
     let text = text.replace("etcdcluster", "oldcluster").replace("EtcdCluster", "OldCluster");
-    let mut definition: Value = yaml::from_str(&text).unwrap();
+    let mut crd: Value = yaml::from_str(&text).unwrap();
     for field in ["shortNames", "categories"] {
-        definition["spec"]["names"].as_object_mut().unwrap().remove(field);
+        crd["spec"]["names"].as_object_mut().unwrap().remove(field);
     }
-    let now = definition.to_string();
+    let now = crd.to_string();
     let rules =
         "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/version/x-kubernetes-validations";
-    let rules = definition.pointer_mut(rules).and_then(Value::as_array_mut).unwrap();
+    let rules = crd.pointer_mut(rules).and_then(Value::as_array_mut).unwrap();
     rules.retain(|rule| !rule["message"].as_str().unwrap().contains("/readyz"));
     let apply = |text: &str| namespace.run(&["apply", "--server-side", "--filename=-"], text);
-    assert!(apply(&definition.to_string()).ok);
+    assert!(apply(&crd.to_string()).ok);
     let (kind, limit) = ("oldclusters.quorate.dev", Duration::from_secs(30));
     namespace.must(&["wait", "--for=condition=Established", "--timeout=30s", &format!("crd/{kind}")], "");
     namespace.eventually(&["get", kind], limit);
@@ -126,13 +126,13 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
             .replace("demo", name)
             .replace("size: 3", "size: 3, version: 3.5.9")
     };
-    let made = apply(&old("demo"));
-    assert!(made.ok, "{}", made.err);
+    let created = apply(&old("demo"));
+    assert!(created.ok, "{}", created.err);
 
     assert!(apply(&now).ok);
-    let begun = Instant::now();
+    let started = Instant::now();
     while apply(&old("other")).ok {
-        assert!(begun.elapsed() < limit, "a new object with the old version is still accepted");
+        assert!(started.elapsed() < limit, "a new object with the old version is still accepted");
         namespace.must(&["delete", kind, "other"], "");
     }
     let refused = apply(&old("other")).err;
@@ -146,11 +146,11 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
         (r#"{"metadata": {"labels": {"a": "b"}}}"#, &[]),
         (r#"{"status": {"size": 3}}"#, &["--subresource=status"]),
     ] {
-        let said = patch(change, more);
-        assert!(said.ok, "{change}: {}", said.err);
+        let output = patch(change, more);
+        assert!(output.ok, "{change}: {}", output.err);
     }
-    let said = patch(r#"{"spec": {"version": "3.5.10"}}"#, &[]);
-    assert!(!said.ok && said.err.contains("use 3.5.11 or a later version"), "{}", said.err);
+    let output = patch(r#"{"spec": {"version": "3.5.10"}}"#, &[]);
+    assert!(!output.ok && output.err.contains("use 3.5.11 or a later version"), "{}", output.err);
     assert!(patch(r#"{"spec": {"version": "3.5.35"}}"#, &[]).ok);
     namespace.must(&["delete", "crd", kind], "");
 }
@@ -233,8 +233,8 @@ fn the_api_server_stores_a_status_unchanged() {
     let patch = serde_json::json!({ "status": status }).to_string();
     // Use a dry run, because the operator is about to write its own status.
     let patch = ["patch", "etcd", "demo", "--subresource=status", "--type=merge", "--patch", &patch];
-    let kept = namespace.must(&[&patch[..], &["--dry-run=server", "--output=json"]].concat(), "");
-    let kept: quorate_api::EtcdCluster = serde_json::from_str(&kept).unwrap();
-    assert_eq!(kept.status, Some(status));
-    assert_eq!(kept.spec.size, 3);
+    let retained = namespace.must(&[&patch[..], &["--dry-run=server", "--output=json"]].concat(), "");
+    let retained: quorate_api::EtcdCluster = serde_json::from_str(&retained).unwrap();
+    assert_eq!(retained.status, Some(status));
+    assert_eq!(retained.spec.size, 3);
 }

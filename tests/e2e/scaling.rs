@@ -13,24 +13,29 @@ use crate::{
 
 /// Returns the requested size and the capacity of each PVC.
 fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
-    let claims =
+    let pvcs =
         namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list(&Default::default())).unwrap();
-    let sizes = claims.items.into_iter().map(|claim| {
-        let asked = claim.spec.unwrap().resources.unwrap().requests.unwrap();
-        let offered = claim.status.unwrap().capacity.unwrap_or_default();
-        (asked["storage"].0.clone(), offered.get("storage").map(|size| size.0.clone()).unwrap_or_default())
+    let sizes = pvcs.items.into_iter().map(|pvc| {
+        let requested = pvc.spec.unwrap().resources.unwrap().requests.unwrap();
+        let offered = pvc.status.unwrap().capacity.unwrap_or_default();
+        (
+            requested["storage"].0.clone(),
+            offered.get("storage").map(|size| size.0.clone()).unwrap_or_default(),
+        )
     });
     sizes.collect()
 }
 
-/// Waits until `SpecApplied` is false and its message contains all `words`.
-fn wait_not_applied(namespace: &TestNamespace, words: &[&str]) {
-    let took = namespace.wait("demo", &words.join(" … "), SECONDS(30), |status| {
+/// Waits until `SpecApplied` is false and its message contains all `expected`.
+fn wait_not_applied(namespace: &TestNamespace, expected: &[&str]) {
+    let elapsed = namespace.wait("demo", &expected.join(" … "), SECONDS(30), |status| {
         let applied = status.condition("SpecApplied");
-        applied
-            .is_some_and(|one| one.status == "False" && words.iter().all(|word| one.message.contains(word)))
+        applied.is_some_and(|condition| {
+            condition.status == "False"
+                && expected.iter().all(|fragment| condition.message.contains(fragment))
+        })
     });
-    println!("reported after {:.1} s: {}", took.as_secs_f64(), words.join(" … "));
+    println!("reported after {:.1} s: {}", elapsed.as_secs_f64(), expected.join(" … "));
 }
 
 #[test]
@@ -57,12 +62,12 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     namespace.apply("demo", &policy);
     wait_not_applied(&namespace, &["members have the desired storage; still to be replaced"]);
     let fewest = Cell::new(3);
-    let took = namespace.wait("demo", "all members have larger volumes", SECONDS(180), |status| {
+    let elapsed = namespace.wait("demo", "all members have larger volumes", SECONDS(180), |status| {
         fewest.set(fewest.get().min(status.ready_members));
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3
     });
     std::thread::sleep(SECONDS(1));
-    println!("three members on larger volumes: {:.1} s", took.as_secs_f64());
+    println!("three members on larger volumes: {:.1} s", elapsed.as_secs_f64());
     planned("larger volumes", &load.finish());
     assert!(fewest.get() >= 2, "only {} members were ready at a time", fewest.get());
     assert!(
@@ -71,7 +76,7 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
         namespace.names()
     );
     let sizes = sizes(&namespace);
-    assert!(sizes.len() == 3 && sizes.iter().all(|(asked, _)| asked == "2Gi"), "{sizes:?}");
+    assert!(sizes.len() == 3 && sizes.iter().all(|(requested, _)| requested == "2Gi"), "{sizes:?}");
 }
 
 #[test]
@@ -93,16 +98,20 @@ fn pvcs_are_expanded_in_place_if_the_storage_class_allows_it() {
     // capacity.
     namespace.apply("demo", &volumes.spec());
     namespace.wait("demo", "the old size again", SECONDS(30), |status| status.is("SpecApplied"));
-    assert!(sizes(&namespace).iter().all(|(asked, _)| asked == "1073741825"), "{:?}", sizes(&namespace));
+    assert!(
+        sizes(&namespace).iter().all(|(requested, _)| requested == "1073741825"),
+        "{:?}",
+        sizes(&namespace)
+    );
     namespace.apply("demo", &format!("{}\n  resizePolicy: Replace", spec(namespace.kubectl.name(), "2Gi")));
     wait_not_applied(&namespace, &["requests 2Gi, but its capacity is still 1Gi"]);
     // Simulate the storage driver finishing the expansion.
     for number in 0..3 {
-        let (volume, claim) = (format!("{}-{number}", namespace.kubectl.name()), volumes.holder(number));
+        let (volume, pvc) = (format!("{}-{number}", namespace.kubectl.name()), volumes.holder(number));
         let capacity = r#"{"capacity":{"storage":"2Gi"}}"#;
         namespace.kubectl.must(&["patch", "pv", &volume, "--patch", &format!("{{\"spec\":{capacity}}}")], "");
         let status = format!("{{\"status\":{capacity}}}");
-        namespace.kubectl.must(&["patch", "pvc", &claim, "--subresource=status", "--patch", &status], "");
+        namespace.kubectl.must(&["patch", "pvc", &pvc, "--subresource=status", "--patch", &status], "");
     }
     namespace.wait("demo", "all volumes are expanded", SECONDS(30), |status| {
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3

@@ -63,7 +63,7 @@ impl Platform for TestNamespace {
     }
 
     fn lose(&mut self, members: &[&MemberStatus]) {
-        let names: Vec<_> = members.iter().map(|one| one.name.as_str()).collect();
+        let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
         self.delete_all_with_data(&names);
         self.wait("demo", "the loss of data is reported", SECONDS(30), |status| {
             let lost = status.condition("QuorumLost");
@@ -74,9 +74,13 @@ impl Platform for TestNamespace {
     fn after_recovery(&mut self, survivor: &MemberStatus, output: &str) {
         let label = "quorate.dev/former-data-of=demo";
         assert!(output.contains(label), "the output must tell how to find the old volumes");
-        let kept = self.kubectl.must(&["get", "pvc", "--selector", label, "--output=name"], "");
+        let retained = self.kubectl.must(&["get", "pvc", "--selector", label, "--output=name"], "");
         // The restore has left three more.
-        assert!(kept.contains(&survivor.name) && kept.lines().count() == 4, "{}: {kept}", survivor.name);
+        assert!(
+            retained.contains(&survivor.name) && retained.lines().count() == 4,
+            "{}: {retained}",
+            survivor.name
+        );
     }
 
     fn diagnostics(&self) -> String {

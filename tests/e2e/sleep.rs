@@ -12,7 +12,7 @@ use crate::{
 fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {
     let namespace = TestNamespace::new("quorate-sleep");
     let apply = |asleep: bool, team: &str| {
-        let claim = format!(
+        let pvc = format!(
             "metadata: {{labels: {{team: {team}}}}}, spec: {{resources: {{requests: {{storage: 1Gi}}}}}}"
         );
         let service = "services: {client: {spec: {type: LoadBalancer}}}";
@@ -20,7 +20,7 @@ fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {
         namespace.apply(
             "demo",
             &format!(
-                "size: 3\nasleep: {asleep}\n{tls}\n{service}\nstorage: {{volumeClaimTemplate: {{{claim}}}}}"
+                "size: 3\nasleep: {asleep}\n{tls}\n{service}\nstorage: {{volumeClaimTemplate: {{{pvc}}}}}"
             ),
         );
     };
@@ -42,8 +42,8 @@ fn a_cluster_wakes_up_with_its_data_and_the_current_dns_names_and_labels() {
         namespace.kubectl.must(&["get", "pvc", "--selector=team=blue", "--output=name"], "").lines().count(),
         3
     );
-    let held = secret(&namespace, &format!("{}-tls", names[0])).unwrap();
-    let mut shown = Certificate::read(&held["server.crt"]).unwrap().names;
-    shown.retain(|name| name.ends_with("example.org"));
-    assert_eq!(shown, ["blue.example.org", "balancer.example.org"]);
+    let data = secret(&namespace, &format!("{}-tls", names[0])).unwrap();
+    let mut presented = Certificate::read(&data["server.crt"]).unwrap().names;
+    presented.retain(|name| name.ends_with("example.org"));
+    assert_eq!(presented, ["blue.example.org", "balancer.example.org"]);
 }

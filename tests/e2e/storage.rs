@@ -35,9 +35,9 @@ impl<'a> Volumes<'a> {
     /// Creates a volume and returns its directory. `node` pins the volume to a `kubernetes.io/hostname`
     /// label.
     pub fn add(&self, number: usize, node: Option<&str>) -> PathBuf {
-        let folder = self.dir.join(number.to_string());
-        fs::create_dir_all(&folder).unwrap();
-        fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
+        let dir = self.dir.join(number.to_string());
+        fs::create_dir_all(&dir).unwrap();
+        fs::set_permissions(&dir, fs::Permissions::from_mode(0o777)).unwrap();
         let class = self.namespace.kubectl.name();
         let only = node.map(|node| {
             format!(
@@ -49,11 +49,11 @@ impl<'a> Volumes<'a> {
             "apiVersion: v1\nkind: PersistentVolume\nmetadata: {{name: {class}-{number}}}\nspec:\n\
              \x20 storageClassName: {class}\n\x20 capacity: {{storage: 1Gi}}\n\x20 accessModes: [ReadWriteOnce]\n\
              \x20 persistentVolumeReclaimPolicy: Retain\n\x20 hostPath: {{path: {}}}\n{}",
-            folder.display(),
+            dir.display(),
             only.unwrap_or_default()
         );
         self.namespace.kubectl.must(&["apply", "--filename", "-"], &volume);
-        folder
+        dir
     }
 
     /// Returns the spec of a three-member cluster that uses this StorageClass.
@@ -64,8 +64,8 @@ impl<'a> Volumes<'a> {
     /// Returns the name of the member whose PVC is bound to the volume.
     pub fn holder(&self, number: usize) -> String {
         let volume = format!("{}-{number}", self.namespace.kubectl.name());
-        let claim = "--output=jsonpath={.spec.claimRef.name}";
-        self.namespace.kubectl.must(&["get", "pv", &volume, claim], "")
+        let pvc = "--output=jsonpath={.spec.claimRef.name}";
+        self.namespace.kubectl.must(&["get", "pv", &volume, pvc], "")
     }
 }
 
@@ -93,8 +93,8 @@ pub fn spec(class: &str, size: &str) -> String {
 fn a_full_volume_is_reported_and_its_member_kept() {
     let namespace = TestNamespace::new("quorate-full");
     let volumes = Volumes::new(&namespace);
-    let folders: Vec<_> = (0..3).map(|number| volumes.add(number, None)).collect();
-    let small = folders[0].to_str().unwrap();
+    let dirs: Vec<_> = (0..3).map(|number| volumes.add(number, None)).collect();
+    let small = dirs[0].to_str().unwrap();
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", "size=192m,mode=777", "tmpfs", small]).status();
     assert!(mounted.is_ok_and(|status| status.success()), "this test needs permission to mount a tmpfs");
@@ -102,7 +102,7 @@ fn a_full_volume_is_reported_and_its_member_kept() {
     namespace.wait_ready("demo", 3);
     let (member, names) = (volumes.holder(0), namespace.names());
     let load = namespace.load(200);
-    let ballast = folders[0].join("ballast");
+    let ballast = dirs[0].join("ballast");
     let filled = Command::new("dd")
         .args(["if=/dev/zero", "bs=64k", &format!("of={}", ballast.display())])
         .output()
@@ -110,15 +110,15 @@ fn a_full_volume_is_reported_and_its_member_kept() {
     assert!(String::from_utf8_lossy(&filled.stderr).contains("No space left"), "{filled:?}");
     let reported = namespace.wait("demo", "no space left on device, in a condition", SECONDS(30), |status| {
         let degraded = status.condition("Degraded");
-        degraded.is_some_and(|one| {
-            one.message.contains("no space left on device") && one.message.contains(&member)
+        degraded.is_some_and(|condition| {
+            condition.message.contains("no space left on device") && condition.message.contains(&member)
         })
     });
     println!("a full volume: reported after {:.1} s", reported.as_secs_f64());
     assert!(namespace.status("demo").is("Available"));
     fs::remove_file(ballast).unwrap();
-    let took = namespace.wait_ready("demo", 3);
-    unplanned("a full volume, then space freed", reported + took, &load.finish());
+    let elapsed = namespace.wait_ready("demo", 3);
+    unplanned("a full volume, then space freed", reported + elapsed, &load.finish());
     assert_eq!(namespace.names(), names, "no member may be replaced");
 }
 
@@ -155,16 +155,20 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
     let load = namespace.load(100);
     namespace.delete_pod(&lost);
     namespace.wait("demo", "the unschedulable Pod is reported", SECONDS(30), |status| {
-        status.condition("Degraded").is_some_and(|one| one.message.contains("cannot be scheduled"))
+        status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.message.contains("cannot be scheduled"))
     });
     std::thread::sleep(SECONDS(10));
     assert_eq!(namespace.names(), names, "the member must be kept while its node may return");
     let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
     namespace.kubectl.must(&["taint", "node", &node, taint], "");
-    let took = namespace.wait("demo", "a new member", SECONDS(60), |status| {
-        status.is("Ready") && status.ready_members == 3 && status.members.iter().all(|one| one.name != lost)
+    let elapsed = namespace.wait("demo", "a new member", SECONDS(60), |status| {
+        status.is("Ready")
+            && status.ready_members == 3
+            && status.members.iter().all(|member| member.name != lost)
     });
-    unplanned("a node taken out of service", took, &load.finish());
+    unplanned("a node taken out of service", elapsed, &load.finish());
     namespace.kubectl.must(&["delete", "node", &node], "");
 
     // The next member is on a node whose Node object no longer exists.
@@ -178,7 +182,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
     namespace.wait("demo", "a member on that node", SECONDS(60), |status| {
         status.is("Ready")
             && status.ready_members == 3
-            && status.members.iter().any(|one| !names.contains(&one.name))
+            && status.members.iter().any(|member| !names.contains(&member.name))
     });
     set_hostname_label(&namespace, "node1");
     volumes.add(5, None);
@@ -186,13 +190,15 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
 }
 
 /// Deletes a member's Pod and waits until the member is replaced.
-fn replaced(namespace: &TestNamespace, lost: &str, what: &str) {
+fn replaced(namespace: &TestNamespace, lost: &str, description: &str) {
     let load = namespace.load(50);
     namespace.delete_pod(lost);
-    let took = namespace.wait("demo", what, SECONDS(60), |status| {
-        status.is("Ready") && status.ready_members == 3 && status.members.iter().all(|one| one.name != lost)
+    let elapsed = namespace.wait("demo", description, SECONDS(60), |status| {
+        status.is("Ready")
+            && status.ready_members == 3
+            && status.members.iter().all(|member| member.name != lost)
     });
-    unplanned(what, took, &load.finish());
+    unplanned(description, elapsed, &load.finish());
 }
 
 #[test]

@@ -64,8 +64,11 @@ fn one_manifest_starts_empty_and_brings_the_last_write_back_after_a_disaster() {
 
     let (id, members, pods) =
         (namespace.status("demo").cluster_id.unwrap(), namespace.names(), namespace.pod_uids());
-    let said = refused(&namespace, &["restore", "demo", "--at", "9999", "--yes"]);
-    assert!(said.contains(REFUSED) && said.contains("9999") && said.contains("was not changed"), "{said}");
+    let output = refused(&namespace, &["restore", "demo", "--at", "9999", "--yes"]);
+    assert!(
+        output.contains(REFUSED) && output.contains("9999") && output.contains("was not changed"),
+        "{output}"
+    );
     until("only the previous members are left", || namespace.names(), |names| *names == members);
     assert_eq!((namespace.pod_uids(), namespace.members().len()), (pods, 3));
     namespace.wait_ready("demo", 3);
@@ -107,7 +110,7 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
         status
             .operation
             .as_ref()
-            .is_some_and(|one| one.reason.contains(REFUSED) && one.reason.contains(&lost))
+            .is_some_and(|condition| condition.reason.contains(REFUSED) && condition.reason.contains(&lost))
     });
     namespace.kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
 
@@ -124,11 +127,11 @@ fn the_status_follows_a_changed_secret_and_an_emptied_store() {
         let store = "store: {url: s3://backups/etcd, secretName: s3}";
         namespace.apply("demo", &format!("size: 3\nbackup: {{{store}, {RARELY}, continuous: {continuous}}}"));
     };
-    let place = |status: &ClusterStatus| status.backup.as_ref().map(|backup| backup.place.clone());
+    let location = |status: &ClusterStatus| status.backup.as_ref().map(|backup| backup.place.clone());
     namespace.kubectl.must(&["apply", "--filename", "-"], &old_secret);
     apply(true);
     wait_restorable(&namespace);
-    let first = place(&namespace.status("demo"));
+    let first = location(&namespace.status("demo"));
 
     // The kubelet takes up to a minute and a half to update the mounted Secret.
     namespace.kubectl.must(&["apply", "--filename", "-"], &new_secret);
@@ -136,7 +139,7 @@ fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     namespace.wait("demo", "the recorder writes to the new store", SECONDS(90), |_| prefix.exists());
     request_check(&namespace, "moved");
     namespace.wait("demo", "the new store is restorable", SECONDS(90), |status| {
-        status.holds(ConditionType::BackedUp) && has_range(status) && place(status) != first
+        status.holds(ConditionType::BackedUp) && has_range(status) && location(status) != first
     });
 
     // Without the recorder, nothing repairs the store.
@@ -145,6 +148,6 @@ fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     fs::remove_dir_all(prefix).unwrap();
     request_check(&namespace, "emptied");
     namespace.wait("demo", "the loss is reported", SECONDS(30), |status| {
-        status.get(ConditionType::BackedUp).is_some_and(|shown| shown.is_false()) && !has_range(status)
+        status.get(ConditionType::BackedUp).is_some_and(|reported| reported.is_false()) && !has_range(status)
     });
 }

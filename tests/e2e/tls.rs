@@ -72,16 +72,16 @@ impl Port {
     }
 }
 
-/// Sends a request to a member's TLS port, presenting the certificate and key `own`. Returns the member's
+/// Sends a request to a member's TLS port, presenting the certificate and key `key_pair`. Returns the member's
 /// certificate if the request succeeds.
 fn handshake(
     namespace: &TestNamespace,
     member: &str,
     port: Port,
-    own: Option<(&str, &str)>,
+    key_pair: Option<(&str, &str)>,
 ) -> Result<Vec<u8>, String> {
     let authorities = port.authorities(namespace, member).ok_or("the Secret does not exist")?;
-    let key = own.map(|(certificate, key)| (certificate, SecretKey::new(key)));
+    let key = key_pair.map(|(certificate, key)| (certificate, SecretKey::new(key)));
     let own = key.as_ref().map(|(certificate, key)| (*certificate, key));
     let config = quorate_etcd::tls_config(&authorities, own).map_err(|error| error.to_string())?;
     let name = ServerName::try_from(port.name(namespace)).unwrap();
@@ -90,9 +90,9 @@ fn handshake(
     let mut tls = rustls::Stream::new(&mut session, &mut stream);
     let ask = b"GET /version HTTP/1.1\r\nHost: etcd\r\nConnection: close\r\n\r\n";
     tls.write_all(ask).map_err(|error| error.to_string())?;
-    let mut answer = [0; 12];
-    tls.read_exact(&mut answer).map_err(|error| error.to_string())?;
-    assert_eq!(&answer, b"HTTP/1.1 200");
+    let mut response = [0; 12];
+    tls.read_exact(&mut response).map_err(|error| error.to_string())?;
+    assert_eq!(&response, b"HTTP/1.1 200");
     Ok(session.peer_certificates().unwrap()[0].to_vec())
 }
 
@@ -109,8 +109,8 @@ fn connect(namespace: &TestNamespace, member: &str, port: Port) -> Result<TcpStr
 /// Returns the certificate that a member presents to clients, or `None` if it is not serving them.
 pub fn presented_certificate(namespace: &TestNamespace, member: &str) -> Option<Vec<u8>> {
     let clients = secret(namespace, "demo-client")?;
-    let own = (clients["tls.crt"].as_str(), clients["tls.key"].as_str());
-    handshake(namespace, member, Port::Client, Some(own)).ok()
+    let key_pair = (clients["tls.crt"].as_str(), clients["tls.key"].as_str());
+    handshake(namespace, member, Port::Client, Some(key_pair)).ok()
 }
 
 /// Returns the first certificate of a PEM bundle in DER encoding.
@@ -153,13 +153,17 @@ const ALERT: u8 = 21;
 const VERSION_REFUSED: u8 = 70;
 
 /// Polls until `done` returns true, and prints the time taken.
-pub fn eventually(what: &str, done: impl Fn() -> bool) {
-    let began = Instant::now();
+pub fn eventually(description: &str, done: impl Fn() -> bool) {
+    let start = Instant::now();
     while !done() {
-        assert!(began.elapsed() < REPORT_TIMEOUT * 4, "{what}: timed out after {:?}", REPORT_TIMEOUT * 4);
+        assert!(
+            start.elapsed() < REPORT_TIMEOUT * 4,
+            "{description}: timed out after {:?}",
+            REPORT_TIMEOUT * 4
+        );
         std::thread::sleep(Duration::from_millis(300));
     }
-    println!("{what}: {:.1} s", began.elapsed().as_secs_f64());
+    println!("{description}: {:.1} s", start.elapsed().as_secs_f64());
 }
 
 pub fn restarts(namespace: &TestNamespace) -> Vec<Option<String>> {
@@ -173,10 +177,10 @@ fn issue_from_cluster_ca(
     names: Vec<String>,
     since: Timestamp,
 ) -> Issued {
-    let kept = secret(namespace, &format!("demo-{side}-ca")).unwrap();
-    let id = kept["issuer"].trim();
-    let key = SecretKey::new(kept[&format!("{id}.key")].as_str());
-    let authority = Authority::load(&kept[&format!("{id}.crt")], key).unwrap();
+    let stored = secret(namespace, &format!("demo-{side}-ca")).unwrap();
+    let id = stored["issuer"].trim();
+    let key = SecretKey::new(stored[&format!("{id}.key")].as_str());
+    let authority = Authority::load(&stored[&format!("{id}.crt")], key).unwrap();
     let request = Request { common_name: "other".into(), names };
     authority.issue(&request, since, Duration::from_secs(30 * 24 * 3600)).unwrap()
 }
@@ -186,11 +190,11 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
     let namespace = TestNamespace::new("quorate-tls");
     // The spec has no `tls` field.
     namespace.apply_spec("demo", "size: 3");
-    let took = namespace.wait_ready("demo", 3);
-    println!("three members with TLS: {:.1} s", took.as_secs_f64());
+    let elapsed = namespace.wait_ready("demo", 3);
+    println!("three members with TLS: {:.1} s", elapsed.as_secs_f64());
     let status = namespace.status("demo");
-    assert!(status.members.iter().all(|one| one.peer_url.starts_with("https://")), "{status:?}");
-    assert!(status.members.iter().all(|one| one.client_url.starts_with("https://")), "{status:?}");
+    assert!(status.members.iter().all(|member| member.peer_url.starts_with("https://")), "{status:?}");
+    assert!(status.members.iter().all(|member| member.client_url.starts_with("https://")), "{status:?}");
 
     let member = namespace.follower();
     let clients = secret(&namespace, "demo-client").unwrap();
@@ -206,9 +210,9 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
     ] {
         let welcome = handshake(&namespace, &member, port, right);
         assert!(welcome.is_ok(), "{port:?}: {welcome:?}");
-        for (what, own) in others {
+        for (description, own) in others {
             let refused = handshake(&namespace, &member, port, own);
-            assert!(refused.is_err(), "the {port:?} port accepted a connection with {what}");
+            assert!(refused.is_err(), "the {port:?} port accepted a connection with {description}");
         }
         assert_eq!(
             hello_response(&namespace, &member, port, 0x0303).0,
@@ -224,8 +228,8 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
 
     let before = restarts(&namespace);
     let there = |name: &str, entry: &str| {
-        let held = secret(&namespace, name).unwrap_or_default();
-        held.get(entry).is_some_and(|pem| Certificate::read(pem).is_ok())
+        let data = secret(&namespace, name).unwrap_or_default();
+        data.get(entry).is_some_and(|pem| Certificate::read(pem).is_ok())
     };
     let own: Vec<_> = namespace.names().iter().map(|member| format!("{member}-tls")).collect();
     namespace.kubectl.must(&["delete", "secret", &own[0]], "");
@@ -236,18 +240,18 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
         (&own[1], "expired", Timestamp::now() - 400 * 24 * hour),
         (&own[2], "not yet valid", Timestamp::now() + 3 * hour),
     ];
-    let damaged = damaged.map(|(own, what, since)| {
+    let damaged = damaged.map(|(own, description, since)| {
         let names = Certificate::read(&secret(&namespace, own).unwrap()["peer.crt"]).unwrap().names;
         let peer = issue_from_cluster_ca(&namespace, "peer", names, since);
         let change = serde_json::json!({ "stringData": {
             "server.crt": "garbage", "peer.crt": peer.certificate, "peer.key": peer.key.reveal(),
         }});
         namespace.kubectl.must(&["patch", "secret", own, "--type=merge", "--patch", &change.to_string()], "");
-        (own, what, peer.certificate)
+        (own, description, peer.certificate)
     });
     eventually("the deleted member Secret is recreated", || there(&own[0], "peer.crt"));
-    for (own, what, certificate) in damaged {
-        eventually(&format!("corrupt and {what} certificates are reissued"), || {
+    for (own, description, certificate) in damaged {
+        eventually(&format!("corrupt and {description} certificates are reissued"), || {
             there(own, "server.crt") && secret(&namespace, own).unwrap()["peer.crt"] != certificate
         });
     }
@@ -267,8 +271,10 @@ fn a_secret_of_somebody_else_is_left_alone() {
     for name in foreign {
         eventually(&format!("the conflicting Secret {name} is reported"), || {
             let status = namespace.status("demo");
-            status.conditions.iter().any(|one| {
-                one.message.contains(&format!("{name} already exists and does not belong to this cluster"))
+            status.conditions.iter().any(|condition| {
+                condition
+                    .message
+                    .contains(&format!("{name} already exists and does not belong to this cluster"))
             })
         });
         assert_eq!(secret(&namespace, name).unwrap()["a"], "b");
@@ -287,28 +293,28 @@ fn a_cluster_moves_to_tls_and_back_under_load() {
     namespace.wait("demo", "a spec without tls", REPORT_TIMEOUT, |status| {
         status.observed_generation == Some(2) && status.is("SpecApplied") && status.is("Ready")
     });
-    assert!(namespace.status("demo").members.iter().all(|one| one.client_url.starts_with("http://")));
-    let folder = tempfile::tempdir().unwrap();
-    for (what, to, spec, scheme, ports) in [
+    assert!(namespace.status("demo").members.iter().all(|member| member.client_url.starts_with("http://")));
+    let dir = tempfile::tempdir().unwrap();
+    for (description, to, spec, scheme, ports) in [
         ("to TLS", Direction::Tls, MANAGED, "https://", "client:2379:client-tls client-tls:2384:client-tls "),
         ("to plain text", Direction::PlainText, DISABLED, "http://", "client:2379:client "),
     ] {
         // The clients must switch ports, because no port is open on all members for the whole migration.
-        let load = clients::load(&namespace, 50, to, &folder);
+        let load = clients::load(&namespace, 50, to, &dir);
         namespace.apply("demo", spec);
         if to == Direction::Tls {
-            clients::fetch(&namespace, folder.path());
+            clients::fetch(&namespace, dir.path());
         }
-        let took = namespace.wait("demo", what, TLS_MIGRATION_TIMEOUT, |status| {
+        let elapsed = namespace.wait("demo", description, TLS_MIGRATION_TIMEOUT, |status| {
             status.updated_members == 3
                 && status.is("Ready")
                 && status.is("SpecApplied")
                 && status.members.len() == 3
-                && status.members.iter().all(|one| one.peer_url.starts_with(scheme))
-                && status.members.iter().all(|one| one.client_url.starts_with(scheme))
+                && status.members.iter().all(|member| member.peer_url.starts_with(scheme))
+                && status.members.iter().all(|member| member.client_url.starts_with(scheme))
         });
-        println!("{what}: {:.1} s", took.as_secs_f64());
-        planned(what, &load.finish());
+        println!("{description}: {:.1} s", elapsed.as_secs_f64());
+        planned(description, &load.finish());
         let path = "jsonpath={range .spec.ports[*]}{.name}:{.port}:{.targetPort} {end}";
         assert_eq!(namespace.kubectl.must(&["get", "service", "demo", "--output", path], ""), ports);
     }

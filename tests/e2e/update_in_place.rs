@@ -26,7 +26,8 @@ fn pods(namespace: &TestNamespace) -> Vec<Pod> {
 
 /// Returns the memory limit that the kubelet has applied, which lags behind the Pod's spec.
 fn memory(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|one| one.name == "etcd")?;
+    let status =
+        pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
     Some(status.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone())
 }
 
@@ -39,7 +40,7 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
     let before = uids(&pods(&namespace));
     let load = namespace.load(RATE);
     namespace.apply("demo", &template("blue", "768Mi"));
-    let took = namespace.wait("demo", "labels and resources", UPDATE_TIMEOUT, |status| {
+    let elapsed = namespace.wait("demo", "labels and resources", UPDATE_TIMEOUT, |status| {
         let all = pods(&namespace);
         status.is("Ready")
             && status.is("SpecApplied")
@@ -51,17 +52,21 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
     let after = pods(&namespace);
     assert_eq!(uids(&after), before, "no Pod may be recreated");
     let restarts = after.iter().flat_map(|pod| pod.status.clone().unwrap().container_statuses.unwrap());
-    assert_eq!(restarts.map(|one| one.restart_count).sum::<i32>(), 0, "no container may be restarted");
-    println!("labels, annotations and memory of three Pods changed in place: {:.1} s", took.as_secs_f64());
+    assert_eq!(
+        restarts.map(|container| container.restart_count).sum::<i32>(),
+        0,
+        "no container may be restarted"
+    );
+    println!("labels, annotations and memory of three Pods changed in place: {:.1} s", elapsed.as_secs_f64());
 
     // Kubernetes rejects this label value, so no Pod can be created with it.
     namespace.apply("demo", &template("'not a label'", "768Mi"));
     namespace.wait("demo", "the rolling update stops at one member", UPDATE_TIMEOUT, |status| {
-        status.condition("Progressing").is_some_and(|one| one.reason == "RolloutStopped")
+        status.condition("Progressing").is_some_and(|condition| condition.reason == "RolloutStopped")
             && status.ready_members == 2
     });
-    let kept = pods_left(&namespace).iter().filter(|uid| before.contains(*uid)).count();
-    assert_eq!(kept, 2, "two members must be unchanged");
+    let is_kept = pods_left(&namespace).iter().filter(|uid| before.contains(*uid)).count();
+    assert_eq!(is_kept, 2, "two members must be unchanged");
     namespace.apply("demo", &template("green", "768Mi"));
     namespace.wait("demo", "recovered", UPDATE_TIMEOUT, |status| {
         status.is("Ready")

@@ -23,21 +23,21 @@ fn reasons(namespace: &TestNamespace) -> String {
 /// Returns a function that reports whether the user `billing` of the namespace `of` may put a key into the
 /// cluster in `home`.
 fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> bool + use<'n> {
-    let (held, folder) = (secret(of, "billing-etcd").unwrap(), tempfile::tempdir().unwrap());
-    let (name, port) = held["endpoints"].trim_start_matches("https://").split_once(':').unwrap();
+    let (data, dir) = (secret(of, "billing-etcd").unwrap(), tempfile::tempdir().unwrap());
+    let (name, port) = data["endpoints"].trim_start_matches("https://").split_once(':').unwrap();
     for (file, text) in [
         ("name", name),
-        ("client.crt", &held["tls.crt"]),
-        ("client.key", &held["tls.key"]),
-        ("ca.crt", &held["ca.crt"]),
+        ("client.crt", &data["tls.crt"]),
+        ("client.key", &data["tls.key"]),
+        ("ca.crt", &data["ca.crt"]),
     ] {
-        fs::write(folder.path().join(file), text).unwrap();
+        fs::write(dir.path().join(file), text).unwrap();
     }
     let port = port.to_owned();
     move |key| {
         let url = format!("https://{}:{port}", home.address(&home.leader()));
-        let put = home
-            .wait_for(async { connect_with(&url, folder.path()).await.unwrap().put(key, "1", None).await });
+        let put =
+            home.wait_for(async { connect_with(&url, dir.path()).await.unwrap().put(key, "1", None).await });
         put.map_err(|error| assert!(error.to_string().contains("permission denied"), "{error}")).is_ok()
     }
 }
@@ -46,8 +46,8 @@ fn client<'n>(home: &'n TestNamespace, of: &TestNamespace) -> impl Fn(&str) -> b
 fn user_access_is_granted_and_revoked_across_an_upgrade() {
     let [home, other] = ["quorate-users", "quorate-guest"].map(TestNamespace::new);
     for (text, words) in refused() {
-        let said = home.kubectl.run(&APPLY, &text);
-        assert!(!said.ok && said.err.contains(words), "{text}{}", said.err);
+        let output = home.kubectl.run(&APPLY, &text);
+        assert!(!output.ok && output.err.contains(words), "{text}{}", output.err);
     }
     home.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: ReadWrite}"));
     let elsewhere = format!("cluster: demo, clusterNamespace: {}", home.kubectl.name());

@@ -19,8 +19,8 @@ fn back_up(namespace: &TestNamespace) -> Vec<Value> {
     let mut list: Value = serde_json::from_str(&list).unwrap();
     let mut objects = std::mem::take(list["items"].as_array_mut().unwrap());
     for object in &mut objects {
-        let kept = ["name", "namespace", "labels", "annotations"];
-        object["metadata"].as_object_mut().unwrap().retain(|name, _| kept.contains(&name.as_str()));
+        let retained = ["name", "namespace", "labels", "annotations"];
+        object["metadata"].as_object_mut().unwrap().retain(|name, _| retained.contains(&name.as_str()));
         object.as_object_mut().unwrap().remove("status");
         let dropped: &[&str] = match object["kind"].as_str().unwrap() {
             "Pod" => &["nodeName", "priority"],
@@ -44,8 +44,8 @@ fn restore(namespace: &TestNamespace, objects: &[Value]) {
         object["metadata"]["labels"]["velero.io/backup-name"] = json!("nightly");
         object["metadata"]["labels"]["velero.io/restore-name"] = json!("nightly-1");
         // Velero skips an object that exists, such as an EtcdMember that the operator has just created.
-        let said = namespace.kubectl.run(&["create", "--filename", "-"], &object.to_string());
-        assert!(said.ok || said.err.contains("AlreadyExists"), "{}", said.err);
+        let output = namespace.kubectl.run(&["create", "--filename", "-"], &object.to_string());
+        assert!(output.ok || output.err.contains("AlreadyExists"), "{}", output.err);
     }
 }
 
@@ -82,7 +82,7 @@ fn a_restored_namespace_returns_without_manual_steps() {
     lose(&namespace);
     namespace.kubectl.must(&["create", "--filename", "-"], &exported[0].to_string());
     namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
-        status.condition("SpecApplied").is_some_and(|one| one.reason == "VolumesLeft")
+        status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
     });
 }
 
@@ -94,7 +94,9 @@ fn a_cluster_that_is_restored_without_its_data_does_not_start_empty() {
     namespace.kubectl.must(&["delete", "pvc", "--all"], "");
     restore(&namespace, &backup);
     namespace.wait("demo", "the status names the way", SECONDS(20), |status| {
-        status.condition("Ready").is_some_and(|one| one.message.contains("set spec.bootstrap.from"))
+        status
+            .condition("Ready")
+            .is_some_and(|condition| condition.message.contains("set spec.bootstrap.from"))
     });
     assert!(namespace.pvcs().is_empty(), "no member may be created");
 }

@@ -131,10 +131,10 @@ impl Connection {
     pub async fn forward(
         self: Arc<Self>,
         call: Call,
-        answer: impl Future<Output = UpstreamResponse> + Send,
+        response: impl Future<Output = UpstreamResponse> + Send,
     ) -> Response {
         match self.action(&call) {
-            Action::Pass => self.pass(&call, answer).await,
+            Action::Pass => self.pass(&call, response).await,
             Action::Recorded(old) => json(200, old),
             Action::Expired => status(410),
             Action::Never => std::future::pending().await,
@@ -144,7 +144,7 @@ impl Connection {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
                 if first {
-                    self.pass(&call, answer).await;
+                    self.pass(&call, response).await;
                 }
                 let pid = self.0.lock().unwrap().pid.expect("the PID is set before the first write");
                 // The process may have exited already.
@@ -154,7 +154,7 @@ impl Connection {
             Action::Inject(fault) => {
                 let (Fault::Respond(_, first) | Fault::Cut(first) | Fault::Silence(first)) = fault;
                 if first {
-                    self.pass(&call, answer).await;
+                    self.pass(&call, response).await;
                 }
                 match fault {
                     Fault::Respond(code, _) => status(code),
@@ -165,12 +165,12 @@ impl Connection {
         }
     }
 
-    async fn pass(&self, call: &Call, answer: impl Future<Output = UpstreamResponse>) -> Response {
+    async fn pass(&self, call: &Call, response: impl Future<Output = UpstreamResponse>) -> Response {
         self.0.lock().unwrap().in_flight += usize::from(call.writes());
-        let answer = answer.await;
+        let response = response.await;
         self.0.lock().unwrap().in_flight -= usize::from(call.writes());
-        let Ok(answer) = answer else { cut() };
-        let (mut parts, body) = answer.into_parts();
+        let Ok(response) = response else { cut() };
+        let (mut parts, body) = response.into_parts();
         parts.headers.remove(header::CONTENT_LENGTH);
         parts.headers.remove(header::TRANSFER_ENCODING);
         if call.watches() {
@@ -215,9 +215,9 @@ fn status(code: u16) -> Response {
 }
 
 fn json(code: u16, body: Vec<u8>) -> Response {
-    let mut answer = Response::builder().status(code).header(header::CONTENT_TYPE, "application/json");
+    let mut response = Response::builder().status(code).header(header::CONTENT_TYPE, "application/json");
     if code == 429 {
-        answer = answer.header(header::RETRY_AFTER, "1");
+        response = response.header(header::RETRY_AFTER, "1");
     }
-    answer.body(Body::from(body)).unwrap()
+    response.body(Body::from(body)).unwrap()
 }

@@ -31,19 +31,19 @@ impl<'w> CrashLoop<'w> {
 
     /// Restarts the operator whenever it is killed, until `done` returns true, and prints the number of
     /// restarts.
-    pub fn until(&mut self, what: &str, done: impl Fn(&Observation) -> bool + Send) -> Observation {
+    pub fn until(&mut self, description: &str, done: impl Fn(&Observation) -> bool + Send) -> Observation {
         let (start, runs, killed, writes) = (Instant::now(), self.runs, self.killed, self.writes);
         let scenario = self.scenario;
         std::thread::scope(|scope| {
             // An observation takes longer than a process lives, and must not delay the next process.
-            let observing = scope.spawn(|| scenario.until(what, STAGE_TIMEOUT, done));
+            let observing = scope.spawn(|| scenario.until(description, STAGE_TIMEOUT, done));
             while !observing.is_finished() {
                 self.keep_running();
                 std::thread::sleep(Duration::from_millis(5));
             }
             let observed = observing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             scenario.report(&format!(
-                "{what}: {} started, {} killed, {} writes, {:.1} s",
+                "{description}: {} started, {} killed, {} writes, {:.1} s",
                 self.runs - runs,
                 self.killed - killed,
                 self.writes - writes,
@@ -51,7 +51,7 @@ impl<'w> CrashLoop<'w> {
             ));
             assert!(
                 self.killed - killed >= MIN_KILLS,
-                "{what}: only {} processes were killed",
+                "{description}: only {} processes were killed",
                 self.killed - killed
             );
             observed
@@ -60,10 +60,10 @@ impl<'w> CrashLoop<'w> {
 
     fn keep_running(&mut self) {
         if let Some(operator) = &mut self.current {
-            let Some(ended) = operator.exit_status() else { return };
+            let Some(exited) = operator.exit_status() else { return };
             // The operator must never exit on its own.
             assert_eq!(
-                ended.signal(),
+                exited.signal(),
                 Some(9),
                 "the operator exited without being killed\n{}",
                 operator.log()

@@ -91,6 +91,6 @@ fn the_operator_is_killed_after_each_write_of_a_recovery() {
     let after = crash_loop.until("recover", |observed| id(observed) != id(&before) && observed.ready(3));
     scenario.assert_nothing_lost();
     assert!(after.members.is_disjoint(&before.members) && after.members.len() == 3, "{after:#?}");
-    let kept = after.pvcs.intersection(&before.pvcs).any(|(name, _)| *name == survivor);
-    assert!(kept, "the survivor's volume must be kept\n{after:#?}");
+    let is_kept = after.pvcs.intersection(&before.pvcs).any(|(name, _)| *name == survivor);
+    assert!(is_kept, "the survivor's volume must be kept\n{after:#?}");
 }

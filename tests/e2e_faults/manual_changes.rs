@@ -13,7 +13,10 @@ use crate::{
 /// Returns the reason and message of the `SpecApplied` condition.
 fn spec_applied(observed: &Observation) -> String {
     let status = observed.cluster.as_ref().and_then(|cluster| cluster.status.clone()).unwrap_or_default();
-    status.condition("SpecApplied").map(|one| format!("{}: {}", one.reason, one.message)).unwrap_or_default()
+    status
+        .condition("SpecApplied")
+        .map(|condition| format!("{}: {}", condition.reason, condition.message))
+        .unwrap_or_default()
 }
 
 /// Deletes a Pod, and waits until it is recreated and ready.

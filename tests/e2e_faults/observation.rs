@@ -52,7 +52,7 @@ where
 }
 
 fn objects<K: ResourceExt>(all: &[K]) -> Objects {
-    all.iter().map(|one| (one.name_any(), one.uid().unwrap_or_default())).collect()
+    all.iter().map(|object| (object.name_any(), object.uid().unwrap_or_default())).collect()
 }
 
 fn names(objects: &Objects) -> Vec<&str> {
@@ -105,14 +105,14 @@ impl Observation {
     pub fn deviations(&self, size: i64) -> Vec<String> {
         let mut wrong = Vec::new();
         let status = self.cluster.as_ref().and_then(|cluster| cluster.status.clone()).unwrap_or_default();
-        let wanted: Vec<_> = status.members.iter().map(|one| one.name.as_str()).collect();
+        let expected: Vec<_> = status.members.iter().map(|member| member.name.as_str()).collect();
         if !self.ready(size) {
             wrong.push(format!("the status is {}", serde_json::to_string(&status).unwrap()));
         }
         let kinds = [("EtcdMembers", &self.members), ("Pods", &self.pods), ("PVCs", &self.pvcs)];
-        for (kind, there) in kinds {
-            if names(there) != wanted {
-                wrong.push(format!("the {kind} are {:?}, but the members are {wanted:?}", names(there)));
+        for (kind, present) in kinds {
+            if names(present) != expected {
+                wrong.push(format!("the {kind} are {:?}, but the members are {expected:?}", names(present)));
             }
         }
         if names(&self.services) != ["demo", "demo-peers"] || self.budgets.len() != 1 {
@@ -122,7 +122,7 @@ impl Observation {
                 names(&self.budgets)
             ));
         }
-        let secrets = self.expected_secrets(&wanted);
+        let secrets = self.expected_secrets(&expected);
         if names(&self.secrets) != secrets {
             wrong.push(format!("the Secrets are {:?}, expected {secrets:?}", names(&self.secrets)));
         }
@@ -134,8 +134,8 @@ impl Observation {
             .map(|(_, name, _)| name.as_str())
             .collect();
         voters.sort_unstable();
-        if voters != wanted || etcd.members.len() != voters.len() {
-            wrong.push(format!("etcd lists {:x?}, but the members are {wanted:?}", etcd.members));
+        if voters != expected || etcd.members.len() != voters.len() {
+            wrong.push(format!("etcd lists {:x?}, but the members are {expected:?}", etcd.members));
         }
         if self.recorded() != Some(etcd.cluster) {
             wrong.push(format!(
@@ -165,16 +165,18 @@ impl Observation {
 /// a stale list.
 async fn listed(addresses: &[String]) -> Option<Listed> {
     for address in addresses {
-        let answer = async {
+        let response = async {
             let mut client = connect(address).await?;
             client.get("confirm", None).await.ok()?;
             client.member_list().await.ok()
         };
-        if let Ok(Some(answer)) = tokio::time::timeout(ETCD_TIMEOUT, answer).await {
-            let members = answer.members().iter();
+        if let Ok(Some(response)) = tokio::time::timeout(ETCD_TIMEOUT, response).await {
+            let members = response.members().iter();
             return Some(Listed {
-                cluster: answer.header().map(etcd_client::ResponseHeader::cluster_id).unwrap_or_default(),
-                members: members.map(|one| (one.id(), one.name().to_owned(), one.is_learner())).collect(),
+                cluster: response.header().map(etcd_client::ResponseHeader::cluster_id).unwrap_or_default(),
+                members: members
+                    .map(|member| (member.id(), member.name().to_owned(), member.is_learner()))
+                    .collect(),
             });
         }
     }

@@ -20,8 +20,8 @@ fn reconciled(namespace: &TestNamespace) -> usize {
     let list = namespace
         .wait_for(namespace.api::<EtcdCluster>().list(&ListParams::default()))
         .expect("the request succeeds");
-    let reconciled = |one: &&EtcdCluster| {
-        one.status.as_ref().and_then(|status| status.observed_generation) == one.metadata.generation
+    let reconciled = |object: &&EtcdCluster| {
+        object.status.as_ref().and_then(|status| status.observed_generation) == object.metadata.generation
     };
     list.items.iter().filter(reconciled).count()
 }
@@ -42,10 +42,10 @@ fn clusters_on_later_pages_are_reconciled() {
     let proxy = Proxy::start();
     let operator =
         crate::operator::Operator::start(&proxy, &[namespace.kubectl.name()], Script::default(), None);
-    let began = Instant::now();
+    let start = Instant::now();
     while reconciled(&namespace) < CLUSTERS {
         assert!(
-            began.elapsed() < SECONDS(60),
+            start.elapsed() < SECONDS(60),
             "only {} clusters have a status\n{}",
             reconciled(&namespace),
             operator.log()
@@ -56,7 +56,7 @@ fn clusters_on_later_pages_are_reconciled() {
         operator.connection.recorded().into_keys().filter(|path| path.contains("/etcdclusters?")).collect();
     println!(
         "{CLUSTERS} clusters had a status after {:.1} s, from {lists:#?}",
-        began.elapsed().as_secs_f64()
+        start.elapsed().as_secs_f64()
     );
     assert_eq!(lists.len(), 3, "{lists:#?}");
     assert!(lists.iter().all(|path| path.contains("limit=50")), "{lists:#?}");

@@ -67,8 +67,8 @@ async fn forward(
     request: Request<Body>,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    let asked = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
-    let (number, rest) = asked[1..].split_once('/').unwrap_or_else(|| panic!("{asked} names no process"));
+    let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+    let (number, rest) = path[1..].split_once('/').unwrap_or_else(|| panic!("{path} names no process"));
     let connection = connections.lock().unwrap()[number.parse::<usize>().unwrap()].clone();
     let path = format!("/{rest}");
     let body = axum::body::to_bytes(body, LIMIT).await.unwrap_or_default();
@@ -82,5 +82,5 @@ async fn forward(
     let call = Call { method: parts.method, path };
     // Use a separate task, so that the call completes even if the caller disconnects.
     let carried = tokio::spawn(connection.forward(call, async move { client.send(onward).await }));
-    carried.await.unwrap_or_else(|ended| resume_unwind(ended.into_panic()))
+    carried.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
 }

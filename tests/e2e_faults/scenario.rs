@@ -72,9 +72,9 @@ impl Scenario {
     }
 
     /// Prints a progress message.
-    pub fn report(&self, what: &str) {
+    pub fn report(&self, description: &str) {
         println!(
-            "{} {:.1} s: {what}",
+            "{} {:.1} s: {description}",
             self.namespace.kubectl.name(),
             self.started_at.elapsed().as_secs_f64()
         );
@@ -113,14 +113,13 @@ impl Scenario {
     /// Observes the cluster until `done` returns true.
     pub fn until(
         &self,
-        what: &str,
+        description: &str,
         limit: Duration,
         mut done: impl FnMut(&Observation) -> bool,
     ) -> Observation {
-        self.wait_until_consistent(
-            limit,
-            |observed| if done(observed) { Vec::new() } else { vec![what.to_owned()] },
-        )
+        self.wait_until_consistent(limit, |observed| {
+            if done(observed) { Vec::new() } else { vec![description.to_owned()] }
+        })
     }
 
     /// Waits until the cluster has settled with `size` members.
@@ -195,13 +194,13 @@ impl Scenario {
     }
 
     fn diagnostics(&self, observed: &Observation) -> String {
-        let said = |args: &[&str]| self.namespace.kubectl.run(args, "").out;
+        let output = |args: &[&str]| self.namespace.kubectl.run(args, "").out;
         let cluster = observed.cluster.as_ref().map(|cluster| (cluster.annotations(), &cluster.status));
         format!(
             "{cluster:#?}\n{:x?}\n{}\n{}",
             observed.etcd,
-            said(&["get", "etcdmembers,pods,pvc", "--output=wide"]),
-            said(&["get", "events", "--sort-by=.lastTimestamp"]),
+            output(&["get", "etcdmembers,pods,pvc", "--output=wide"]),
+            output(&["get", "events", "--sort-by=.lastTimestamp"]),
         )
     }
 }

@@ -61,9 +61,9 @@ pub struct Script {
 }
 
 impl Script {
-    /// Returns a script that kills the operator at write number `at`.
-    pub fn kill_at(at: usize, carried_out: bool) -> Self {
-        Self { kill: Some(Kill { at, forwarded: carried_out }), ..Self::default() }
+    /// Returns a script that kills the operator at write number `index`.
+    pub fn kill_at(index: usize, carried_out: bool) -> Self {
+        Self { kill: Some(Kill { at: index, forwarded: carried_out }), ..Self::default() }
     }
 }
 

@@ -13,9 +13,9 @@ use crate::{
 fn in_use(observed: &Observation) -> BTreeSet<String> {
     let kinds = [("EtcdMember", &observed.members), ("Pod", &observed.pods), ("PVC", &observed.pvcs)];
     let objects =
-        kinds.into_iter().flat_map(|(kind, all)| all.iter().map(move |one| format!("{kind} {one:?}")));
+        kinds.into_iter().flat_map(|(kind, all)| all.iter().map(move |item| format!("{kind} {item:?}")));
     let listed = observed.etcd.iter().flat_map(|etcd| &etcd.members);
-    objects.chain(listed.map(|one| format!("etcd {one:x?}"))).collect()
+    objects.chain(listed.map(|item| format!("etcd {item:x?}"))).collect()
 }
 
 /// Returns the objects and members that have disappeared. Extra objects are allowed temporarily: a Pod
@@ -25,19 +25,19 @@ fn removed(before: &Observation, now: &Observation) -> Vec<String> {
 }
 
 /// Starts an operator with stale lists on a settled cluster, and asserts that it removes nothing.
-fn assert_removes_nothing(scenario: &Scenario, what: &str, stale: &Lists, held: u64, size: i64) {
+fn assert_removes_nothing(scenario: &Scenario, description: &str, stale: &Lists, delay: u64, size: i64) {
     let before = scenario.settled(size, SECONDS(60));
-    let watches = Watches { initial_delay: SECONDS(held), ..Watches::default() };
+    let watches = Watches { initial_delay: SECONDS(delay), ..Watches::default() };
     let operator = scenario.operator(Script { stale: stale.clone(), watches, ..Script::default() });
-    let until = std::time::Instant::now() + SECONDS(held + 5);
+    let until = std::time::Instant::now() + SECONDS(delay + 5);
     while std::time::Instant::now() < until {
         let gone = removed(&before, &scenario.observe());
-        assert!(gone.is_empty(), "{what}: the operator removed {gone:#?}\n{}", operator.log());
+        assert!(gone.is_empty(), "{description}: the operator removed {gone:#?}\n{}", operator.log());
         std::thread::sleep(SECONDS(1) / 5);
     }
     let after = scenario.settled(size, SECONDS(60));
-    assert_eq!(in_use(&after), in_use(&before), "{what}");
-    scenario.report(&format!("{what}: writes {:?}", operator.connection.writes()));
+    assert_eq!(in_use(&after), in_use(&before), "{description}");
+    scenario.report(&format!("{description}: writes {:?}", operator.connection.writes()));
 }
 
 #[test]

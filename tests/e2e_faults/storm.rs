@@ -28,15 +28,15 @@ fn the_cluster_converges_after_a_fault_storm() {
     first.kill();
     let mut operator = scenario.operator(storm());
     let load = scenario.namespace.load(50);
-    let wait = |what: &str, done: &dyn Fn(&Observation) -> bool| {
+    let wait = |description: &str, done: &dyn Fn(&Observation) -> bool| {
         let start = Instant::now();
         let mut reached = false;
-        scenario.until(what, CHANGE_TIMEOUT * 2, |observed| {
+        scenario.until(description, CHANGE_TIMEOUT * 2, |observed| {
             reached = done(observed);
             reached || start.elapsed() > CHANGE_TIMEOUT
         });
         let how = if reached { "done" } else { "stopped waiting" };
-        scenario.report(&format!("{what}: {how} after {:.1} s", start.elapsed().as_secs_f64()));
+        scenario.report(&format!("{description}: {how} after {:.1} s", start.elapsed().as_secs_f64()));
     };
     // Pick a member that already has a volume and a Pod, regardless of how far the scale-up gets.
     let lost = scenario.namespace.follower();

@@ -15,9 +15,10 @@ use crate::{
 fn two_operators_without_leader_election_do_no_harm() {
     let scenario = Scenario::new("quorate-two");
     let both = [scenario.operator(Script::default()), scenario.operator(Script::default())];
-    let report = |what: &str| {
-        let writes = both.each_ref().map(|one| one.connection.writes().len());
-        scenario.report(&format!("{what}: writes {writes:?}, members so far {}", scenario.member_ids()));
+    let report = |description: &str| {
+        let writes = both.each_ref().map(|item| item.connection.writes().len());
+        scenario
+            .report(&format!("{description}: writes {writes:?}, members so far {}", scenario.member_ids()));
     };
     scenario.settled(3, SECONDS(150));
     report("created");
@@ -44,17 +45,17 @@ fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster()
     other.wait_ready("demo", 3);
     scenario.report("a cluster in each of two namespaces");
     scenario.write();
-    both.sort_by_key(|one| one.connection.writes().len());
-    let writes: Vec<_> = both.iter().map(|one| one.connection.writes()).collect();
+    both.sort_by_key(|item| item.connection.writes().len());
+    let writes: Vec<_> = both.iter().map(|item| item.connection.writes()).collect();
     assert!(writes[0].is_empty(), "the standby operator wrote {:?}", writes[0]);
     // Make one cluster unreadable. It stays so through the failover to the second operator.
-    let hurt = other.names().remove(0);
+    let affected = other.names().remove(0);
     let version = |version: &str| {
         let change = format!(r#"{{"spec":{{"version":"{version}"}}}}"#);
-        other.kubectl.must(&["patch", "etcdmember", &hurt, "--type=merge", "--patch", &change], "");
+        other.kubectl.must(&["patch", "etcdmember", &affected, "--type=merge", "--patch", &change], "");
     };
     let named = |status: &ClusterStatus| {
-        !status.is("Ready") && status.conditions.iter().any(|one| one.message.contains(&hurt))
+        !status.is("Ready") && status.conditions.iter().any(|condition| condition.message.contains(&affected))
     };
     let right = other.status("demo").version.expect("a version");
     version("x");

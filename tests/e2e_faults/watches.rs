@@ -19,10 +19,10 @@ pub fn follow(body: kube::client::Body, watches: Watches, mut rng: Rng) -> Body 
     let (sender, lines) = mpsc::unbounded();
     tokio::spawn(async move {
         sleep(watches.initial_delay).await;
-        let whole = if watches.cut { rng.millis(2000, 5000) } else { FOREVER };
+        let complete = if watches.cut { rng.millis(2000, 5000) } else { FOREVER };
         // The client resumes from the last event that it received, so the withheld events are only delayed.
-        let silent = Instant::now() + whole - rng.millis(0, 1000).min(whole);
-        let end = Instant::now() + whole;
+        let silent = Instant::now() + complete - rng.millis(0, 1000).min(complete);
+        let end = Instant::now() + complete;
         let broken = rng.below(2) == 0;
         tokio::select! {
             () = pass(body, watches, rng, silent, &sender) => {}

@@ -64,26 +64,28 @@ impl ClusterSnapshot {
     /// Takes a snapshot. `pods` names one Pod of each cluster, through which the keys are read.
     pub fn take(namespace: &Namespace, pods: &[&str]) -> Self {
         let found = objects(namespace);
-        let objects = found.iter().map(|one| {
-            let restarts = one["status"]["containerStatuses"].as_array().into_iter().flatten();
-            let restarts: Vec<_> = restarts.map(|one| one["restartCount"].to_string()).collect();
-            format!("{} {} {}", named(one), text(&one["metadata"]["uid"]), restarts.join(" "))
+        let objects = found.iter().map(|item| {
+            let restarts = item["status"]["containerStatuses"].as_array().into_iter().flatten();
+            let restarts: Vec<_> = restarts.map(|restart| restart["restartCount"].to_string()).collect();
+            format!("{} {} {}", named(item), text(&item["metadata"]["uid"]), restarts.join(" "))
         });
-        let clusters = found.iter().filter(|one| one["kind"] == "EtcdCluster");
+        let clusters = found.iter().filter(|object| object["kind"] == "EtcdCluster");
         let members =
-            clusters.flat_map(|one| one["status"]["members"].as_array().cloned().unwrap_or_default());
+            clusters.flat_map(|cluster| cluster["status"]["members"].as_array().cloned().unwrap_or_default());
         Self {
             objects: objects.collect(),
-            members: members.map(|one| format!("{} {}", text(&one["name"]), text(&one["id"]))).collect(),
+            members: members
+                .map(|member| format!("{} {}", text(&member["name"]), text(&member["id"])))
+                .collect(),
             keys: pods.iter().map(|pod| keys(namespace, pod)).collect(),
         }
     }
 
     /// Asserts that nothing has changed.
-    pub fn assert_same(&self, after: &Self, what: &str) {
-        assert_eq!(after.objects, self.objects, "{what}: objects");
-        assert_eq!(after.members, self.members, "{what}: members");
-        assert!(after.keys == self.keys, "{what}: keys differ");
+    pub fn assert_same(&self, after: &Self, description: &str) {
+        assert_eq!(after.objects, self.objects, "{description}: objects");
+        assert_eq!(after.members, self.members, "{description}: members");
+        assert!(after.keys == self.keys, "{description}: keys differ");
     }
 }
 
@@ -101,8 +103,8 @@ pub fn fill(namespace: &Namespace, pod: &str) {
 /// Asserts that an idle operator modifies no object other than EtcdClusters, whose status it may update.
 pub fn assert_settled(namespace: &Namespace) {
     let versions = || {
-        let all = objects(namespace).into_iter().filter(|one| one["kind"] != "EtcdCluster");
-        all.map(|one| format!("{} {}", named(&one), text(&one["metadata"]["resourceVersion"])))
+        let all = objects(namespace).into_iter().filter(|object| object["kind"] != "EtcdCluster");
+        all.map(|item| format!("{} {}", named(&item), text(&item["metadata"]["resourceVersion"])))
             .collect::<Vec<_>>()
     };
     let (start, before) = (Instant::now(), versions());
@@ -127,10 +129,10 @@ fn text(value: &Value) -> &str {
 }
 
 fn keys(namespace: &Namespace, pod: &str) -> Value {
-    let answer = etcdctl(namespace, pod, &["get", "", "--prefix", "--write-out=json"], "");
-    let mut answer: Value = serde_json::from_str(&answer).unwrap();
-    assert!(answer["count"].as_i64() >= Some(300), "{} keys in {pod}", answer["count"]);
-    answer["kvs"].take()
+    let response = etcdctl(namespace, pod, &["get", "", "--prefix", "--write-out=json"], "");
+    let mut response: Value = serde_json::from_str(&response).unwrap();
+    assert!(response["count"].as_i64() >= Some(300), "{} keys in {pod}", response["count"]);
+    response["kvs"].take()
 }
 
 fn etcdctl(namespace: &Namespace, pod: &str, arguments: &[&str], input: &str) -> String {

@@ -60,7 +60,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let helm = release::helm();
     volumes::keep_open();
     let start = Instant::now();
-    let done = |what: &str| println!("{:5.1} s  {what}", start.elapsed().as_secs_f64());
+    let done = |description: &str| println!("{:5.1} s  {description}", start.elapsed().as_secs_f64());
     let clusters = Namespace::create("quorate-helm-clusters");
     done(&format!("started; the cluster's namespace is {}", clusters.name()));
     let _other = RemovedOperator::remove();

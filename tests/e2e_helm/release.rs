@@ -29,12 +29,12 @@ impl OlderChart {
     /// nodes need that build's image, `quorate:BUILD`.
     pub fn find() -> Self {
         let released = std::env::var_os("QUORATE_RELEASED");
-        let folder = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/released"));
-        let build = folder
+        let dir = PathBuf::from(released.expect("set QUORATE_RELEASED to the output of scripts/released"));
+        let build = dir
             .file_name()
             .and_then(|name| name.to_str())
             .expect("QUORATE_RELEASED ends with the build name");
-        let (tree, values) = (folder.join("source"), format!("--set=image.tag={build}"));
+        let (tree, values) = (dir.join("source"), format!("--set=image.tag={build}"));
         let chart = tempfile::tempdir().unwrap();
         let from = tree.join("charts/quorate/.");
         stdout(Command::new("cp").arg("-RL").arg(from).arg(chart.path())).unwrap();

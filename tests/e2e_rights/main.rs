@@ -26,7 +26,7 @@ type Permission = (String, String, String);
 fn granted(kind: &str) -> BTreeSet<Permission> {
     let manifest = include_str!("../../deploy/quorate.yaml");
     let texts = |list: &Value| -> Vec<String> {
-        list.as_array().unwrap().iter().map(|one| one.as_str().unwrap().to_owned()).collect()
+        list.as_array().unwrap().iter().map(|item| item.as_str().unwrap().to_owned()).collect()
     };
     let mut all = BTreeSet::new();
     for document in yaml::documents(manifest) {
@@ -119,12 +119,12 @@ fn every_permission_that_is_granted_is_used() {
     );
     // The OwnerReferencesPermissionEnforcement admission plugin checks these for `blockOwnerDeletion` and for
     // adopting an object, which does not appear as a request in the audit log.
-    let asked_about = |(_, resource, verb): &&Permission| {
+    let queried = |(_, resource, verb): &&Permission| {
         let adopted =
             ["services", "secrets", "certificates", "poddisruptionbudgets"].contains(&resource.as_str());
         resource.ends_with("/finalizers") || (adopted && verb == "delete")
     };
     let all = granted("ClusterRole");
-    let unused: Vec<_> = all.difference(&elsewhere).filter(|permission| !asked_about(permission)).collect();
+    let unused: Vec<_> = all.difference(&elsewhere).filter(|permission| !queried(permission)).collect();
     assert!(unused.is_empty(), "granted and never used in any test: {unused:#?}");
 }

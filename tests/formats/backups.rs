@@ -121,10 +121,10 @@ fn a_cluster_of_cfcb24f_continues_its_change_log() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     unpack("cfcb24f/recording.tar.gz", &up.dir());
     let old = manifests(store.path());
-    let place = format!("{{url: 'file://{}'}}, schedule: '0 0 29 2 *'", store.path().display());
+    let location = format!("{{url: 'file://{}'}}, schedule: '0 0 29 2 *'", store.path().display());
     let version = up.binary.version;
     up.write_manifest(&format!(
-        "{{size: 3, version: {version}, backup: {{store: {place}, continuous: true}}}}"
+        "{{size: 3, version: {version}, backup: {{store: {location}, continuous: true}}}}"
     ));
     up.run();
     up.wait("the cluster is recorded", SECONDS(180), |status| status.is("Ready") && status.is("Recording"));

@@ -31,7 +31,8 @@ fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
     up.run();
     up.wait_ready(3);
 
-    let ids: BTreeMap<_, _> = up.status().members.into_iter().map(|one| (one.name, one.id)).collect();
+    let ids: BTreeMap<_, _> =
+        up.status().members.into_iter().map(|member| (member.name, member.id)).collect();
     assert_eq!(ids, members(fixture.join("members.json")), "the members are unchanged");
     assert_eq!(member_dirs(&up.dir()), before, "no member was created");
     runtime().block_on(async {

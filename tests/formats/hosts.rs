@@ -36,7 +36,7 @@ fn hosts_of_cfcb24f_open_with_every_key_and_the_same_members() {
 
     hosts.wait_healthy();
     let status = hosts.wait("all members are ready", |status| status.ready_members == 3);
-    let ids: BTreeMap<_, _> = status.members.into_iter().map(|one| (one.name, one.id)).collect();
+    let ids: BTreeMap<_, _> = status.members.into_iter().map(|member| (member.name, member.id)).collect();
     assert_eq!(ids, members(fixture("cfcb24f/hosts-members.json")), "the members are unchanged");
     assert_eq!(directories(), before, "no member was created");
     let written = keys::written(&fixture("cfcb24f/hosts-keys.json"));

@@ -22,14 +22,14 @@ pub struct Key {
 }
 
 impl From<&KeyValue> for Key {
-    fn from(one: &KeyValue) -> Self {
+    fn from(kv: &KeyValue) -> Self {
         Self {
-            key: ByteString(one.key().to_vec()),
-            value: ByteString(one.value().to_vec()),
-            create_revision: one.create_revision(),
-            mod_revision: one.mod_revision(),
-            version: one.version(),
-            lease: one.lease(),
+            key: ByteString(kv.key().to_vec()),
+            value: ByteString(kv.value().to_vec()),
+            create_revision: kv.create_revision(),
+            mod_revision: kv.mod_revision(),
+            version: kv.version(),
+            lease: kv.lease(),
         }
     }
 }
@@ -45,8 +45,8 @@ pub fn parse(output: &str) -> Vec<Key> {
     struct GetResponse {
         kvs: Vec<Key>,
     }
-    let answer: GetResponse = serde_json::from_str(output).unwrap();
-    answer.kvs
+    let response: GetResponse = serde_json::from_str(output).unwrap();
+    response.kvs
 }
 
 /// Connects to the first ready member of a cluster directory, with the directory's client certificate.

@@ -63,6 +63,6 @@ fn members(file: PathBuf) -> BTreeMap<String, Option<String>> {
         #[serde(rename = "ID")]
         id: u64,
     }
-    let answer: MemberListResponse = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
-    answer.members.into_iter().map(|one| (one.name, Some(format!("{:x}", one.id)))).collect()
+    let response: MemberListResponse = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
+    response.members.into_iter().map(|member| (member.name, Some(format!("{:x}", member.id)))).collect()
 }

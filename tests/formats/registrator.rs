@@ -46,13 +46,13 @@ impl Host {
     }
 
     /// Starts a registrator that writes keys of every format.
-    fn run(&self, program: &str) -> RegistratorProcess {
+    fn run(&self, binary: &str) -> RegistratorProcess {
         let uri = self.etcd.members[0].client_url.replace("http://", "etcd://") + "/registrator";
         let ttl = format!("-ttl={TTL}");
         let outputs =
             ["-output=json=all", "-output=skydns=skydns", "-output=grpc=grpc", "-output=traefik=traefik"];
         let arguments = [&[&*ttl, "-ttl-refresh=1"], &outputs[..], &[&*uri]].concat();
-        RegistratorProcess::start(program, self.etcd.temp_dir.path(), &self.engine.host(), &arguments, &[])
+        RegistratorProcess::start(binary, self.etcd.temp_dir.path(), &self.engine.host(), &arguments, &[])
     }
 
     /// Returns all keys and values, without the random suffix of the signature.
@@ -92,19 +92,19 @@ async fn keys_of_38b947e_stay_untouched_and_go_with_their_containers() {
     }
     let watcher = host.registry.watch("").await;
 
-    let mut program = host.run(env!("CARGO_BIN_EXE_quorate-registrator"));
+    let mut binary = host.run(env!("CARGO_BIN_EXE_quorate-registrator"));
     // Wait long enough for the keys to expire unless the lease is renewed.
     tokio::time::sleep(SECONDS(TTL as u64 * 2)).await;
     assert_eq!(host.keys().await, written);
     let touched: Vec<_> =
-        watcher.changes().into_iter().filter(|one| !one.key.starts_with(SIGNATURES)).collect();
+        watcher.changes().into_iter().filter(|change| !change.key.starts_with(SIGNATURES)).collect();
     assert!(touched.is_empty(), "watchers must see no changes: {touched:?}");
 
     host.engine.stop_container(&id_of("plain"));
     let of_plain = |key: &String| key.contains("plain");
     eventually("the container's keys are deleted", async || !host.keys().await.keys().any(of_plain)).await;
     assert!(host.keys().await.keys().any(|key| key.contains("shop")));
-    assert!(program.terminate().success());
+    assert!(binary.terminate().success());
     assert_eq!(host.keys().await, BTreeMap::new());
 }
 
@@ -112,12 +112,12 @@ async fn keys_of_38b947e_stay_untouched_and_go_with_their_containers() {
 async fn the_fixture_is_what_38b947e_writes() {
     let released = released();
     let host = Host::new().await;
-    let _program = host.run(released.join("quorate-registrator").to_str().unwrap());
+    let _binary = host.run(released.join("quorate-registrator").to_str().unwrap());
     eventually("all keys are written", async || {
         let keys = host.keys().await;
         ["/registrator/", "traefik/", SIGNATURES]
             .iter()
-            .all(|one| keys.keys().any(|key| key.starts_with(one)))
+            .all(|item| keys.keys().any(|key| key.starts_with(item)))
     })
     .await;
     let found = host.keys().await;

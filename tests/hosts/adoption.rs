@@ -49,14 +49,15 @@ impl SourceCluster {
             ));
         }
         (1..=3).for_each(|n| hosts.wait_on(n, "grep -q 'ready to serve client requests' /var/log/etcd.log"));
-        let given = tempfile::tempdir().unwrap();
+        let specified = tempfile::tempdir().unwrap();
         for name in ["ca.crt", "ca.key"] {
-            fs::copy(certificates.path().join(name), given.path().join(name)).unwrap();
+            fs::copy(certificates.path().join(name), specified.path().join(name)).unwrap();
         }
-        fs::write(given.path().join("password"), "secret\n").unwrap();
-        let old = Self { hosts, certificates, files: given, port };
-        for words in ["put before yes", "user add root:secret", "user grant-role root root", "auth enable"] {
-            old.etcdctl(&old.certificate()).run(words);
+        fs::write(specified.path().join("password"), "secret\n").unwrap();
+        let old = Self { hosts, certificates, files: specified, port };
+        for expected in ["put before yes", "user add root:secret", "user grant-role root root", "auth enable"]
+        {
+            old.etcdctl(&old.certificate()).run(expected);
         }
         old
     }
@@ -73,8 +74,8 @@ impl SourceCluster {
 
     /// Writes a manifest whose EtcdHosts document has the given directory `fields`, followed by `rest`.
     fn manifest(&self, fields: &[&str], rest: &str) -> String {
-        let folder = self.files.path().display();
-        let fields: String = fields.iter().map(|field| format!("{field}: {{folder: {folder}}}\n")).collect();
+        let dir = self.files.path().display();
+        let fields: String = fields.iter().map(|field| format!("{field}: {{folder: {dir}}}\n")).collect();
         self.hosts.edited_manifest(ADOPT, 3, |text| format!("{text}port: {}\n{fields}{rest}", self.port))
     }
 

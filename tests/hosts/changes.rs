@@ -34,7 +34,7 @@ fn a_fourth_joins_a_member_moves_and_an_address_changes() {
     hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
     hosts.succeed(&["host", "add", &format!("host{engine}={new}")]);
     hosts.wait("the member is ready at its new address", |status| {
-        status.is("Ready") && status.members.iter().any(|one| one.client_url.contains(&new))
+        status.is("Ready") && status.members.iter().any(|member| member.client_url.contains(&new))
     });
     assert_eq!(hosts.wait_healthy(), members);
     assert!(hosts.etcdctl(&["member", "list"]).contains(&format!("https://{new}:2380, https://{new}:2379")));

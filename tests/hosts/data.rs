@@ -46,9 +46,8 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
 #[test]
 fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
     let hosts = Hosts::prepare(3);
-    let (folder, own) = (hosts.temp_dir.path(), "/var/lib/quorate/store");
-    let (key, store) =
-        (Key::generate(&folder.join("key.txt"), &[]), folder.join("store").display().to_string());
+    let (dir, own) = (hosts.temp_dir.path(), "/var/lib/quorate/store");
+    let (key, store) = (Key::generate(&dir.join("key.txt"), &[]), dir.join("store").display().to_string());
     let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
     let backup =
         format!("backup: {{store: {{url: {own}}}, schedule: 0 0 29 2 *, continuous: true, {encryption}}}");
@@ -69,10 +68,10 @@ fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
     let before = files.map(read);
     hosts.succeed(&["down", "--wipe", "--yes"]);
     std::fs::remove_dir_all(hosts.dir()).unwrap();
-    std::fs::write(folder.join("password"), "my own").unwrap();
-    let user = app("app", &format!("password: {{file: {}}}", folder.join("password").display()));
+    std::fs::write(dir.join("password"), "my own").unwrap();
+    let user = app("app", &format!("password: {{file: {}}}", dir.join("password").display()));
     let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| text + &user);
-    let said = hosts.succeed(&[
+    let output = hosts.succeed(&[
         "restore",
         "-f",
         &manifest,
@@ -83,7 +82,7 @@ fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
         "--identity",
         &key.file,
     ]);
-    assert!(said.contains("taken from the backup: peer CA, client CA, admin password"), "{said}");
+    assert!(output.contains("taken from the backup: peer CA, client CA, admin password"), "{output}");
     hosts.wait_healthy();
     assert_eq!((read(files[0]), read(files[3])), (before[0].clone(), before[3].clone()));
     hosts.wait_on(1, "grep -qx 'my own' /var/lib/quorate/users/app/password");
@@ -117,8 +116,8 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
 
     // The cluster state keeps the lineage and an added field, which `up` can change.
-    let said = hosts.up(&spec("second"), 3);
-    assert!(said.contains("spec.backup.testOnly: first → second"), "{said}");
+    let output = hosts.up(&spec("second"), 3);
+    assert!(output.contains("spec.backup.testOnly: first → second"), "{output}");
     let state = hosts.sh(hosts.engine(), "cat /var/lib/quorate/register.json");
     let extras = &serde_json::from_str::<serde_json::Value>(&state).unwrap()["register"]["extras"];
     assert_eq!(extras["added"]["spec"]["backup"]["testOnly"], "second");

@@ -11,7 +11,7 @@ fn a_member_whose_data_is_gone_is_replaced() {
     hosts.begin_load(RATE);
     let replaced = |old: &str| {
         hosts.wait("the member is replaced", |status| {
-            status.is("Ready") && status.members.iter().all(|one| one.name != old)
+            status.is("Ready") && status.members.iter().all(|member| member.name != old)
         })
     };
     for (host, script) in [(1, format!("rm -r {MEMBERS}/*/data; {KILL}")), (2, format!("rm -r {MEMBERS}/*"))]

@@ -30,9 +30,9 @@ fn power_cycle_after(
     on_all(&format!("cd /srv; touch {}; pkill -x tail || true; {HALT}", steps.join(" ")));
     let mut left: BTreeSet<_> = steps.iter().copied().collect();
     begin();
-    let began = Instant::now();
+    let start = Instant::now();
     while !hosts.leader_status().is_some_and(|(_, status)| status.is("Ready") && done(&status)) {
-        assert!(began.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.leader_status());
+        assert!(start.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.leader_status());
         sleep(MILLIS(500));
         for host in (1..=count).filter(|_| hosts.leader_status().is_none()) {
             let step = hosts.sh(host, "cat /run/halted || true");

@@ -11,15 +11,15 @@ use crate::common::{
     users,
 };
 
-/// Runs `quorate up` on a terminal, and types `answer`.
-fn up_on_terminal(hosts: &Hosts, manifest: &str, answer: &str) -> Output {
-    let (program, dir) = (quorate_path(), hosts.dir());
-    let line = format!("{} up -f {manifest} --dir {} --etcd {}", program.display(), dir.display(), etcds());
+/// Runs `quorate up` on a terminal, and types `response`.
+fn up_on_terminal(hosts: &Hosts, manifest: &str, response: &str) -> Output {
+    let (binary, dir) = (quorate_path(), hosts.dir());
+    let line = format!("{} up -f {manifest} --dir {} --etcd {}", binary.display(), dir.display(), etcds());
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = script.spawn().unwrap();
     let mut keyboard = child.stdin.take().unwrap();
-    writeln!(keyboard, "{answer}").unwrap();
+    writeln!(keyboard, "{response}").unwrap();
     child.wait_with_output().unwrap()
 }
 
@@ -27,8 +27,8 @@ fn up_on_terminal(hosts: &Hosts, manifest: &str, answer: &str) -> Output {
 fn a_wrong_manifest_changes_nothing_without_notice() {
     let hosts = Hosts::prepare(4);
     let (spec, user) = ("size: 3, auth: {mode: Enabled}", users::many(1));
-    let given = hosts.manifest("size: 3, tls: {peer: {mode: Secret, secretName: ca}}", 3);
-    assert_refused(&hosts.apply(&given, &[]), 3, "set tls.folder");
+    let specified = hosts.manifest("size: 3, tls: {peer: {mode: Secret, secretName: ca}}", 3);
+    assert_refused(&hosts.apply(&specified, &[]), 3, "set tls.folder");
     let production = hosts.edited_manifest(spec, 3, |text| text + &user);
     assert!(succeeded(hosts.apply(&production, &["--dry-run"])).contains("creating cluster demo"));
     assert!(!hosts.dir().exists());
@@ -43,8 +43,8 @@ fn a_wrong_manifest_changes_nothing_without_notice() {
     hosts.sh(4, "[ ! -e /var/lib/quorate ]");
 
     let risky = hosts.manifest("size: 3, auth: {mode: Disabled}", 3);
-    let shown = succeeded(hosts.apply(&risky, &["--dry-run"]));
-    assert!(shown.contains("spec.auth.mode: Enabled → Disabled") && shown.contains("user user0: removed"));
+    let output = succeeded(hosts.apply(&risky, &["--dry-run"]));
+    assert!(output.contains("spec.auth.mode: Enabled → Disabled") && output.contains("user user0: removed"));
     let declined = up_on_terminal(&hosts, &risky, "n");
     let screen = String::from_utf8_lossy(&declined.stdout);
     assert_eq!(declined.status.code(), Some(3), "{screen}");

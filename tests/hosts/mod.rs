@@ -23,7 +23,7 @@ use crate::common::hosts::Hosts;
 const RATE: u32 = 20;
 
 /// Stops the load and asserts that no put failed after its retry, as planned changes require.
-fn finish_planned_load(hosts: &Hosts, what: &str) {
-    let outcome = hosts.finish_load(what);
-    assert_eq!(outcome.rejected, 0, "{what}: {outcome}");
+fn finish_planned_load(hosts: &Hosts, description: &str) {
+    let outcome = hosts.finish_load(description);
+    assert_eq!(outcome.rejected, 0, "{description}: {outcome}");
 }

@@ -11,7 +11,7 @@ use crate::common::{
 #[test]
 fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let hosts = Hosts::prepare(3);
-    let own = certificates("DNS:unused.example");
+    let issued = certificates("DNS:unused.example");
     let manifest = |port: u16, ca: &std::path::Path, entry: &dyn Fn(usize) -> String| {
         hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| {
             let text = (1..=3).fold(text, |text, n| text.replace(&hosts.address(n), &entry(n)));
@@ -21,15 +21,15 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let private = |n| format!("{0}, listen: [{0}]", hosts.address(n));
     let sockets = |address: String| [4379, 4380, 4381, 4384].map(|port| format!("{address}:{port}"));
     let absent = |n| format!("{}, listen: [{}]", hosts.address(n), hosts.address(20 + n));
-    assert_refused(&hosts.apply(&manifest(4379, own.path(), &absent), &[]), 3, "host1 has no address");
+    assert_refused(&hosts.apply(&manifest(4379, issued.path(), &absent), &[]), 3, "host1 has no address");
 
-    succeeded(hosts.apply(&manifest(4379, own.path(), &|n| hosts.address(n)), &[]));
+    succeeded(hosts.apply(&manifest(4379, issued.path(), &|n| hosts.address(n)), &[]));
     let members = hosts.wait_healthy();
-    succeeded(hosts.apply(&manifest(4379, own.path(), &private), &[]));
+    succeeded(hosts.apply(&manifest(4379, issued.path(), &private), &[]));
     assert_eq!(hosts.wait_healthy(), members);
     assert_eq!(hosts.listening(1), sockets(hosts.address(1)));
     let flags =
-        format!("--cacert={0}/ca.crt --cert={0}/client.crt --key={0}/client.key", own.path().display());
+        format!("--cacert={0}/ca.crt --cert={0}/client.crt --key={0}/client.key", issued.path().display());
     let client =
         |host| Etcdctl::at(&hosts.binary, &[format!("https://{}:4379", hosts.address(host))], &flags);
     client(1).run("put key kept");
@@ -37,13 +37,13 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     hosts.sh(1, &format!("openssl x509 -in {MEMBERS}/*/tls/client/tls.crt -text | grep -q DNS:host1"));
     let other = certificates("DNS:unused.example");
     assert_refused(&hosts.apply(&manifest(4379, other.path(), &private), &[]), 3, "was not created with");
-    assert_refused(&hosts.apply(&manifest(5379, own.path(), &private), &[]), 3, "cannot change to 5379");
+    assert_refused(&hosts.apply(&manifest(5379, issued.path(), &private), &[]), 3, "cannot change to 5379");
 
     for n in 1..=3 {
         let (old, new) = (hosts.address(n), hosts.address(10 + n));
         hosts.sh(n, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
     }
-    let moved = manifest(4379, own.path(), &|n| hosts.address(10 + n));
+    let moved = manifest(4379, issued.path(), &|n| hosts.address(10 + n));
     assert_refused(&hosts.apply(&moved, &[]), 1, "run `quorate recover`");
     hosts.succeed(&["recover", "--yes"]);
     succeeded(hosts.apply(&moved, &[]));

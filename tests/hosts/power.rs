@@ -59,13 +59,13 @@ fn the_leading_agent_is_disconnected_and_hosts_reboot_together() {
     hosts.switch("off", &[1, 2]);
     hosts.wait_on(3, "quorate status 2>&1 | grep -q 'there is no leading agent'");
     let status = hosts.succeed(&["status"]);
-    for words in [
+    for expected in [
         "MajorityDown",
         "1 of 3 voters are known to be running",
         "silent hosts: host1, host2",
         "`quorate recover`",
     ] {
-        assert!(status.contains(words), "{words:?} is not in\n{status}");
+        assert!(status.contains(expected), "{expected:?} is not in\n{status}");
     }
     hosts.switch("on", &[1, 2]);
     assert_eq!(hosts.wait_healthy(), members);

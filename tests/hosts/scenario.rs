@@ -52,7 +52,7 @@ impl Platform for Hosts {
 
     fn lose(&mut self, members: &[&MemberStatus]) {
         let lost: Vec<_> =
-            members.iter().map(|one| (number(&one.node), &one.name, self.process(one))).collect();
+            members.iter().map(|member| (number(&member.node), &member.name, self.process(member))).collect();
         // Suspend all of them first. Otherwise the first could be replaced while the quorum still exists.
         for (host, _, pid) in &lost {
             self.sh(*host, &format!("kill -STOP {pid}"));
@@ -67,8 +67,8 @@ impl Platform for Hosts {
     }
 
     fn after_recovery(&mut self, survivor: &MemberStatus, _: &str) {
-        let kept = format!("[ -f {MEMBERS}/.removed/{}/data/member/snap/db ]", survivor.name);
-        self.wait_on(number(&survivor.node), &kept);
+        let retained = format!("[ -f {MEMBERS}/.removed/{}/data/member/snap/db ]", survivor.name);
+        self.wait_on(number(&survivor.node), &retained);
     }
 
     fn diagnostics(&self) -> String {
@@ -77,10 +77,10 @@ impl Platform for Hosts {
     }
 }
 
-/// Runs `quorate up` with a manifest that ends with the documents in `beside`.
-fn up(hosts: &Hosts, fields: &[&str], beside: &str) {
+/// Runs `quorate up` with a manifest that ends with the documents in `extra_documents`.
+fn up(hosts: &Hosts, fields: &[&str], extra_documents: &str) {
     let manifest = hosts.manifest(&format!("size: 3, {}", fields.join(", ")), HOSTS);
-    fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + beside).unwrap();
+    fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + extra_documents).unwrap();
     let output = hosts.command(&["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
     println!("$ quorate up\n{output:?}");
     assert!(output.status.success(), "`quorate up` failed");

@@ -23,14 +23,14 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
 
     let all = || hosts.etcdctl(&["get", "", "--prefix", "-w", "fields"]);
     let revision =
-        |said: String| said.lines().find(|line| line.starts_with("\"Revision")).unwrap().to_owned();
+        |output: String| output.lines().find(|line| line.starts_with("\"Revision")).unwrap().to_owned();
     let before = all();
-    let kept = [
+    let retained = [
         before.clone(),
         fs::read_to_string(hosts.dir().join("register.json")).unwrap(),
         hosts.sh(1, "cat /var/log/quorate.log"),
     ];
-    assert!(before.contains("/quorate/register") && !kept.concat().contains("PRIVATE KEY"));
+    assert!(before.contains("/quorate/register") && !retained.concat().contains("PRIVATE KEY"));
     std::thread::sleep(SECONDS(5));
     assert_eq!(revision(all()), revision(before), "an idle cluster gets no writes");
 

@@ -16,10 +16,10 @@ const BINARY: &str = "/usr/local/bin/quorate";
 
 /// Uninstalls all hosts, and returns the reported messages.
 fn uninstall(hosts: &Hosts) -> String {
-    let (folder, reported) = (HostDir::at(&hosts.dir()).unwrap(), RefCell::new(String::new()));
+    let (dir, reported) = (HostDir::at(&hosts.dir()).unwrap(), RefCell::new(String::new()));
     runtime().block_on(async {
-        let named = Admin::open(folder.clone()).unwrap().hosts().await;
-        let installation = Installation::inspect(folder, &named).await.unwrap();
+        let named = Admin::open(dir.clone()).unwrap().hosts().await;
+        let installation = Installation::inspect(dir, &named).await.unwrap();
         installation.uninstall(&|line| reported.borrow_mut().push_str(line)).await.unwrap();
     });
     reported.into_inner()
@@ -116,7 +116,7 @@ fn other_builds_are_noticed_and_uninstalling_keeps_what_the_user_made() {
         reported.contains(&format!("kept {BINARY}, /var/lib/quorate, /etc/default/quorate on host2")),
         "{reported}"
     );
-    let kept = [
+    let retained = [
         "/etc/default/quorate",
         BINARY,
         "#!/bin/sh\n: mine",
@@ -126,10 +126,14 @@ fn other_builds_are_noticed_and_uninstalling_keeps_what_the_user_made() {
         MEMBERS,
         "/var/lib/quorate/members/lost+found",
     ];
-    assert_eq!(left(), kept.join("\n"));
+    assert_eq!(left(), retained.join("\n"));
     assert_eq!(hosts.sh(2, "cat /root/calls"), "disable --quiet --now quorate\ndaemon-reload");
     hosts.sh(2, "[ ! -e /etc/systemd/system/quorate.service ]; rm -r /run/systemd; ! id quorate");
-    assert_eq!((uninstall(&hosts), left()), (String::new(), kept.join("\n")), "a second run changes nothing");
+    assert_eq!(
+        (uninstall(&hosts), left()),
+        (String::new(), retained.join("\n")),
+        "a second run changes nothing"
+    );
 
     // The group remains, because it has another member.
     hosts.up("size: 3", 3);

@@ -43,18 +43,18 @@ fn source_members_keep_serving_while_the_new_hosts_are_disconnected() {
     let (old, new) = (urls([4, 5, 6]), urls([1, 2, 3]));
     let spec = format!("size: 3, bootstrap: {{join: {{endpoints: {old:?}}}}}");
     hosts.start_unmanaged(&[4, 5, 6]);
-    let by_hand = Etcdctl::at(&hosts.binary, &old, "");
-    let (members, watcher) = (by_hand.run("member list"), Watcher::start(by_hand.clone()));
+    let unmanaged = Etcdctl::at(&hosts.binary, &old, "");
+    let (members, watcher) = (unmanaged.run("member list"), Watcher::start(unmanaged.clone()));
     let load = Load::at(Arc::new(move || old.clone()), RATE);
 
     let closed = format!("add rule ip closed out ip daddr {} tcp dport 2380 reject", hosts.address(1));
     hosts.sh(6, &format!("nft 'add table ip closed; add chain ip closed out {{ type filter hook output priority 0; }}; {closed}'"));
     assert_refused(&hosts.try_up(&spec, 3, 15), 5, &format!("http://{}:2380", hosts.address(1)));
     hosts.succeed(&["join", "abandon", "--wait", "--timeout=60"]);
-    assert_eq!(by_hand.run("member list"), members);
+    assert_eq!(unmanaged.run("member list"), members);
     hosts.sh(6, "nft delete table ip closed");
     hosts.succeed(&["down", "--wipe", "--yes"]);
-    wait_until("the leading agent's lease expires", || by_hand.run("get /quorate/leader").is_empty());
+    wait_until("the leading agent's lease expires", || unmanaged.run("get /quorate/leader").is_empty());
 
     hosts.up(&spec, 3);
     hosts.switch("cut", &[1, 2, 3]);

@@ -162,7 +162,7 @@ fn backups_that_keep_crashing_are_suspended() {
     while !cluster.platform.log().contains("backups are suspended") {
         start(&mut cluster.platform);
         cluster.wait("the backups have started or are suspended", |status| {
-            status.condition("Recording").is_some_and(|one| one.status().is_some())
+            status.condition("Recording").is_some_and(|item| item.status().is_some())
         });
     }
     cluster.reports("BackedUp", "crashed 3 times").reports("Recording", "crashed 3 times").recovers();

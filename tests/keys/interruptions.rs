@@ -105,17 +105,21 @@ fn a_compaction_during_the_read_starts_it_over(up: &Up) {
         });
         put(up, [("/many/1", "meanwhile")]);
         compact(up);
-        let mut said = String::new();
-        errors.read_to_string(&mut said).unwrap();
+        let mut message = String::new();
+        errors.read_to_string(&mut message).unwrap();
         let output = child.wait_with_output().unwrap();
         assert_exit_code(&output, code);
-        assert_contains_all(said.trim(), &["comparing (0 %)", "starting over"]);
+        assert_contains_all(message.trim(), &["comparing (0 %)", "starting over"]);
         match code {
             0 => assert_contains_all(
                 &String::from_utf8_lossy(&output.stdout),
                 &[store, "0 created, 2 changed, 0 deleted"],
             ),
-            _ => assert!(output.stdout.is_empty() && said.contains("has been compacted"), "{}", said.trim()),
+            _ => assert!(
+                output.stdout.is_empty() && message.contains("has been compacted"),
+                "{}",
+                message.trim()
+            ),
         }
     }
 }

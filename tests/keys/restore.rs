@@ -98,7 +98,7 @@ fn leases_and_reserved_keys(up: &Up) {
     with_client(up, async |client| client.lease_revoke(revoked).await.unwrap());
     let lease = |key| {
         with_client(up, async |client| {
-            client.get(key, None).await.unwrap().kvs().first().map(|one| one.lease())
+            client.get(key, None).await.unwrap().kvs().first().map(|kv| kv.lease())
         })
     };
     let leases = || ["/q/plain", "/q/service", "/q/lock", "/quorate/test"].map(lease);
@@ -146,7 +146,7 @@ fn refusals(up: &Up) {
     compact(up);
     let now = revision(up);
     let history = format!("use a revision from {now} to {now}");
-    for (prefix, at, code, words) in [
+    for (prefix, at, code, expected) in [
         ("/app/", "2", 4, ["revision 2 has been compacted", &history]),
         ("/app/", "-1h", 4, ["a time needs the change log", &history]),
         ("/app/", "99999", 3, ["revision 99999 does not exist", "--timeline"]),
@@ -154,7 +154,7 @@ fn refusals(up: &Up) {
     ] {
         assert_contains_all(
             &assert_exit_code(&up.command(&["restore", "--prefix", prefix, "--at", at, "--yes"]), code),
-            &words,
+            &expected,
         );
         assert_eq!(revision(up), now);
     }

@@ -30,7 +30,9 @@ fn keys_bytes_and_writes_are_added_up_by_prefix() {
         &["measuring the write rate for 2 s", "reading the keys (100 %)"],
     );
     let found: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let row = |one: &Value| json!([one["prefix"], one["keys"], one["bytes"], one["writesPerSecond"] != 0.0]);
+    let row = |value: &Value| {
+        json!([value["prefix"], value["keys"], value["bytes"], value["writesPerSecond"] != 0.0])
+    };
     assert_eq!(
         found["prefixes"].as_array().unwrap().iter().map(row).collect::<Value>(),
         json!([

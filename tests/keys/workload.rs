@@ -91,8 +91,9 @@ fn check_diff(up: &Up, flags: &[&str], prefix: &str, (before, after): (&State, &
         let change = if old.is_none() { "created" } else { new.as_ref().map_or("deleted", |_| "changed") };
         json!([change, escaped(key), old, new])
     });
-    let shown =
-        |one: &Value| json!([one["change"], one["key"], one["before"]["value"], one["after"]["value"]]);
+    let shown = |value: &Value| {
+        json!([value["change"], value["key"], value["before"]["value"], value["after"]["value"]])
+    };
     let changes: Vec<_> = found["changes"].as_array().unwrap().iter().map(shown).collect();
     assert!(changes == expected.collect::<Vec<_>>(), "{flags:?} {prefix}: {output}");
     found

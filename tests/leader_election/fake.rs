@@ -140,10 +140,10 @@ impl Server {
                 }
             }
         }
-        let answer = self.handle(&method, &body);
+        let response = self.handle(&method, &body);
         let pause = link.rng().millis(1, 30);
         sleep(pause).await;
-        Ok(answer)
+        Ok(response)
     }
 
     fn handle(&self, method: &str, body: &[u8]) -> Response<Body> {

@@ -84,14 +84,14 @@ async fn hours_of_faults(seed: u64) {
         let mut rng = Rng(seed * 1000 + n as u64);
         tasks.spawn(async move {
             loop {
-                let life = candidate(
+                let candidate_task = candidate(
                     server.clone(),
                     link.clone(),
                     format!("pod-{n}"),
                     leaders.clone(),
                     Rng(rng.next()),
                 );
-                let _ = timeout(rng.millis(1_000, 600_000), life).await;
+                let _ = timeout(rng.millis(1_000, 600_000), candidate_task).await;
                 let pause = rng.millis(1, 10_000);
                 sleep(pause).await;
             }
@@ -105,7 +105,10 @@ async fn hours_of_faults(seed: u64) {
         let pause = rng.millis(100, 20_000);
         sleep(pause).await;
         // A task ends only if one of its assertions fails.
-        assert!(tasks.try_join_next().is_none_or(|ended| ended.is_ok()), "seed {seed}: two leaders at once");
+        assert!(
+            tasks.try_join_next().is_none_or(|finished| finished.is_ok()),
+            "seed {seed}: two leaders at once"
+        );
     }
     links.iter().for_each(|link| link.set(Mode::Good));
     let mut waited = 0;
@@ -176,9 +179,9 @@ async fn a_leader_that_cannot_renew_stops_before_another_starts() {
         tokio::time::sleep_until(cut).await;
         switch.set(Mode::Unreachable);
     });
-    let reign = leaders.enter();
+    let term = leaders.enter();
     let lost = first.hold().await;
-    drop(reign);
+    drop(term);
     assert!(
         matches!(&lost, LeadershipLost::NotRenewed { why, .. } if why.contains("did not respond")),
         "{lost}"

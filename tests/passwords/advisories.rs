@@ -46,16 +46,16 @@ async fn bypasses(url: &str) -> [bool; 3] {
     let nested = Txn::new().and_then([TxnOp::txn(Txn::new().and_then([TxnOp::get("secret", None)]))]);
     let put = TxnOp::put("secret", "new", Some(PutOptions::new().with_prev_key()));
     let previous = app.txn(Txn::new().and_then([put])).await.is_ok_and(
-        |answer| matches!(&answer.op_responses()[..], [TxnOpResponse::Put(put)] if put.prev_key().is_some()),
+        |response| matches!(&response.op_responses()[..], [TxnOpResponse::Put(put)] if put.prev_key().is_some()),
     );
     let mut watched = false;
     if let Ok(mut watch) =
         app.watch("a", Some(WatchOptions::new().with_from_key().with_start_revision(1))).await
     {
         while !watched
-            && let Some(answer) = watch.message().await.ok().flatten().filter(|one| !one.canceled())
+            && let Some(response) = watch.message().await.ok().flatten().filter(|item| !item.canceled())
         {
-            watched = !answer.events().is_empty();
+            watched = !response.events().is_empty();
         }
     }
     [anonymous.txn(nested).await.is_ok(), previous, watched]
@@ -67,10 +67,10 @@ fn v3_5_behaves_as_the_table_and_inspect_say() {
         let cluster = Cluster::start(&etcd, 1, &[]);
         let url = &cluster.members[0].client_url;
         let inspected = String::from_utf8(command(&["inspect", url], None).stdout).unwrap();
-        let listed = Vec::from_iter(ADVISORIES.iter().map(|one| one.fix_for(etcd.version).is_some()));
+        let listed = Vec::from_iter(ADVISORIES.iter().map(|item| item.fix_for(etcd.version).is_some()));
         assert_eq!(runtime().block_on(bypasses(url))[..], listed, "{}", etcd.version);
         assert_eq!(
-            Vec::from_iter(ADVISORIES.iter().map(|one| inspected.contains(one.ids))),
+            Vec::from_iter(ADVISORIES.iter().map(|item| inspected.contains(item.ids))),
             listed,
             "{inspected}"
         );
@@ -91,8 +91,8 @@ fn refused() -> Up {
     up
 }
 
-fn wait(up: &Up, what: &str, done: impl Fn(&ClusterStatus) -> bool) {
-    up.wait(what, LIMIT, done);
+fn wait(up: &Up, description: &str, done: impl Fn(&ClusterStatus) -> bool) {
+    up.wait(description, LIMIT, done);
 }
 
 /// Returns for each member whether a client without a certificate can log in, and whether it can read without a login.

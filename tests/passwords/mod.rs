@@ -44,8 +44,9 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     let (newer, secret) = (binary(Minor::V3_6), up.dir().join("secret.txt"));
     up.others.push(newer.clone());
     fs::write(&secret, "my own: pässword\n").unwrap();
-    let own = format!("password: {{file: {}}}, secret: {{keys: {{tls.crt: client.pem}}}}", secret.display());
-    let users = app("generated", "password: {}") + &app("own", &own) + &app("named", "secret: {}");
+    let key_pair =
+        format!("password: {{file: {}}}, secret: {{keys: {{tls.crt: client.pem}}}}", secret.display());
+    let users = app("generated", "password: {}") + &app("own", &key_pair) + &app("named", "secret: {}");
     up.apply(AUTH, &users);
     up.run();
     wait(&up, 1, "Enabled");
@@ -126,12 +127,12 @@ fn a_cluster_with_server_side_tls_is_never_open() {
 #[test]
 fn a_password_that_cannot_be_read_is_refused() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
-    for (password, words) in
+    for (password, expected) in
         [("{file: /missing}", "/missing is missing or empty"), ("{secretName: a}", "use password.file")]
     {
         up.apply(AUTH, &app("app", &format!("password: {password}")));
         let output = up.command(&["up"]);
-        assert!(String::from_utf8_lossy(&output.stderr).contains(words), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(expected), "{output:?}");
         assert_eq!(output.status.code(), Some(3));
     }
 }

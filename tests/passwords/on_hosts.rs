@@ -31,10 +31,12 @@ fn every_host_gets_the_password_and_etcd_never_stores_it() {
     log_in("first-password", "--cert tls.crt --key tls.key");
     hosts.sh(1, "! grep -rl first-password /var/lib/quorate /var/log/quorate.log --exclude-dir=users");
 
-    let said = apply(SERVER_ONLY, "second-password");
+    let output = apply(SERVER_ONLY, "second-password");
     assert!(
-        said.contains("user app: password") && said.contains("ETCDCTL_USER=") && !said.contains("second"),
-        "{said}"
+        output.contains("user app: password")
+            && output.contains("ETCDCTL_USER=")
+            && !output.contains("second"),
+        "{output}"
     );
     log_in("second-password", "");
     assert!(!apply(SERVER_ONLY, "second-password").contains("user app"), "the same manifest changes nothing");

@@ -30,8 +30,8 @@ fn can_write(hosts: &Hosts, user: &str, password: &str) -> bool {
 #[test]
 fn nobody_is_locked_out_except_a_removed_host() {
     let hosts = Hosts::prepare(4);
-    let folder = hosts.temp_dir.path();
-    let (key, secret) = (Key::generate(&folder.join("key.txt"), &[]), folder.join("secret.txt"));
+    let dir = hosts.temp_dir.path();
+    let (key, secret) = (Key::generate(&dir.join("key.txt"), &[]), dir.join("secret.txt"));
     fs::write(&secret, "my-own").unwrap();
     let users = app("app", "secret: {}") + &app("own", &format!("password: {{file: {}}}", secret.display()));
     let spec = format!(
@@ -42,7 +42,7 @@ fn nobody_is_locked_out_except_a_removed_host() {
     succeeded(hosts.apply(&hosts.edited_manifest(&spec, 4, |text| text + &users), &[]));
     hosts.wait("changes are recorded", |status| status.is("Ready") && status.is("Recording"));
     let passwords = || [read(&hosts, "login/password"), read(&hosts, "users/app/password")];
-    let (old, store) = (passwords(), folder.join("store").display().to_string());
+    let (old, store) = (passwords(), dir.join("store").display().to_string());
     hosts.succeed(&["backup", "--to", &store, "--skip-verification"]);
 
     // A spare that is forgotten while it is off keeps all its keys.

@@ -36,7 +36,7 @@ fn registered_with(container: &Container, owner: Owner<'_>, arguments: &[&str]) 
     let found = services(container, owner, &settings(&arguments).rules, &host);
     match (found.services.as_slice(), found.ignored.as_slice()) {
         ([one], []) => format!("{} {}", one.ip, one.port),
-        ([], [why]) => why.what.clone(),
+        ([], [reason]) => reason.what.clone(),
         _ => panic!("{found:?}"),
     }
 }
@@ -45,7 +45,7 @@ fn registered_with(container: &Container, owner: Owner<'_>, arguments: &[&str]) 
 fn a_binding_that_clients_can_reach_is_preferred() {
     let refused =
         "port 80 is published only on a loopback address, so it is not reachable at the -ip address";
-    for (bindings, arguments, place) in [
+    for (bindings, arguments, location) in [
         (
             [("127.0.0.1", "5432"), ("192.168.1.5", "5433")].as_slice(),
             ["-ip=192.168.1.5"].as_slice(),
@@ -64,7 +64,7 @@ fn a_binding_that_clients_can_reach_is_preferred() {
         (&[("127.0.0.1", "1")], &[], "127.0.0.1 1"),
         (&[("127.0.0.1", ""), ("", "2")], &[], "10.9.17.201 2"),
     ] {
-        assert_eq!(registered(&container(bindings), arguments), place, "{bindings:?} {arguments:?}");
+        assert_eq!(registered(&container(bindings), arguments), location, "{bindings:?} {arguments:?}");
     }
 }
 
@@ -157,7 +157,7 @@ fn the_rootless_host_network_is_registered_only_at_its_own_address() {
 
 #[test]
 fn a_label_sets_the_address_if_its_value_is_valid() {
-    for (value, place) in [
+    for (value, location) in [
         ("10.50.0.7", "10.50.0.7 8080"),
         ("10.50.0.7/24", "10.50.0.7 8080"),
         ("2001:db8::7/64", "2001:db8::7 8080"),
@@ -167,7 +167,7 @@ fn a_label_sets_the_address_if_its_value_is_valid() {
     ] {
         let mut container = container(&[("0.0.0.0", "8080")]);
         container.labels.insert("com.acme.ip".into(), value.into());
-        assert_eq!(registered(&container, &["-useIpFromLabel=com.acme.ip"]), place, "{value:?}");
+        assert_eq!(registered(&container, &["-useIpFromLabel=com.acme.ip"]), location, "{value:?}");
     }
     for value in
         ["10.50.0.700", "0.0.0.0", "10.50.0.7:80", "node1..example", "a b", "/24", "a\nb", &"n".repeat(300)]
@@ -204,7 +204,7 @@ fn an_unpublished_port_is_registered_if_its_network_is_externally_reachable() {
     let (host, lan) = (exposed("host", "host", ""), exposed("lan", "lan", "192.168.7.40"));
     let bridge = exposed("bridge", "bridge", "172.17.0.8");
     let unpublished = "port 80 not published on host";
-    for (container, arguments, place) in [
+    for (container, arguments, location) in [
         (&host, [].as_slice(), "10.9.17.201 80"),
         (&host, &["-internal"], "10.9.17.201 80"),
         (&host, &["-internal", "-ip=192.168.1.5"], "192.168.1.5 80"),
@@ -212,11 +212,11 @@ fn an_unpublished_port_is_registered_if_its_network_is_externally_reachable() {
         (&bridge, &[], unpublished),
         (&bridge, &["-internal"], "172.17.0.8 80"),
     ] {
-        assert_eq!(registered(container, arguments), place, "{} {arguments:?}", container.network_mode);
+        assert_eq!(registered(container, arguments), location, "{} {arguments:?}", container.network_mode);
         // A container that shares this container's network gets the same result.
         let mut guest = exposed(&format!("container:{}", container.id), "", "");
         guest.networks.clear();
-        assert_eq!(registered_with(&guest, Owner::Known(container), arguments), place, "{arguments:?}");
+        assert_eq!(registered_with(&guest, Owner::Known(container), arguments), location, "{arguments:?}");
     }
 }
 
@@ -239,8 +239,8 @@ fn a_lan_container_is_detected_by_its_network() {
         }
         let network = container.networks.get_mut("lan").unwrap();
         (network.id, network.in_lan) = ("4f0c9b1e".into(), in_lan);
-        let place = if is_reached { "192.168.7.40 80" } else { "port 80 not published on host" };
-        assert_eq!(registered(&container, &[]), place, "{mode} {is_listed} {in_lan:?}");
+        let location = if is_reached { "192.168.7.40 80" } else { "port 80 not published on host" };
+        assert_eq!(registered(&container, &[]), location, "{mode} {is_listed} {in_lan:?}");
     }
 }
 

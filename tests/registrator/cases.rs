@@ -37,10 +37,10 @@ pub fn settings<T: ToString>(arguments: &[T]) -> Settings {
 
 fn container(json: &Value, id: &str, extra_tags: &str) -> Container {
     let ports = json["ports"].as_object().cloned().unwrap_or_default();
-    let binding = |one: &Value| Binding { ip: text(&one["HostIp"]), port: text(&one["HostPort"]) };
+    let binding = |value: &Value| Binding { ip: text(&value["HostIp"]), port: text(&value["HostPort"]) };
     let bindings = |all: &Value| all.as_array().into_iter().flatten().map(binding).collect();
     let networks = json["networks"].as_object().cloned().unwrap_or_default();
-    let network = |one: &Value| Network { ip: text(&one["IPAddress"]), ..Network::default() };
+    let network = |value: &Value| Network { ip: text(&value["IPAddress"]), ..Network::default() };
     let labels = json["labels"].as_object().cloned().unwrap_or_default();
     let state = json["state"].as_str().unwrap_or("running");
     Container {
@@ -66,8 +66,8 @@ fn run(case: &Value, arguments: &[String]) -> Vec<(Service, String, String)> {
     let address = host["resolves_to"].as_str().filter(|ip| !ip.starts_with("127."));
     let host = Host { name: text(&host["hostname"]), ip4: address.map(str::to_owned), ip6: None };
     let rendered = case["force_tags_rendered"].as_str();
-    let given = settings.tags.render(&Value::Null, &HttpResponses::new()).unwrap_or_default();
-    let main = container(&case["container"], &text(&case["container"]["id"]), rendered.unwrap_or(&given));
+    let specified = settings.tags.render(&Value::Null, &HttpResponses::new()).unwrap_or_default();
+    let main = container(&case["container"], &text(&case["container"]["id"]), rendered.unwrap_or(&specified));
     let others: BTreeMap<String, Container> = case["other_containers"]
         .as_object()
         .into_iter()
@@ -161,13 +161,13 @@ fn services_match_the_original_except_for_its_bugs() {
             }
         };
         let mut left: Vec<_> = found.iter().collect();
-        for one in expected {
-            let at = left.iter().position(|found| found.0.id == text(&one["id"]));
-            let Some(at) = at else {
-                failures.push(format!("{name}: {} is missing, found {left:?}", one["id"]));
+        for item in expected {
+            let index = left.iter().position(|found| found.0.id == text(&item["id"]));
+            let Some(at) = index else {
+                failures.push(format!("{name}: {} is missing, found {left:?}", item["id"]));
                 continue;
             };
-            let (expected, actual) = row(one, left.remove(at));
+            let (expected, actual) = row(item, left.remove(at));
             if expected != actual {
                 failures.push(format!("{name}:\n  expected {expected}\n  actual   {actual}"));
             }
@@ -236,7 +236,7 @@ fn output_formats_are_compatible_with_the_original() {
     };
     let formats = file["backends"]["formats"].as_array().unwrap();
     let original = |scheme: &str| {
-        let one = formats.iter().find(|one| text(&one["uri"]).starts_with(scheme)).unwrap();
+        let one = formats.iter().find(|format| text(&format["uri"]).starts_with(scheme)).unwrap();
         (text(&one["uri"]), text(&one["key"]), text(&one["value"]))
     };
     let (uri, key, value) = original("etcd://");

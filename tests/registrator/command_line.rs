@@ -10,7 +10,7 @@ use quorate_registrator::{
 use crate::registrator::cases;
 
 fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, Refusal> {
-    let arguments: Vec<String> = arguments.iter().map(|&one| one.to_owned()).collect();
+    let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
     let find =
         |name: &str| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
     cli::parse(&arguments, &find)
@@ -30,7 +30,7 @@ fn exit_codes_and_errors_match_the_original() {
     assert_eq!(all.len(), 17);
     for case in all {
         let arguments: Vec<&str> =
-            case["args"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
+            case["args"].as_array().unwrap().iter().map(|arg| arg.as_str().unwrap()).collect();
         let parsed = parse(&arguments, &[]);
         if let [only] = arguments.as_slice()
             && *only == "--version"
@@ -141,8 +141,8 @@ fn etcd_settings_come_from_the_uri_and_the_environment() {
     assert_eq!(of("etcd://me:x@a/p", &account).credentials, pair("root", "secret"));
     let all = settings(&["etcd://me:hidden@a/p"], &account);
     assert_eq!(all.uri, "etcd://me:…@a/p");
-    let shown = format!("{all:?}");
-    assert!(!shown.contains("hidden") && !shown.contains("secret"), "{shown}");
+    let output = format!("{all:?}");
+    assert!(!output.contains("hidden") && !output.contains("secret"), "{output}");
     assert_eq!(parse(&["etcd://a/p"], &[("ETCD_CERT_FILE", "/c")]).unwrap_err().code, 1);
 }
 
@@ -178,11 +178,12 @@ fn unsupported_backends_suggest_an_alternative() {
         "etcd2",
         "etcd-legacy",
     ];
-    for (scheme, instead) in etcd.map(|scheme| (scheme, "etcd://")).iter().chain(&[("coredns", "skydns2://")])
+    for (scheme, alternative) in
+        etcd.map(|scheme| (scheme, "etcd://")).iter().chain(&[("coredns", "skydns2://")])
     {
         let refusal = parse(&[&format!("{scheme}://h:1/p")], &[]).unwrap_err();
         assert_eq!(refusal.code, 1);
-        assert!(refusal.message.contains(instead), "{}", refusal.message);
+        assert!(refusal.message.contains(alternative), "{}", refusal.message);
     }
     assert!(settings(&["-ip-from-container", "etcd://h/p"], &[]).rules.internal);
 }

@@ -35,7 +35,7 @@ use crate::{
 fn find(name: &str) -> Option<PathBuf> {
     let cached = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin").join(name);
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let named = std::env::split_paths(&path).map(|folder| folder.join(name));
+    let named = std::env::split_paths(&path).map(|dir| dir.join(name));
     std::iter::once(cached)
         .chain(named)
         .chain([PathBuf::from("/usr/local/go/bin").join(name)])
@@ -58,19 +58,19 @@ fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
     socket.send_to(&question, ("127.0.0.1", port)).unwrap();
     let mut buffer = [0; 4096];
     let length = socket.recv(&mut buffer).ok()?;
-    let answer = &buffer[..length];
-    let count = u16::from_be_bytes([answer[6], answer[7]]);
+    let response = &buffer[..length];
+    let count = u16::from_be_bytes([response[6], response[7]]);
     let mut at = question.len();
     let mut found = Vec::new();
     for _ in 0..count {
         // Skip the name, which ends with a zero byte or a two-byte pointer.
-        while answer[at] != 0 && answer[at] < 0xc0 {
-            at += 1 + usize::from(answer[at]);
+        while response[at] != 0 && response[at] < 0xc0 {
+            at += 1 + usize::from(response[at]);
         }
-        at += if answer[at] == 0 { 1 } else { 2 };
-        let kind = u16::from_be_bytes([answer[at], answer[at + 1]]);
-        let size = usize::from(u16::from_be_bytes([answer[at + 8], answer[at + 9]]));
-        found.push((kind, answer[at + 10..at + 10 + size].to_vec()));
+        at += if response[at] == 0 { 1 } else { 2 };
+        let kind = u16::from_be_bytes([response[at], response[at + 1]]);
+        let size = usize::from(u16::from_be_bytes([response[at + 8], response[at + 9]]));
+        found.push((kind, response[at + 10..at + 10 + size].to_vec()));
         at += 10 + size;
     }
     Some(found)
@@ -148,8 +148,8 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     let variables = options.split_whitespace().filter(|word| word.starts_with("ETCD_"));
     let variables: Vec<_> = variables.filter_map(|word| word.split_once('=')).collect();
     let arguments: Vec<_> = arguments.split_whitespace().filter(|word| *word != "\\").collect();
-    let program = env!("CARGO_BIN_EXE_quorate-registrator");
-    let _registrator = RegistratorProcess::start(program, dir, &engine.host(), &arguments, &variables);
+    let binary = env!("CARGO_BIN_EXE_quorate-registrator");
+    let _registrator = RegistratorProcess::start(binary, dir, &engine.host(), &arguments, &variables);
 
     let corefile = guide.settings("path /skydns", &up, "coredns");
     fs::write(
@@ -217,12 +217,12 @@ async fn the_resolver_of_etcds_go_client_finds_all_instances() {
     stage.engine.put(&Run::new("b", 8081).env("SERVICE_REGION=eu"));
     stage.start(&["-output", "grpc=grpc"]).await;
     let source = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/registrator/resolver");
-    let program = stage.etcd.temp_dir.path().join("resolver");
+    let binary = stage.etcd.temp_dir.path().join("resolver");
     let mut build = Command::new(go);
-    build.args(["build", "-o"]).arg(&program).arg(".").current_dir(source);
+    build.args(["build", "-o"]).arg(&binary).arg(".").current_dir(source);
     let built = tokio::task::spawn_blocking(move || build.output().unwrap()).await.unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    let mut query = Command::new(program);
+    let mut query = Command::new(binary);
     query.args([&stage.etcd.members[0].client_url, "etcd:///grpc/web", "2"]);
     let found = tokio::task::spawn_blocking(move || query.output().unwrap()).await.unwrap();
     let text = String::from_utf8_lossy(&found.stdout);

@@ -49,19 +49,19 @@ async fn broken_streams_recover_600_missed_events_without_a_reconnect_storm() {
             stage.engine.abort_streams()
         }
         let suffix = format!(":{}0:80", ["new", "newer"][round]);
-        let there = async || {
+        let present = async || {
             let keys = stage.keys().await;
             keys.len() == 300 && keys.iter().any(|key| key.ends_with(&suffix))
         };
-        let took = eventually("the keys are in sync", there).await;
-        println!("600 missed events, round {round}: in sync after {} ms", took.as_millis());
+        let elapsed = eventually("the keys are in sync", present).await;
+        println!("600 missed events, round {round}: in sync after {} ms", elapsed.as_millis());
     }
     let streams = stage.engine.streams();
     assert!(streams <= 4, "{streams} streams were opened");
     // The registrator backs off if the stream breaks repeatedly.
     let before = stage.engine.streams();
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(3) {
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(3) {
         stage.engine.abort_streams();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -99,12 +99,12 @@ async fn keys_are_synced_after_an_etcd_outage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn registration_continues_after_an_etcd_member_is_killed() {
     let etcd = Cluster::start(&binary(Minor::V3_6), 3, &[]);
-    let urls: Vec<String> = etcd.members.iter().map(|one| one.client_url.clone()).collect();
+    let urls: Vec<String> = etcd.members.iter().map(|member| member.client_url.clone()).collect();
     let mut stage = Fixture::with(etcd).await;
     stage.engine.put(&Run::new("web", 8080));
     let endpoints = urls.join(",");
-    let program = stage.spawn(&["-ttl=10", "-ttl-refresh=1"], &[("ETCD_ENDPOINTS", &endpoints)]);
-    stage.registrator = Some(program);
+    let registrator = stage.spawn(&["-ttl=10", "-ttl-refresh=1"], &[("ETCD_ENDPOINTS", &endpoints)]);
+    stage.registrator = Some(registrator);
     stage.expect(&["web"]).await;
     // The registrator uses the first endpoint whether or not it is the leader. The rounds cover the loss of
     // both a leader and a follower.
@@ -113,13 +113,13 @@ async fn registration_continues_after_an_etcd_member_is_killed() {
         stage.registry = Registry::connect(&urls[survivor]).await;
         let name = format!("after{round}");
         stage.engine.run(&Run::new(&name, 8080));
-        let took = eventually("the new key is registered", async || {
+        let elapsed = eventually("the new key is registered", async || {
             let options = etcd_client::GetOptions::new().with_serializable();
             let found = stage.registry.client.kv_client().get(key(&name), Some(options)).await;
             found.is_ok_and(|found| !found.kvs().is_empty())
         })
         .await;
-        println!("member {lost} killed: new key after {} ms", took.as_millis());
+        println!("member {lost} killed: new key after {} ms", elapsed.as_millis());
         stage.etcd.members[lost].restart();
         stage.etcd.members[lost].wait_ready();
     }
@@ -189,17 +189,18 @@ async fn an_idle_registrator_writes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_registrators_are_reported_and_the_first_to_exit_leaves_the_keys() {
     let stage = Fixture::new().await.serving(&["web"], &["-ttl=6", "-ttl-refresh=1"]).await;
-    let twin = stage.spawn(&["-ttl=6", "-ttl-refresh=1"], &[]);
+    let duplicate = stage.spawn(&["-ttl=6", "-ttl-refresh=1"], &[]);
     let message = "another registrator is running for this host";
     let reported = async || stage.registrator.as_ref().unwrap().log().contains(message);
     eventually("the first registrator reports the duplicate", reported).await;
-    eventually("the second registrator reports the duplicate", async || twin.log().contains(message)).await;
+    eventually("the second registrator reports the duplicate", async || duplicate.log().contains(message))
+        .await;
     let watcher = stage.registry.watch(PREFIX).await;
     // The registrator that wrote the marker last continues, and the other exits without removing the keys.
     let markers = "quorate/registrator/";
     let before = stage.registry.all(markers).await;
     eventually("the marker is overwritten", async || stage.registry.all(markers).await != before).await;
-    drop(twin);
+    drop(duplicate);
     stage.expect(&["web"]).await;
     assert!(watcher.changes().is_empty(), "{:?}", watcher.changes());
 }
@@ -319,9 +320,9 @@ async fn a_dry_run_prints_the_keys_and_writes_nothing() {
     // As in a normal run, a container that cannot be inspected does not affect the other containers' keys.
     stage.engine.put(&Run::new("db", 8081));
     stage.engine.fail_inspect(&id_of("db"), Some(InspectFailure::Fails));
-    let mut program = stage.spawn(&["-dry-run", "-output", "skydns=/skydns/local/cluster"], &[]);
-    assert!(program.wait().success(), "{}", program.log());
-    let log = program.log();
+    let mut registrator = stage.spawn(&["-dry-run", "-output", "skydns=/skydns/local/cluster"], &[]);
+    assert!(registrator.wait().success(), "{}", registrator.log());
+    let log = registrator.log();
     assert!(log.contains("/registrator/web/host1:web:80 = 10.9.17.201:8080\n"), "{log}");
     assert!(
         log.contains(
@@ -335,18 +336,18 @@ async fn a_dry_run_prints_the_keys_and_writes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_to_etcd_requires_trusted_certificates() {
     let binary = binary(Minor::V3_6);
-    let folder = tempfile::Builder::new().prefix("quorate-test-").tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let dir = tempfile::Builder::new().prefix("quorate-test-").tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let (now, day) = (Timestamp::now(), Duration::from_secs(24 * 3600));
     let authority = Authority::generate("ca", now, day).unwrap();
     std::fs::write(at("ca.crt"), authority.certificate()).unwrap();
     for name in ["server", "client"] {
         let request = Request { common_name: name.into(), names: vec!["127.0.0.1".into()] };
-        let own = authority.issue(&request, now, day).unwrap();
-        std::fs::write(at(&format!("{name}.crt")), own.certificate).unwrap();
-        std::fs::write(at(&format!("{name}.key")), own.key.reveal()).unwrap();
+        let issued = authority.issue(&request, now, day).unwrap();
+        std::fs::write(at(&format!("{name}.crt")), issued.certificate).unwrap();
+        std::fs::write(at(&format!("{name}.key")), issued.key.reveal()).unwrap();
     }
-    let mut member = Etcd::prepare(&binary, "m0", folder.path());
+    let mut member = Etcd::prepare(&binary, "m0", dir.path());
     let secure = format!("https://127.0.0.1:{}", free_port());
     let flags = [
         format!("--listen-client-urls={},{secure}", member.client_url),
@@ -359,7 +360,7 @@ async fn tls_to_etcd_requires_trusted_certificates() {
     member.start("new", &peers, &flags.each_ref().map(String::as_str));
     member.wait_ready();
     let (ca, cert, key) = (at("ca.crt"), at("client.crt"), at("client.key"));
-    let mut stage = Fixture::with(Cluster { members: vec![member], binary, temp_dir: folder }).await;
+    let mut stage = Fixture::with(Cluster { members: vec![member], binary, temp_dir: dir }).await;
     stage.engine.put(&Run::new("web", 8080));
     let endpoints = ("ETCD_ENDPOINTS", secure.as_str());
     let known = [endpoints, ("ETCD_CA_CERT_FILE", &ca), ("ETCD_CERT_FILE", &cert), ("ETCD_KEY_FILE", &key)];

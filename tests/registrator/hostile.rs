@@ -31,17 +31,17 @@ fn container(id: &str, labels: &[(&str, &str)]) -> Container {
 
 fn keys(labels: &[(&str, &str)]) -> Result<Vec<String>, Vec<String>> {
     let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
-    let news = known.put(container("e20f9c1a7656", labels), 0);
-    match news.refused.is_empty() {
+    let update = known.put(container("e20f9c1a7656", labels), 0);
+    match update.refused.is_empty() {
         true => Ok(known.desired_keys().entries.keys().map(|key| key.to_string()).collect()),
-        false => Err(news.refused),
+        false => Err(update.refused),
     }
 }
 
 #[test]
 fn names_and_ids_are_normalized_like_in_the_v2_api_and_never_leave_the_prefix() {
     let name = |name: &str| keys(&[("SERVICE_NAME", name)]).map(|all| all.join(" "));
-    for (given, key) in [
+    for (specified, key) in [
         ("a//b", "/registrator/a/b/host1:c:80"),
         ("a/../b", "/registrator/b/host1:c:80"),
         (".", "/registrator/host1:c:80"),
@@ -53,7 +53,7 @@ fn names_and_ids_are_normalized_like_in_the_v2_api_and_never_leave_the_prefix() 
         ("_hid", "/registrator/_hid/host1:c:80"),
         ("ä", "/registrator/ä/host1:c:80"),
     ] {
-        assert_eq!(name(given).as_deref(), Ok(key), "{given:?}");
+        assert_eq!(name(specified).as_deref(), Ok(key), "{specified:?}");
     }
     let id = |id: &str| keys(&[("SERVICE_ID", id)]).map(|all| all.join(" "));
     assert_eq!(id("host2:web:80").as_deref(), Ok("/registrator/web/host2:web:80"));
@@ -75,14 +75,14 @@ fn names_and_ids_are_normalized_like_in_the_v2_api_and_never_leave_the_prefix() 
 #[test]
 fn a_duplicate_key_is_reported_and_the_oldest_container_keeps_it() {
     let mut known = TrackedContainers::new(frame(vec![output(Format::Plain, "registrator")]));
-    for (id, began) in [("bbbbbbbbbbbb", "2026-01-01"), ("aaaaaaaaaaaa", "2026-01-02")] {
+    for (id, start) in [("bbbbbbbbbbbb", "2026-01-01"), ("aaaaaaaaaaaa", "2026-01-02")] {
         let mut one = container(id, &[("SERVICE_ID", "same")]);
-        one.state.started_at = began.into();
+        one.state.started_at = start.into();
         known.put(one, 0);
     }
-    let wish = known.desired_keys();
-    assert_eq!(wish.entries.values().next().unwrap().service.as_ref(), "bbbbbbbbbbbb same");
-    assert_eq!(wish.duplicates, ["/registrator/web/same: bbbbbbbbbbbb same and aaaaaaaaaaaa same"]);
+    let desired = known.desired_keys();
+    assert_eq!(desired.entries.values().next().unwrap().service.as_ref(), "bbbbbbbbbbbb same");
+    assert_eq!(desired.duplicates, ["/registrator/web/same: bbbbbbbbbbbb same and aaaaaaaaaaaa same"]);
     known.remove("bbbbbbbbbbbb");
     assert_eq!(known.desired_keys().entries.values().next().unwrap().service.as_ref(), "aaaaaaaaaaaa same");
 }

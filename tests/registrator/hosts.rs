@@ -26,13 +26,13 @@ const QUICK: [&str; 2] = ["-ttl=6", "-ttl-refresh=1"];
 
 /// Starts a second engine, and a registrator for that engine with the first registrator's host name.
 fn second(stage: &Fixture, kind: &str, address: &str) -> (Engine, RegistratorProcess) {
-    let folder = tempfile::tempdir_in(stage.etcd.temp_dir.path()).unwrap().keep();
-    let engine = Engine::start(&folder);
+    let dir = tempfile::tempdir_in(stage.etcd.temp_dir.path()).unwrap().keep();
+    let engine = Engine::start(&dir);
     engine.set_kind(kind);
     engine.put(&Run::new("db", 9090));
     let host = engine.host();
-    let program = stage.spawn(&[QUICK[0], QUICK[1], address], &[("DOCKER_HOST", &host)]);
-    (engine, program)
+    let registrator = stage.spawn(&[QUICK[0], QUICK[1], address], &[("DOCKER_HOST", &host)]);
+    (engine, registrator)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,16 +40,16 @@ async fn a_host_name_is_exclusive_while_its_registrator_runs() {
     let mut stage = Fixture::new().await.serving(&["web"], &QUICK).await;
     let watcher = stage.registry.watch(PREFIX).await;
     for (kind, address) in [("", "-ip=10.9.17.202"), ("Podman Engine", "-ip=10.9.17.201")] {
-        let (_engine, mut program) = second(&stage, kind, address);
-        assert_eq!(program.wait().code(), Some(1), "{}", program.log());
-        let log = program.log();
+        let (_engine, mut binary) = second(&stage, kind, address);
+        assert_eq!(binary.wait().code(), Some(1), "{}", binary.log());
+        let log = binary.log();
         assert!(log.contains("host1 10.9.17.201 Docker") && log.contains(&address[4..]), "{log}");
         assert!(log.contains("-host-name"), "{log}");
     }
     assert!(watcher.changes().is_empty(), "{:?}", watcher.changes());
     // After the first registrator is killed, another can take over the name and clean up the old keys.
     stage.registrator().kill();
-    let (_engine, _program) = second(&stage, "", "-ip=10.9.17.202");
+    let (_engine, _binary) = second(&stage, "", "-ip=10.9.17.202");
     stage.expect(&["db"]).await;
 }
 
@@ -144,11 +144,11 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
 #[tokio::test(flavor = "multi_thread")]
 async fn podman_states_and_lists_do_not_remove_keys() {
     let stage = Fixture::new().await.serving(&["odd", "paused"], &["-resync=1"]).await;
-    stage.engine.change(&id_of("odd"), |one| {
-        one["State"]["Status"] = json!("reset");
-        one["HostConfig"]["RestartPolicy"] = json!({"Name": "sometimes", "MaximumRetryCount": "many"});
+    stage.engine.change(&id_of("odd"), |member| {
+        member["State"]["Status"] = json!("reset");
+        member["HostConfig"]["RestartPolicy"] = json!({"Name": "sometimes", "MaximumRetryCount": "many"});
     });
-    stage.engine.change(&id_of("paused"), |one| one["State"]["Paused"] = json!(true));
+    stage.engine.change(&id_of("paused"), |member| member["State"]["Paused"] = json!(true));
     let watcher = stage.registry.watch(PREFIX).await;
     let listed = stage.engine.requests()["list"];
     let again = async || stage.engine.requests()["list"] > listed + 2;
@@ -168,7 +168,7 @@ async fn tags_can_use_fields_that_only_older_engines_send() {
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     // Docker 29 removed this field, and so did bollard's model.
-    stage.engine.change(&id_of("web"), |one| one["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));
+    stage.engine.change(&id_of("web"), |member| member["NetworkSettings"]["IPAddress"] = json!("172.17.0.2"));
     stage.start(&["-output", "json=/json", "-tags", "{{ .NetworkSettings.IPAddress }}"]).await;
     stage.expect(&["web"]).await;
     let value = stage.registry.value("/json/web/host1:web:80").await.unwrap();
@@ -182,7 +182,7 @@ fn keys_follow_the_address_of_the_host() {
     let mut known = TrackedContainers::new(Frame { host: at("10.9.17.201"), outputs, ..Frame::default() });
     known.put(container(&[("0.0.0.0", "8080")]), 0);
     let values = |known: &TrackedContainers| {
-        known.desired_keys().entries.values().map(|one| one.value.to_string()).collect::<Vec<_>>()
+        known.desired_keys().entries.values().map(|entry| entry.value.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(values(&known), ["10.9.17.201:8080"]);
     known.move_to(at("10.9.17.77"));

@@ -59,8 +59,9 @@ impl Fixture {
     /// Starts a registrator and waits until it has listed the containers.
     pub async fn start(&mut self, arguments: &[&str]) {
         self.registrator = Some(self.spawn(arguments, &[]));
-        let program = self.registrator.as_ref().unwrap();
-        eventually("the initial sync starts", async || program.log().contains("Syncing services on")).await;
+        let registrator = self.registrator.as_ref().unwrap();
+        eventually("the initial sync starts", async || registrator.log().contains("Syncing services on"))
+            .await;
     }
 
     /// Starts the named containers and a registrator, and waits for the containers' keys.
@@ -81,8 +82,8 @@ impl Fixture {
     pub async fn expect(&self, names: &[&str]) -> Duration {
         let mut expected: Vec<String> = names.iter().map(|name| key(name)).collect();
         expected.sort();
-        let what = format!("the keys of {names:?}");
-        eventually(&what, async || self.keys().await == expected).await
+        let description = format!("the keys of {names:?}");
+        eventually(&description, async || self.keys().await == expected).await
     }
 
     pub fn registrator(&mut self) -> &mut RegistratorProcess {
@@ -110,8 +111,8 @@ fn every_lifecycle_scenario_has_a_test() {
     let elsewhere = include_str!("faults.rs");
     let all = file["lifecycle"].as_array().unwrap();
     assert_eq!(all.len(), 22);
-    for one in all {
-        let name = format!("// life cycle: {}\n", one["name"].as_str().unwrap());
+    for item in all {
+        let name = format!("// life cycle: {}\n", item["name"].as_str().unwrap());
         assert!(here.contains(&name) || elsewhere.contains(&name), "no test is marked with {name}");
     }
 }
@@ -150,11 +151,11 @@ async fn events_during_the_initial_sync_are_not_lost() {
         stage.engine.run(&Run::new(&format!("new{number}"), 9000));
         stage.engine.stop_container(&id_of(&format!("c{number}")));
     }
-    let there = async || {
+    let present = async || {
         let keys = stage.keys().await;
         keys.len() == 300 && (0..20).all(|number| keys.contains(&key(&format!("new{number}"))))
     };
-    eventually("all keys are registered", there).await;
+    eventually("all keys are registered", present).await;
 }
 
 // life cycle: docker-restart
@@ -271,14 +272,14 @@ async fn keys_follow_pause_health_name_and_network_changes() {
     stage.expect(&["wired", "web"]).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     let watcher = stage.registry.watch(PREFIX).await;
-    stage.engine.change(&id_of("web"), |one| one["Name"] = json!("/web2"));
+    stage.engine.change(&id_of("web"), |member| member["Name"] = json!("/web2"));
     stage.engine.emit("rename", &id_of("web"), &[("oldName", "/web"), ("name", "web2")]);
     stage.expect(&["wired", "web2"]).await;
     eventually("the watch reports both changes", async || watcher.changes().len() == 2).await;
     // Both changes are in one transaction, so clients always see one of the two keys.
     assert_eq!(watcher.deleted(), [key("web")]);
-    stage.engine.change(&id_of("wired"), |one| {
-        one["NetworkSettings"]["Networks"]["front"]["IPAddress"] = json!("172.20.0.9");
+    stage.engine.change(&id_of("wired"), |member| {
+        member["NetworkSettings"]["Networks"]["front"]["IPAddress"] = json!("172.20.0.9");
     });
     stage.engine.event("network", "connect", "net", json!({"container": id_of("wired"), "name": "front"}));
     let moved = async || stage.registry.value(&key("wired")).await.as_deref() == Some("172.20.0.9:80");
@@ -295,7 +296,7 @@ async fn pause_and_health_are_ignored_by_default() {
     stage.start(&[]).await;
     stage.expect(&["checked", "web"]).await;
     let revision = stage.registry.revision().await;
-    stage.engine.change(&id_of("web"), |one| one["State"]["Paused"] = json!(true));
+    stage.engine.change(&id_of("web"), |member| member["State"]["Paused"] = json!(true));
     stage.engine.emit("pause", &id_of("web"), &[]);
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     flush_events(&stage, "marker").await;
@@ -309,7 +310,7 @@ async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
     let mut stage = Fixture::new().await;
     stage.engine.put(&Run::new("web", 8080));
     stage.engine.put(&Run::new("other", 8081));
-    stage.engine.change(&id_of("other"), |one| one["Config"]["StopTimeout"] = json!(1));
+    stage.engine.change(&id_of("other"), |member| member["Config"]["StopTimeout"] = json!(1));
     stage.start(&["-deregister-on-stop"]).await;
     stage.expect(&["other", "web"]).await;
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
@@ -414,9 +415,9 @@ async fn startup_retries_etcd_as_configured() {
 async fn two_hosts_never_touch_each_others_keys() {
     let mut stage = Fixture::new().await;
     let other = Engine::start(&{
-        let folder = stage.etcd.temp_dir.path().join("other");
-        std::fs::create_dir_all(&folder).unwrap();
-        folder
+        let dir = stage.etcd.temp_dir.path().join("other");
+        std::fs::create_dir_all(&dir).unwrap();
+        dir
     });
     let same = |port| Run::new("web", port).label("SERVICE_ID", "web-1");
     stage.engine.put(&same(8080));

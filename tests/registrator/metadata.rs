@@ -17,7 +17,8 @@ fn names(env: &[(&str, &str)]) -> [Option<String>; 2] {
     container.env = env.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };
     let found = services(&container, Owner::None, &Rules::default(), &host).services;
-    let name = |protocol: &str| found.iter().find(|one| one.protocol == protocol).map(|one| one.name.clone());
+    let name =
+        |protocol: &str| found.iter().find(|item| item.protocol == protocol).map(|item| item.name.clone());
     ["tcp", "udp"].map(name)
 }
 

@@ -30,7 +30,7 @@ fn docker(arguments: &[&str]) -> Result<String, String> {
 
 async fn docker_all(verb: &[&str], names: &[String]) {
     let arguments: Vec<String> =
-        verb.iter().map(|&one| one.to_owned()).chain(names.iter().cloned()).collect();
+        verb.iter().map(|&item| item.to_owned()).chain(names.iter().cloned()).collect();
     let run = move || docker(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
     tokio::task::spawn_blocking(run).await.unwrap().unwrap();
 }
@@ -93,16 +93,16 @@ async fn a_real_engine_has_no_missing_or_stale_keys() {
     let uri = format!("etcd://{}/registrator", url.trim_start_matches("http://"));
     let socket = "unix:///var/run/docker.sock";
     let binary = env!("CARGO_BIN_EXE_quorate-registrator");
-    let mut program = RegistratorProcess::start(binary, etcd.temp_dir.path(), socket, &[&uri], &[]);
+    let mut registrator = RegistratorProcess::start(binary, etcd.temp_dir.path(), socket, &[&uri], &[]);
     let watcher = registry.watch("/registrator/").await;
     // Other containers may run on this engine.
     let ours = async || {
         let all = registry.all("/registrator/").await;
         all.into_iter().filter(|(key, _)| key.contains(&prefix)).collect::<Vec<_>>()
     };
-    let expect = async |what: &str, count: usize| {
-        let took = eventually(what, async || ours().await.len() == count).await;
-        println!("{what}: in sync after {} ms", took.as_millis());
+    let expect = async |description: &str, count: usize| {
+        let elapsed = eventually(description, async || ours().await.len() == count).await;
+        println!("{description}: in sync after {} ms", elapsed.as_millis());
     };
 
     for name in &all.names {
@@ -153,7 +153,7 @@ async fn a_real_engine_has_no_missing_or_stale_keys() {
     docker(&["rm", "--force", &host]).unwrap();
     assert_eq!(value, "10.9.17.201:80");
     expect("docker rm of the last container", 0).await;
-    assert!(program.is_running());
+    assert!(registrator.is_running());
     assert!(!watcher.changes().is_empty());
 }
 

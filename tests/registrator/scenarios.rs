@@ -70,9 +70,9 @@ impl Docker {
     /// Adds a container that was started in the network `mode`, with this `NetworkSettings` object.
     fn put(&self, run: &Run, mode: &str, settings: Value) {
         self.engine.put(run);
-        self.engine.change(&run.id, |one| {
-            one["HostConfig"]["NetworkMode"] = json!(mode);
-            one["NetworkSettings"] = settings;
+        self.engine.change(&run.id, |member| {
+            member["HostConfig"]["NetworkMode"] = json!(mode);
+            member["NetworkSettings"] = settings;
         });
     }
 
@@ -156,7 +156,7 @@ async fn a_routed_key_follows_the_containers_networks() {
         stage.engine.put_network(network, routed("ipv6"));
         let networks = json!({network: endpoint(network, "172.18.0.2", ip6)});
         let settings = json!({"Ports": {"80/tcp": bindings("8080", "")}, "Networks": networks});
-        stage.engine.change(&id, |one| one["NetworkSettings"] = settings);
+        stage.engine.change(&id, |member| member["NetworkSettings"] = settings);
         stage.engine.event("network", "connect", network, json!({"container": id}));
     };
     stage.engine.put(&Run::new("web", 8080));
@@ -204,8 +204,8 @@ async fn in_a_namespace_only_addresses_that_other_hosts_reach_are_detected() {
     // This host has only a link-local IPv6 address.
     preview("eth0", "10.9.17.5", &["-ip-family=ipv6"]).logs("cannot determine the address of host");
     // A port that is bound to another address is reachable at -ip only through NAT.
-    docker.engine.change(&id_of("web"), |one| {
-        one["NetworkSettings"]["Ports"]["80/tcp"][0]["HostIp"] = json!("192.168.1.5");
+    docker.engine.change(&id_of("web"), |member| {
+        member["NetworkSettings"]["Ports"]["80/tcp"][0]["HostIp"] = json!("192.168.1.5");
     });
     preview("eth0", "10.9.17.5", &["-ip=10.9.17.5"]).has(&[]).logs("published on 192.168.1.5");
     preview("eth0", "10.9.17.5", &["-ip=203.0.113.5"]).has(&["web/localhost:web:80 = 203.0.113.5:8080"]);

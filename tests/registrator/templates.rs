@@ -25,7 +25,7 @@ fn container() -> Value {
 
 fn rendered(template: &str) -> Result<String, String> {
     Template::parse(template, false)
-        .and_then(|one| one.render(&container(), &HttpResponses::new()))
+        .and_then(|item| item.render(&container(), &HttpResponses::new()))
         .map_err(|error| error.to_string())
 }
 
@@ -131,12 +131,12 @@ fn http_get_reports_the_urls_it_needs_and_uses_the_responses() {
     let refused = Template::parse(text, false).unwrap_err().to_string();
     assert!(refused.contains("-allow-http-get"), "{refused}");
     let template = Template::parse(text, true).unwrap();
-    let mut answers = HttpResponses::new();
-    for (url, answer) in [("http://x/e20f9c1a7656", "zone-a"), ("http://y", "b")] {
-        assert_eq!(template.render(&container(), &answers), Err(TemplateError::Needs(url.into())));
-        answers.insert(url.into(), answer.into());
+    let mut responses = HttpResponses::new();
+    for (url, response) in [("http://x/e20f9c1a7656", "zone-a"), ("http://y", "b")] {
+        assert_eq!(template.render(&container(), &responses), Err(TemplateError::Needs(url.into())));
+        responses.insert(url.into(), response.into());
     }
-    assert_eq!(template.render(&container(), &answers).unwrap(), "ZONE-A,b");
+    assert_eq!(template.render(&container(), &responses).unwrap(), "ZONE-A,b");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -49,9 +49,9 @@ impl Running {
 
     /// Sets the desired keys and values.
     fn set_desired(&self, all: &[(&str, &str)]) {
-        let wanted = |value: &str| DesiredKey { value: value.into(), service: "web".into() };
+        let expected = |value: &str| DesiredKey { value: value.into(), service: "web".into() };
         self.desired.send_replace(Some(Arc::new(
-            all.iter().map(|&(key, value)| (key.into(), wanted(value))).collect(),
+            all.iter().map(|&(key, value)| (key.into(), expected(value))).collect(),
         )));
     }
 
@@ -75,8 +75,8 @@ async fn stage() -> (Cluster, Registry) {
 }
 
 async fn wait_for_value(registry: &Registry, key: &str, value: Option<&str>) {
-    let what = format!("{key} = {value:?}");
-    eventually(&what, async || registry.value(key).await.as_deref() == value).await;
+    let description = format!("{key} = {value:?}");
+    eventually(&description, async || registry.value(key).await.as_deref() == value).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -154,7 +154,7 @@ fn a_directory_is_a_store_only_on_a_persistent_volume() {
 
 fn secrets(pod: &Value) -> Vec<&str> {
     let volumes = pod["spec"]["volumes"].as_array().unwrap().iter();
-    volumes.filter_map(|one| one["secret"]["secretName"].as_str()).collect()
+    volumes.filter_map(|volume| volume["secret"]["secretName"].as_str()).collect()
 }
 
 #[test]
@@ -206,11 +206,11 @@ fn only_a_member_that_has_not_started_gets_the_selection() {
     };
     let mut first = restoring(json!({"timeline": "ab-2", "nearest": true, "optional": true}));
     let (timeline, version) = (Some("ab-2".parse().unwrap()), Some(first.spec.version));
-    let asked = Selection { timeline, replaces: None, nearest: true, optional: true, version };
-    assert_eq!((selection(&first, false), selection(&first, true)), (Some(asked), None));
+    let requested = Selection { timeline, replaces: None, nearest: true, optional: true, version };
+    assert_eq!((selection(&first, false), selection(&first, true)), (Some(requested), None));
     assert_eq!(render::pod_fingerprint(&first), render::pod_fingerprint(&member("{size: 3}")));
     first.metadata.annotations = Some([(labels::REPLACES.to_owned(), "cd".to_owned())].into());
-    let in_place = Selection { replaces: Some(ClusterId(0xcd)), optional: false, ..asked };
+    let in_place = Selection { replaces: Some(ClusterId(0xcd)), optional: false, ..requested };
     assert_eq!(selection(&first, false), Some(in_place));
 }
 

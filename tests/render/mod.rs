@@ -32,8 +32,8 @@ fn member(spec: &str) -> EtcdMember {
     let read = manifest::read(&text).unwrap();
     let desired = validate::check(&read.name, &read.spec).unwrap();
     let name = MemberName("demo-x4k2p".into());
-    let recipe = desired.template(Transport::default());
-    let mut member = render::member_spec(&cluster, &name, 3, &recipe, None);
+    let template = desired.template(Transport::default());
+    let mut member = render::member_spec(&cluster, &name, 3, &template, None);
     member.metadata.uid = Some("6d1c0f2e-0000-4000-8000-000000000002".into());
     member
 }
@@ -78,7 +78,7 @@ fn the_pod_passes_the_assignment_to_the_guard() {
     let spec = "{size: 3, version: 3.5.35, etcd: {snapshotCount: 7, extraArgs: {max-txn-ops: $(POD_IP)}, extraEnv: {A: $b}}}";
     let pod = render::pod(&member(spec), true, &render_context()).unwrap();
     let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
-    let names: Vec<_> = env.iter().map(|one| one.name.as_str()).collect();
+    let names: Vec<_> = env.iter().map(|item| item.name.as_str()).collect();
     assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "A"]);
     assert_eq!(env[2].value.as_deref(), Some("$$b"));
     // Kubernetes unescapes `$$` to `$`.

@@ -8,30 +8,30 @@ use crate::render::{cluster, member, named, pod};
 
 #[test]
 fn a_pvc_has_an_owner_only_with_deletion_policy_delete() {
-    let claim = render::pvc(&member("{size: 3}")).unwrap();
-    let spec = serde_json::to_value(claim.spec.unwrap()).unwrap();
+    let pvc = render::pvc(&member("{size: 3}")).unwrap();
+    let spec = serde_json::to_value(pvc.spec.unwrap()).unwrap();
     assert_eq!(
         spec,
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}})
     );
-    assert_eq!((claim.metadata.name.as_deref(), claim.metadata.owner_references), (Some("demo-x4k2p"), None));
+    assert_eq!((pvc.metadata.name.as_deref(), pvc.metadata.owner_references), (Some("demo-x4k2p"), None));
     assert_eq!(
-        claim.metadata.annotations.unwrap(),
+        pvc.metadata.annotations.unwrap(),
         [("quorate.dev/serial".into(), "3".into()), ("quorate.dev/version".into(), "3.6.16".into())].into()
     );
-    let labels = claim.metadata.labels.unwrap();
+    let labels = pvc.metadata.labels.unwrap();
     assert_eq!(labels[labels::MEMBER], "demo-x4k2p");
     assert!(!labels.contains_key(labels::APP_INSTANCE), "Argo CD would delete it: {labels:?}");
 
     let chosen = "{size: 3, deletionPolicy: Delete, storage: {volumeClaimTemplate: {spec: {storageClassName: fast, \
                   accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}}}}}";
-    let claim = render::pvc(&member(chosen)).unwrap();
-    let spec = serde_json::to_value(claim.spec.unwrap()).unwrap();
+    let pvc = render::pvc(&member(chosen)).unwrap();
+    let spec = serde_json::to_value(pvc.spec.unwrap()).unwrap();
     assert_eq!(
         spec,
         json!({"accessModes": ["ReadWriteOncePod"], "storageClassName": "fast", "resources": {"requests": {"storage": "1Gi"}}})
     );
-    let owner = &claim.metadata.owner_references.unwrap()[0];
+    let owner = &pvc.metadata.owner_references.unwrap()[0];
     assert_eq!(
         (&*owner.kind, &*owner.name, &*owner.uid),
         ("EtcdCluster", "demo", "6d1c0f2e-0000-4000-8000-000000000001")
@@ -138,13 +138,16 @@ fn the_client_service_takes_a_template() {
     assert_eq!(named(&service["spec"]["ports"], "client"), &client);
     assert_eq!(named(&service["spec"]["ports"], "metrics")["port"], 2381);
     let ignored = render::not_applied(&balanced.spec);
-    let places = [
+    let field_paths = [
         "client.metadata.labels.quorate.dev/cluster is",
         "client.spec.selector is",
         "client.spec.ports[x].name is",
     ];
-    assert_eq!(ignored.len(), places.len(), "{ignored:?}");
-    assert!(ignored.iter().zip(places).all(|(message, place)| message.contains(place)), "{ignored:?}");
+    assert_eq!(ignored.len(), field_paths.len(), "{ignored:?}");
+    assert!(
+        ignored.iter().zip(field_paths).all(|(message, location)| message.contains(location)),
+        "{ignored:?}"
+    );
     let away =
         cluster("{size: 3, services: {client: {spec: {type: ExternalName, externalName: x, typ: y}}}}");
     let error = render::client_service(&away, &[]).unwrap_err().to_string();

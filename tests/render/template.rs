@@ -61,20 +61,20 @@ fn a_template_adds_and_changes() {
     ] {
         assert_eq!(spec[field], value, "{field}");
     }
-    let spread: Vec<_> = spec["topologySpreadConstraints"]
+    let constraints: Vec<_> = spec["topologySpreadConstraints"]
         .as_array()
         .unwrap()
         .iter()
-        .map(|one| &one["whenUnsatisfiable"])
+        .map(|constraint| &constraint["whenUnsatisfiable"])
         .collect();
-    assert_eq!(spread, ["ScheduleAnyway", "DoNotSchedule"]);
+    assert_eq!(constraints, ["ScheduleAnyway", "DoNotSchedule"]);
     assert_eq!(
         (&spec["securityContext"]["fsGroup"], &spec["securityContext"]["runAsUser"]),
         (&json!(1), &Value::Null)
     );
     assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
     let names =
-        |list: &Value| list.as_array().unwrap().iter().map(|one| one["name"].clone()).collect::<Vec<_>>();
+        |list: &Value| list.as_array().unwrap().iter().map(|item| item["name"].clone()).collect::<Vec<_>>();
     assert_eq!(names(&spec["initContainers"]), ["guard", "tune"]);
     assert_eq!(names(&spec["containers"]), ["etcd", "backup"]);
     assert_eq!(names(&spec["volumes"]), ["data", "quorate", "certificates"]);
@@ -178,13 +178,13 @@ fn reserved_fields() -> Vec<(Value, &'static [&'static str])> {
 #[test]
 fn reserved_fields_are_kept_and_reported() {
     let plain = pod("{size: 3}");
-    for (template, places) in reserved_fields() {
+    for (template, field_paths) in reserved_fields() {
         let ignored = render::ignored(&template);
-        assert_eq!(ignored.len(), places.len(), "{template}: {ignored:?}");
-        for (reported, place) in ignored.iter().zip(places) {
+        assert_eq!(ignored.len(), field_paths.len(), "{template}: {ignored:?}");
+        for (reported, field_path) in ignored.iter().zip(field_paths) {
             assert!(
-                reported.starts_with("spec.podTemplate.") && reported.contains(place),
-                "{reported} lacks {place}"
+                reported.starts_with("spec.podTemplate.") && reported.contains(field_path),
+                "{reported} lacks {field_path}"
             );
         }
         let mut rendered = with_template(&template);
@@ -222,11 +222,11 @@ fn only_members_with_a_pvc_are_safe_to_evict() {
     let may = |spec: &str| pod(spec)["metadata"]["annotations"][labels::SAFE_TO_EVICT].clone();
     assert_eq!(may("{size: 3}"), "true");
     assert_eq!(may("{size: 3, storage: {emptyDir: {}}}"), Value::Null);
-    let kept = format!(
+    let retained = format!(
         "{{size: 3, podTemplate: {{metadata: {{annotations: {{{}: 'false'}}}}}}}}",
         labels::SAFE_TO_EVICT
     );
-    assert_eq!(may(&kept), "false");
+    assert_eq!(may(&retained), "false");
 }
 
 #[test]
@@ -258,8 +258,12 @@ fn reserved_variables_are_kept_and_reported() {
     assert_eq!(reported.len(), 2, "{reported:?}");
     assert!(reported[0].starts_with("spec.etcd.extraEnv.POD_IP is not applied: "), "{reported:?}");
     let rendered = pod(spec);
-    let names: Vec<_> =
-        rendered["spec"]["containers"][0]["env"].as_array().unwrap().iter().map(|one| &one["name"]).collect();
+    let names: Vec<_> = rendered["spec"]["containers"][0]["env"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|container| &container["name"])
+        .collect();
     assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "GOGC"]);
 }
 

@@ -39,13 +39,20 @@ fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
     let mount = named(&pod["spec"]["containers"][0]["volumeMounts"], "quorate-tls");
     assert_eq!((&mount["mountPath"], &mount["readOnly"]), (&json!("/etc/quorate"), &json!(true)));
     let variables = &pod["spec"]["containers"][0]["env"];
-    let told: Assignment =
+    let assignment: Assignment =
         serde_json::from_str(named(variables, "QUORATE_MEMBER")["value"].as_str().unwrap()).unwrap();
-    assert_eq!(told.peer_url, "https://demo-x4k2p.demo-peers.tests.svc.cluster.local:2383");
-    assert_eq!(told.client_url, "https://demo-x4k2p.demo-peers.tests.svc.cluster.local:2384");
-    assert_eq!(told.transport, secure.spec.transport);
-    let flags =
-        guard::flags(&told, None, &guard::addresses(&told, None), "/d".as_ref(), "/c".as_ref(), true, false);
+    assert_eq!(assignment.peer_url, "https://demo-x4k2p.demo-peers.tests.svc.cluster.local:2383");
+    assert_eq!(assignment.client_url, "https://demo-x4k2p.demo-peers.tests.svc.cluster.local:2384");
+    assert_eq!(assignment.transport, secure.spec.transport);
+    let flags = guard::flags(
+        &assignment,
+        None,
+        &guard::addresses(&assignment, None),
+        "/d".as_ref(),
+        "/c".as_ref(),
+        true,
+        false,
+    );
     for flag in [
         "--listen-peer-urls=https://0.0.0.0:2383",
         "--listen-client-urls=https://0.0.0.0:2384",
@@ -57,7 +64,7 @@ fn a_pod_under_tls_has_its_certificates_and_the_ports_of_its_schemes() {
         "--trusted-ca-file=/c/client-ca.crt",
         "--client-cert-auth=true",
     ] {
-        assert!(flags.iter().any(|one| one == flag), "{flag}: {flags:#?}");
+        assert!(flags.iter().any(|item| item == flag), "{flag}: {flags:#?}");
     }
 }
 
@@ -94,9 +101,9 @@ fn the_guard_binary_comes_first_in_the_path_of_a_tls_member() {
         one.spec.transport.client = Channel { listen, trust: Default::default() };
         let pod = render::pod(&one, false, &render_context()).unwrap();
         let env = pod.spec.unwrap().containers.remove(0).env.unwrap();
-        let found: Vec<_> = env.into_iter().filter(|one| one.name == "PATH").collect();
+        let found: Vec<_> = env.into_iter().filter(|variable| variable.name == "PATH").collect();
         assert!(found.len() <= 1, "{found:?}");
-        assert_eq!(found.into_iter().next().and_then(|one| one.value), expected, "{spec}");
+        assert_eq!(found.into_iter().next().and_then(|variable| variable.value), expected, "{spec}");
     }
 }
 
@@ -108,8 +115,10 @@ fn etcdctl_needs_no_flags_in_a_member_container() {
         one.spec.transport.client = Channel { listen, trust };
         let pod = render::pod(&one, false, &render_context()).unwrap();
         let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
-        let told = env.into_iter().filter(|one| one.name.starts_with("ETCDCTL_"));
-        told.map(|one| format!("{}={}", one.name, one.value.unwrap_or_default())).collect::<Vec<_>>()
+        let reported = env.into_iter().filter(|variable| variable.name.starts_with("ETCDCTL_"));
+        reported
+            .map(|variable| format!("{}={}", variable.name, variable.value.unwrap_or_default()))
+            .collect::<Vec<_>>()
     };
     for listen in [Listen::Plain, Listen::Both] {
         assert!(with("{size: 3}", listen).is_empty(), "etcdctl's defaults reach a plaintext listener");
@@ -126,12 +135,12 @@ fn etcdctl_needs_no_flags_in_a_member_container() {
         "{size: 3, etcd: {extraEnv: {ETCDCTL_ENDPOINTS: 'https://demo:2384'}}}",
         "{size: 3, podTemplate: {spec: {containers: [{name: etcd, env: [{name: ETCDCTL_ENDPOINTS, value: 'https://demo:2384'}]}]}}}",
     ] {
-        let made = with(spec, Listen::Tls);
-        assert_eq!(made.len(), 4, "{made:?}");
+        let created = with(spec, Listen::Tls);
+        assert_eq!(created.len(), 4, "{created:?}");
         assert!(
-            made.iter().any(|one| one == other)
-                && files.iter().all(|file| made.iter().any(|one| one == file)),
-            "{made:?}"
+            created.iter().any(|one| one == other)
+                && files.iter().all(|file| created.iter().any(|item| item == file)),
+            "{created:?}"
         );
         assert!(render::not_applied(&cluster(spec).spec).is_empty());
     }

@@ -43,7 +43,7 @@ fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     up.apply(&spec(&format!("{slow}, {INVALID}")).join(", "), USER);
     let crashed = || {
         let mut members = up.status().members.into_iter();
-        members.find(|one| one.message.as_ref().is_some_and(|message| message.contains(MARK)))
+        members.find(|condition| condition.message.as_ref().is_some_and(|message| message.contains(MARK)))
     };
     let mut found = None;
     wait_until("a member crashes", || {
@@ -95,7 +95,7 @@ fn a_report_overwrites_nothing_and_needs_a_cluster() {
 
     let mut unnamed = std::process::Command::new(crate::common::up::quorate_path());
     let output = unnamed.args(["report", "--dir", "cluster"]).current_dir(dir.path()).output().unwrap();
-    let said = crate::common::hosts::succeeded(output);
-    let name = said.split(' ').nth(1).unwrap();
-    assert!(name.starts_with("quorate-report-2") && dir.path().join(name).is_file(), "{said}");
+    let message = crate::common::hosts::succeeded(output);
+    let name = message.split(' ').nth(1).unwrap();
+    assert!(name.starts_with("quorate-report-2") && dir.path().join(name).is_file(), "{message}");
 }

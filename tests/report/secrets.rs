@@ -62,8 +62,8 @@ impl Secrets {
 
     /// Sends keys, values and passwords to etcd, in requests that succeed and in requests that fail.
     pub async fn plant(&mut self, mut root: Client) {
-        let [key, value, compared, password, name] =
-            ["key", "value", "compared", "password", "name"].map(|what| format!("{MARK}-{what}"));
+        let [key, value, compared, password, name] = ["key", "value", "compared", "password", "name"]
+            .map(|description| format!("{MARK}-{description}"));
         root.user_add(&name, &password, None).await.unwrap();
         root.user_change_password(&name, &password).await.unwrap();
         let login = root.auth_client().authenticate(name.clone(), password.clone()).await.unwrap();
@@ -128,18 +128,18 @@ impl Report {
     }
 
     #[track_caller]
-    pub fn assert_has(&self, file: &str, words: &str) {
+    pub fn assert_has(&self, file: &str, expected: &str) {
         let text = self.files.get(file).unwrap_or_else(|| panic!("{file} is missing:\n{}", self.terminal));
-        assert!(text.contains(words), "{file} lacks {words:?}:\n{text:.4000}");
+        assert!(text.contains(expected), "{file} lacks {expected:?}:\n{text:.4000}");
     }
 
-    /// Asserts that the archive and the terminal list a file as missing, with `words` in the reason.
+    /// Asserts that the archive and the terminal list a file as missing, with `expected` in the reason.
     #[track_caller]
-    pub fn assert_lacks(&self, file: &str, words: &str) {
+    pub fn assert_lacks(&self, file: &str, expected: &str) {
         assert!(!self.files.contains_key(file), "{file} was collected");
         for list in [self.files.get("missing.txt").map_or("", String::as_str), &self.terminal] {
-            let listed = |line: &str| line.contains(&format!("{file}: ")) && line.contains(words);
-            assert!(list.lines().any(listed), "{file} is not listed with {words:?}:\n{list}");
+            let listed = |line: &str| line.contains(&format!("{file}: ")) && line.contains(expected);
+            assert!(list.lines().any(listed), "{file} is not listed with {expected:?}:\n{list}");
         }
     }
 
@@ -147,8 +147,11 @@ impl Report {
     /// log of the member that received the requests of [`Secrets::plant`], whose files are in the directory `member`.
     #[track_caller]
     pub fn assert_complete(&self, member: &str, raw_log: &str) {
-        for what in ["-key", "-value", "-compared", "-password", "-token", ".example"] {
-            assert!(raw_log.contains(&format!("{MARK}{what}")), "etcd did not log {MARK}{what}");
+        for description in ["-key", "-value", "-compared", "-password", "-token", ".example"] {
+            assert!(
+                raw_log.contains(&format!("{MARK}{description}")),
+                "etcd did not log {MARK}{description}"
+            );
         }
         let is_slow = |line: &str| line.contains("apply request took too long") && line.contains(MARK);
         assert!(raw_log.lines().any(is_slow), "etcd did not log a slow request");

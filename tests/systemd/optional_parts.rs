@@ -35,8 +35,8 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     let (members, pids) = (hosts.wait_healthy(), etcd_pids(&hosts));
     let recording =
         || hosts.wait("changes are recorded", |status| status.is("Recording") && status.is("BackedUp"));
-    let failing = |why: &str| {
-        let status = hosts.wait_for_message(why);
+    let failing = |reason: &str| {
+        let status = hosts.wait_for_message(reason);
         assert!(!status.is("Recording"), "{:#?}", status.conditions);
     };
 

@@ -55,8 +55,8 @@ fn untrusted_clients_and_peers_are_rejected(minor: Minor) {
     let foreign = of(&Authority::generate("demo client authority", Timestamp::now(), DAY).unwrap());
     let good = of(&authority(&up, "client"));
     runtime().block_on(async {
-        let accepts = async |own: Option<(&str, &SecretKey)>| {
-            serves(connect_as(&url, tls_config(&ca, own).unwrap()).await).await
+        let accepts = async |key_pair: Option<(&str, &SecretKey)>| {
+            serves(connect_as(&url, tls_config(&ca, key_pair).unwrap()).await).await
         };
         assert!(serves(connect_with(&url, &tls).await).await, "the default client certificate");
         assert!(
@@ -96,8 +96,8 @@ fn members_are_observed_without_credentials(minor: Minor) {
     let up = start(minor, "tls: {peer: {mode: Managed}, client: {mode: Disabled}}");
     let authority = authority(&up, "peer");
     let request = Request { common_name: "demo".into(), names: vec!["10.0.0.1".into()] };
-    let own = authority.issue(&request, Timestamp::now(), DAY).unwrap();
-    let own = tls_config(authority.certificate(), Some((&own.certificate, &own.key))).unwrap();
+    let issued = authority.issue(&request, Timestamp::now(), DAY).unwrap();
+    let own = tls_config(authority.certificate(), Some((&issued.certificate, &issued.key))).unwrap();
     let platform = ProcessPlatform::new(ClusterDir::new(up.dir()), Binaries::default(), 0);
     runtime().block_on(async {
         let mut root = connect(&up.status().members[0].client_url).await.unwrap();
@@ -108,8 +108,8 @@ fn members_are_observed_without_credentials(minor: Minor) {
         let mut observed = platform.probe().unwrap();
         observed.credentials.peer = Some(own.into());
         let members = format!("{}/members", up.status().members[0].peer_url);
-        let told = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;
-        assert!(matches!(told, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{told:?}");
+        let reported = Http::with(observed.credentials.clone()).get(&members, SECONDS(10)).await;
+        assert!(matches!(reported, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{reported:?}");
         let mut clients = Clients::new(Metrics::default().into());
         let world = observe_world(observed, &mut clients, Policy::default(), None).await;
         let Membership::Known(list) = &world.membership else { panic!("{:?}", world.membership) };
@@ -128,16 +128,19 @@ fn members_are_observed_without_credentials(minor: Minor) {
 fn peer_port_accepts_only_peers(url: &str, ca: &str, peer: &Issued, others: &[(&str, Option<&Issued>)]) {
     let members = format!("{url}/members");
     runtime().block_on(async {
-        let answer = async |own: Option<&Issued>| {
+        let response = async |own: Option<&Issued>| {
             let config = tls_config(ca, own.map(|own| (own.certificate.as_str(), &own.key))).unwrap();
             let credentials = Credentials { peer: Some(config.into()), ..Credentials::default() };
             Http::with(credentials).get(&members, SECONDS(10)).await.map(|reply| reply.status)
         };
-        assert_eq!(answer(Some(peer)).await, Ok(200), "another certificate from the peer CA");
-        for (what, own) in others {
-            let answer = answer(*own).await;
+        assert_eq!(response(Some(peer)).await, Ok(200), "another certificate from the peer CA");
+        for (description, own) in others {
+            let response = response(*own).await;
             // A timeout would prove nothing. The server must reject the connection.
-            assert!(matches!(answer, Err(HttpError::NotSent(_) | HttpError::Lost(_))), "{what}: {answer:?}");
+            assert!(
+                matches!(response, Err(HttpError::NotSent(_) | HttpError::Lost(_))),
+                "{description}: {response:?}"
+            );
         }
     });
     assert_ne!(http_status(&members.replace("https", "http")), Some(200), "plain text");
@@ -163,9 +166,9 @@ fn alert_for_tls_1_1(url: &str) -> Option<u8> {
     record.extend(u16::try_from(handshake.len()).unwrap().to_be_bytes());
     record.extend(handshake);
     stream.write_all(&record).unwrap();
-    let mut answer = [0; 7];
-    stream.read_exact(&mut answer).unwrap();
-    (answer[0] == 21).then_some(answer[6])
+    let mut response = [0; 7];
+    stream.read_exact(&mut response).unwrap();
+    (response[0] == 21).then_some(response[6])
 }
 
 fn keys(up: &Up) -> Vec<PathBuf> {
@@ -199,18 +202,18 @@ pub fn assert_no_key_is_leaked(up: &Up) {
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap();
         outputs.push((format!("environment of {pid}"), String::from_utf8_lossy(&environment).into_owned()));
     }
-    let kept = |path: &PathBuf| !path.iter().any(|part| part == "tls" || part == "data");
-    for path in files_below(&up.dir()).into_iter().filter(kept) {
+    let is_kept = |path: &PathBuf| !path.iter().any(|part| part == "tls" || part == "data");
+    for path in files_below(&up.dir()).into_iter().filter(is_kept) {
         outputs.push((
             path.display().to_string(),
             String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned(),
         ));
     }
     assert!(up.log().contains("TRACE"), "trace logging is enabled");
-    for (place, text) in outputs {
-        assert!(!text.contains("PRIVATE KEY"), "{place}");
+    for (location, text) in outputs {
+        assert!(!text.contains("PRIVATE KEY"), "{location}");
         for canary in &canaries {
-            assert!(!text.contains(canary), "{place} contains a key");
+            assert!(!text.contains(canary), "{location} contains a key");
         }
     }
 }

@@ -28,7 +28,7 @@ fn damaged_files_are_reissued_or_reported_without_a_restart() {
     }
     // Only the administrator can restore a CA key.
     let key = authority_files(&up, "client")[0].with_extension("key");
-    let kept = read(&key);
+    let stored = read(&key);
     fs::remove_file(&key).unwrap();
     let problem = |status: &ClusterStatus| {
         let found = status.conditions.iter().find(|condition| condition.kind == "CertificatesReady").cloned();
@@ -36,10 +36,11 @@ fn damaged_files_are_reissued_or_reported_without_a_restart() {
     };
     up.wait("CertificatesReady to be False", SECONDS(30), |status| problem(status).is_some());
     let message = problem(&up.status()).unwrap();
-    let (place, name) = (key.parent().unwrap().to_str().unwrap(), key.file_name().unwrap().to_str().unwrap());
-    assert!(message.contains(place) && message.contains(name), "{message}");
+    let (location, name) =
+        (key.parent().unwrap().to_str().unwrap(), key.file_name().unwrap().to_str().unwrap());
+    assert!(message.contains(location) && message.contains(name), "{message}");
     assert!(up.status().is("Available"));
-    fs::write(&key, kept).unwrap();
+    fs::write(&key, stored).unwrap();
     up.wait("recovery", SECONDS(30), |status| problem(status).is_none() && status.is("Ready"));
     assert_eq!(processes_below(&up.dir()), pids, "no member was restarted");
     expired_certificates_are_renewed_before_members_start(up);

@@ -17,11 +17,13 @@ fn enable_tls_rotate_cas_and_disable_tls_under_load(minor: Minor) {
     let up = start(minor, PLAIN);
     assert!(urls(&up).iter().all(|url| url.starts_with("http://")), "{:?}", urls(&up));
     omitting_tls_changes_nothing(&up, minor);
-    for (what, tls, scheme) in
+    for (description, tls, scheme) in
         [("plain text → TLS", SECURED, "https://"), ("TLS → plain text", PLAIN, "http://")]
     {
         let next = up.status().observed_generation.unwrap() + 1;
-        under_load(&up, &format!("{minor}: {what}"), applied(next), |up| up.write_spec(&spec(minor, tls)));
+        under_load(&up, &format!("{minor}: {description}"), applied(next), |up| {
+            up.write_spec(&spec(minor, tls))
+        });
         assert!(urls(&up).iter().all(|url| url.starts_with(scheme)), "{:?}", urls(&up));
         let listening = listening(&up);
         assert_eq!(listening.len(), 3 * 3, "a client, peer and metrics port per member: {listening:?}");
@@ -34,11 +36,11 @@ fn enable_tls_rotate_cas_and_disable_tls_under_load(minor: Minor) {
 
 /// Checks that removing `tls` from the spec does not change an existing cluster.
 fn omitting_tls_changes_nothing(up: &Up, minor: Minor) {
-    let was = (urls(up), processes_below(&up.dir()));
+    let previous = (urls(up), processes_below(&up.dir()));
     let next = up.status().observed_generation.unwrap() + 1;
     up.write_spec(&spec(minor, UNSET));
     up.wait("a spec without tls", SECONDS(30), applied(next));
-    assert_eq!((urls(up), processes_below(&up.dir())), was, "no process was restarted");
+    assert_eq!((urls(up), processes_below(&up.dir())), previous, "no process was restarted");
 }
 
 /// Returns the listen URLs on the command lines of the cluster's etcd processes.

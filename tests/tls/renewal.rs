@@ -73,19 +73,19 @@ fn certificates_are_renewed_without_a_restart(minor: Minor) {
 }
 
 /// Rotates the peer and client CAs under load.
-pub fn rotate_cas(up: &Up, what: &str) {
+pub fn rotate_cas(up: &Up, description: &str) {
     let before = all_authorities(up);
-    under_load(up, what, rotated(up, &before), |up| {
+    under_load(up, description, rotated(up, &before), |up| {
         up.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]);
         assert!(rotated(up, &before)(&up.status()), "the command returned too early");
     });
     for member in up.names() {
         for side in ["peer", "client"] {
             let new = authority(up, side);
-            let folder = up.member_dir(&member).join("tls");
-            let leaf = Certificate::read(&read(folder.join(side).join("tls.crt"))).unwrap();
+            let dir = up.member_dir(&member).join("tls");
+            let leaf = Certificate::read(&read(dir.join(side).join("tls.crt"))).unwrap();
             assert!(leaf.is_signed_by(new.facts()), "{member} {side}");
-            let trusted = read(folder.join(format!("{side}-ca.crt")));
+            let trusted = read(dir.join(format!("{side}-ca.crt")));
             assert_eq!(trusted, new.certificate(), "{member} trusts only the new {side} CA");
         }
     }

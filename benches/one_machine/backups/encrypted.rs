@@ -26,17 +26,17 @@ const SIZES: [u64; 3] = [200, 1024, 2048];
 const STORE: &str = "s3://backups/store";
 
 pub fn measure(report: &mut Report, binary: &Binary) {
-    let place = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
+    let location = std::env::var("QUORATE_BENCH_STORE").unwrap_or("/dev/shm".into());
     report.paragraph("### Encrypted backups");
     report.paragraph(&format!(
-        "etcd {}, three members with JSON values, S3 in {place}. Both sides use zstd level 1. Before: {}.",
+        "etcd {}, three members with JSON values, S3 in {location}. Both sides use zstd level 1. Before: {}.",
         binary.version,
         machine::busy()
     ));
-    let (folder, away) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in(place).unwrap());
+    let (dir, away) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in(location).unwrap());
     let (cloud, age) = (Cloud::versitygw(LOOPBACK, away.path()), tree::tool("age"));
     let [key, saved, sealed] =
-        ["key.txt", "by-hand.db", "by-hand.db.zst.age"].map(|name| folder.path().join(name));
+        ["key.txt", "by-hand.db", "by-hand.db.zst.age"].map(|name| dir.path().join(name));
     let keygen = |flag| {
         tree::output_text(&tree::run(&age.with_file_name("age-keygen"), &[flag, &text(&key)])).unwrap()
     };
@@ -59,7 +59,7 @@ pub fn measure(report: &mut Report, binary: &Binary) {
         rustix::fs::sync();
         sleep(PAUSE);
     };
-    let by_hand = |file: &Path| {
+    let manually = |file: &Path| {
         let script =
             r#"set -o pipefail; zstd -1 --quiet --stdout "$1" | "$2" --recipient "$3" --output "$4""#;
         let arguments = ["-c", script, "bash", &text(file), &text(&age), &recipient, &text(&sealed)];
@@ -72,10 +72,10 @@ pub fn measure(report: &mut Report, binary: &Binary) {
         filled = size;
         settle(&url);
         clear();
-        let manual = save(&up, &saved, &by_hand);
+        let manual = save(&up, &saved, &manually);
         let stored = std::fs::metadata(&sealed).unwrap().len() / 1024;
         clear();
-        let (took, writing) = back_up(&up, STORE, &["--skip-verification"]);
+        let (elapsed, writing) = back_up(&up, STORE, &["--skip-verification"]);
         clear();
         let (verified, verifying) = back_up(&up, STORE, &[]);
         let (checked, reading) = timed(&up, &["backup", "verify", "--identity", &text(&key)]);
@@ -83,7 +83,7 @@ pub fn measure(report: &mut Report, binary: &Binary) {
             format!("{size} MiB"),
             mib(stored),
             s(manual),
-            with_ratio(took, manual),
+            with_ratio(elapsed, manual),
             with_ratio(verified, manual),
             s(checked),
             [writing, verifying, reading].map(mib).join(" / "),
@@ -111,9 +111,9 @@ async fn fill(url: &str, numbers: Range<u64>) {
             let (uid, port) = (random >> 8, random >> 50);
             writeln!(value, r#"{{"kind":"Endpoint","uid":"{uid:x}","port":{port},"ready":true}}"#).unwrap();
         }
-        let began = std::time::Instant::now();
+        let start = std::time::Instant::now();
         while let Err(error) = client.put(format!("json-{number}"), value.clone(), None).await {
-            assert!(began.elapsed() < SECONDS(60), "{error}");
+            assert!(start.elapsed() < SECONDS(60), "{error}");
         }
     }
 }

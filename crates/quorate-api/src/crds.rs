@@ -27,8 +27,8 @@ pub fn render_one(plural: &str) -> Result<Option<String>, yaml::Error> {
     all_crds()?.iter().find(|crd| crd.spec.names.plural == plural).map(document).transpose()
 }
 
-fn document(definition: &CustomResourceDefinition) -> Result<String, yaml::Error> {
-    Ok(format!("{HEADER}{}", yaml::to_string(definition)?))
+fn document(crd: &CustomResourceDefinition) -> Result<String, yaml::Error> {
+    Ok(format!("{HEADER}{}", yaml::to_string(crd)?))
 }
 
 /// Returns the CRDs of all kinds, as they are installed.
@@ -48,11 +48,11 @@ pub fn cluster_crd() -> Result<CustomResourceDefinition, yaml::Error> {
 
 /// Completes the CRD of a released struct. `Spec` and `Status` are its added fields.
 fn installed<Spec: JsonSchema, Status: JsonSchema>(
-    definition: CustomResourceDefinition,
+    crd: CustomResourceDefinition,
 ) -> Result<CustomResourceDefinition, yaml::Error> {
     let to_yaml_error =
         |error: serde_json::Error| yaml::Error { at: None, message: error.to_string(), missing: None };
-    let mut value = serde_json::to_value(definition).map_err(to_yaml_error)?;
+    let mut value = serde_json::to_value(crd).map_err(to_yaml_error)?;
     added::extend_crd::<Spec, Status>(&mut value);
     join_lines(&mut value);
     // kstatus, which Helm and Flux use, takes an object without a status as healthy. With this default, the
@@ -87,7 +87,7 @@ fn join_lines(value: &mut Value) {
 pub(super) fn fields(path: &str) -> Vec<String> {
     let schema = cluster_crd()
         .into_iter()
-        .flat_map(|definition| definition.spec.versions)
+        .flat_map(|crd| crd.spec.versions)
         .find_map(|version| version.schema.and_then(|schema| schema.open_api_v3_schema));
     let found = path.split('.').filter(|part| !part.is_empty()).fold(schema, |schema, part| {
         schema.and_then(|schema| schema.properties).and_then(|mut properties| properties.remove(part))

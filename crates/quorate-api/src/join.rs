@@ -61,10 +61,10 @@ pub fn is_client_url(text: &str) -> bool {
     let rest =
         text.strip_prefix("https://").or(text.strip_prefix("http://")).filter(|_| text.len() <= URL_LENGTH);
     let Some((host, port)) = rest.and_then(|rest| rest.rsplit_once(':')) else { return false };
-    let made_of = |text: &str, allowed: fn(char) -> bool| !text.is_empty() && text.chars().all(allowed);
+    let consists_of = |text: &str, allowed: fn(char) -> bool| !text.is_empty() && text.chars().all(allowed);
     let named = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-        Some(address) => made_of(address, |c| c.is_ascii_hexdigit() || ":.".contains(c)),
-        None => made_of(host, |c| c.is_ascii_alphanumeric() || "._-".contains(c)),
+        Some(address) => consists_of(address, |c| c.is_ascii_hexdigit() || ":.".contains(c)),
+        None => consists_of(host, |c| c.is_ascii_alphanumeric() || "._-".contains(c)),
     };
-    named && port.len() <= 5 && made_of(port, |c| c.is_ascii_digit())
+    named && port.len() <= 5 && consists_of(port, |c| c.is_ascii_digit())
 }

@@ -52,11 +52,11 @@ impl PinnedDefaults {
 }
 
 impl EtcdClusterSpec {
-    /// Returns a copy of the spec with the unset version and auto-compaction fields filled in from `kept`.
-    pub fn completed(&self, kept: PinnedDefaults) -> Self {
+    /// Returns a copy of the spec with the unset version and auto-compaction fields filled in from `pinned`.
+    pub fn completed(&self, pinned: PinnedDefaults) -> Self {
         let mut spec = self.clone();
-        spec.version.get_or_insert(kept.version);
-        if let Some((mode, retention)) = kept.compaction {
+        spec.version.get_or_insert(pinned.version);
+        if let Some((mode, retention)) = pinned.compaction {
             let EtcdSpec(etcd) = spec.etcd.get_or_insert_default();
             // If only one of the two fields is set, leave the other unset so that validation reports it.
             if etcd.auto_compaction_mode.is_none() && etcd.auto_compaction_retention.is_none() {
@@ -83,8 +83,8 @@ mod tests {
     #[test]
     fn unset_fields_keep_the_values_of_the_members() {
         let open = EtcdClusterSpec::new(3);
-        let completed = |kept| {
-            let spec = open.completed(kept);
+        let completed = |pinned| {
+            let spec = open.completed(pinned);
             (spec.version.unwrap(), spec.etcd.map(|EtcdSpec(etcd)| etcd))
         };
         let new = (DEFAULT_VERSION.to_owned(), Some(compacting("periodic", "1h")));

@@ -52,13 +52,13 @@ impl Quantity {
         };
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, suffix) = rest.split_at(end);
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.len() + fraction.len() == 0 || fraction.contains('.') {
+        let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+        if integer.len() + fraction.len() == 0 || fraction.contains('.') {
             return None;
         }
         let (two, ten) = scale(suffix)?;
         let mut nanos: i128 = 0;
-        for digit in whole.bytes().chain(fraction.bytes()) {
+        for digit in integer.bytes().chain(fraction.bytes()) {
             nanos = nanos.saturating_mul(10).saturating_add(i128::from(digit - b'0'));
         }
         nanos = nanos.saturating_mul(1 << two);

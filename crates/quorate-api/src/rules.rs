@@ -388,8 +388,7 @@ pub(super) fn quantity_positive() -> Rule {
 /// Rejects a smaller volume size, unless `SpecApplied` has the reason `NotApplied`. The exception lets a user
 /// revert an expansion that could not be applied to the volumes.
 pub(super) fn pvc_does_not_shrink() -> Rule {
-    let has_claim =
-        |of: &str| format!("has({of}.spec.storage) && has({of}.spec.storage.volumeClaimTemplate)");
+    let has_pvc = |of: &str| format!("has({of}.spec.storage) && has({of}.spec.storage.volumeClaimTemplate)");
     let size = |of: &str| format!("string({of}.spec.storage{PVC_SIZE})");
     let (old, new) = (size("oldSelf"), size("self"));
     rule(
@@ -397,8 +396,8 @@ pub(super) fn pvc_does_not_shrink() -> Rule {
             "!({} && {}) || !isQuantity({new}) || !isQuantity({old}) || quantity({new}).compareTo(quantity({old})) >= 0 || \
              (has(self.status) && has(self.status.conditions) && \
              self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))",
-            has_claim("self"),
-            has_claim("oldSelf"),
+            has_pvc("self"),
+            has_pvc("oldSelf"),
         ),
         "a volume cannot shrink; keep the previous size or use a larger one",
     )

@@ -135,8 +135,8 @@ pub struct EmptyDir {
 /// Settings that produce the same volume are equal, as for [`ClaimSpec`].
 impl PartialEq for EmptyDir {
     fn eq(&self, other: &Self) -> bool {
-        let [own, others] = [self, other].map(|dir| dir.medium.as_deref().unwrap_or_default());
-        own == others && self.size_limit == other.size_limit
+        let [medium, others] = [self, other].map(|dir| dir.medium.as_deref().unwrap_or_default());
+        medium == others && self.size_limit == other.size_limit
     }
 }
 
@@ -149,17 +149,17 @@ mod tests {
     #[test]
     fn specs_that_produce_the_same_volume_are_equal() {
         let storage = |text: &str| yaml::from_str::<Storage>(text).unwrap();
-        let claim = |fields: &str, size: &str| {
+        let pvc = |fields: &str, size: &str| {
             storage(&format!(
                 "{{volumeClaimTemplate: {{spec: {{{fields}resources: {{requests: {{storage: {size}}}}}}}}}}}"
             ))
         };
-        let plain = claim("", "1Gi");
-        assert_eq!(plain, claim("accessModes: [ReadWriteOnce], ", "1024Mi"));
-        assert_eq!(plain, claim("accessModes: [], ", "1073741824"));
-        assert_ne!(plain, claim("accessModes: [ReadWriteOncePod], ", "1Gi"));
-        assert_ne!(plain, claim("", "2Gi"));
-        assert_ne!(plain, claim("storageClassName: \"\", ", "1Gi"));
+        let plain = pvc("", "1Gi");
+        assert_eq!(plain, pvc("accessModes: [ReadWriteOnce], ", "1024Mi"));
+        assert_eq!(plain, pvc("accessModes: [], ", "1073741824"));
+        assert_ne!(plain, pvc("accessModes: [ReadWriteOncePod], ", "1Gi"));
+        assert_ne!(plain, pvc("", "2Gi"));
+        assert_ne!(plain, pvc("storageClassName: \"\", ", "1Gi"));
         let limited = storage("{emptyDir: {medium: \"\", sizeLimit: 1Gi}}");
         assert_eq!(limited, storage("{emptyDir: {sizeLimit: 1024Mi}}"));
         assert_ne!(limited, storage("{emptyDir: {medium: Memory, sizeLimit: 1Gi}}"));

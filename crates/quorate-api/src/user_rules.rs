@@ -74,10 +74,12 @@ pub(super) fn no_overlap() -> Rule {
 
 pub(super) fn server_only_needs_auth() -> Rule {
     let client = "self.tls.client";
-    let asked = format!("has(self.tls) && has({client}) && has({client}.serverOnly) && {client}.serverOnly");
+    let requested =
+        format!("has(self.tls) && has({client}) && has({client}.serverOnly) && {client}.serverOnly");
     let secured = format!("(!has({client}.mode) || {client}.mode != 'Disabled')");
     let enabled = "has(self.auth) && has(self.auth.mode) && self.auth.mode == 'Enabled'";
-    rule(format!("!({asked}) || {secured} && {enabled}"), SERVER_ONLY).field_path(".tls.client.serverOnly")
+    rule(format!("!({requested}) || {secured} && {enabled}"), SERVER_ONLY)
+        .field_path(".tls.client.serverOnly")
 }
 
 pub(super) fn key_needs_secret() -> Rule {

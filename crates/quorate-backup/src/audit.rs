@@ -88,13 +88,13 @@ impl Audit<'_> {
             None => Some("the timeline has no usable backup".to_owned()),
         };
         let unreachable =
-            unreachable.map(|why| Verdict::Fails(format!("the latest data cannot be restored: {why}")));
+            unreachable.map(|reason| Verdict::Fails(format!("the latest data cannot be restored: {reason}")));
         findings.extend(unreachable.map(|verdict| Finding { backup: None, revisions: None, verdict }));
         // The revision from which a newer backup takes over.
         let mut covered = None;
-        for Backup { place, manifest, .. } in timeline.backups.iter().rev() {
+        for Backup { place: location, manifest, .. } in timeline.backups.iter().rev() {
             let of_backup = |revision: Option<i64>, verdict| Finding {
-                backup: Some(place.clone()),
+                backup: Some(location.clone()),
                 revisions: revision.map(|revision| (revision, revision)),
                 verdict,
             };
@@ -109,8 +109,8 @@ impl Audit<'_> {
                     continue;
                 }
             };
-            on_backup(place);
-            let verdict = match self.backup(place, manifest, on_progress).await {
+            on_backup(location);
+            let verdict = match self.backup(location, manifest, on_progress).await {
                 Ok((verdict, recent)) => {
                     findings
                         .extend(self.log(timeline, (manifest.revision, recent), covered, on_progress).await);
@@ -131,16 +131,16 @@ impl Audit<'_> {
     /// Restores a backup, and leaves its snapshot in the scratch directory. Also returns its digests.
     async fn backup(
         &self,
-        place: &BackupLocation,
+        location: &BackupLocation,
         manifest: &Manifest,
         on_progress: OnProgress<'_>,
     ) -> Result<(Verdict, Digests), VerifyError> {
         let (file, dir) = (self.scratch.join("snapshot.db"), self.scratch.join("restored"));
         files::create_empty_dir(self.scratch)?;
         files::create_empty_dir(&dir)?;
-        let secrets = self.store.secrets(place).await?;
+        let secrets = self.store.secrets(location).await?;
         check_free_space(self.scratch, secrets.plain_size)?;
-        self.store.fetch(place, manifest, &file, on_progress).await?;
+        self.store.fetch(location, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
         check_version(self.programs, &file).await?;
         let verdict = match compare(manifest, secrets.hash_kv, self.programs, &file, &dir).await {
@@ -168,12 +168,12 @@ impl Audit<'_> {
         let mut findings = Vec::new();
         // A gap after the newest backup was already reported.
         if let (Some(Gap::Until(next, _)), Some(_)) = (found.gap, covered) {
-            let why = "they are missing, so the changes from there to the next backup cannot be restored"
+            let reason = "they are missing, so the changes from there to the next backup cannot be restored"
                 .to_owned();
             findings.push(Finding {
                 backup: None,
                 revisions: Some((end + 1, next - 1)),
-                verdict: Verdict::Fails(why),
+                verdict: Verdict::Fails(reason),
             });
         }
         if end > base {

@@ -18,8 +18,8 @@ use crate::{
 const MAX_LISTED: usize = 10;
 
 /// Returns the pause between two checks of a backup store. A large store is checked less often.
-pub fn check_interval(last_took: Duration) -> Duration {
-    last_took.saturating_mul(50).clamp(Duration::from_secs(20), Duration::from_secs(900))
+pub fn check_interval(last_duration: Duration) -> Duration {
+    last_duration.saturating_mul(50).clamp(Duration::from_secs(20), Duration::from_secs(900))
 }
 
 /// Checks what can be restored of the cluster with this ID. `expected` is the location of its newest known backup.
@@ -30,39 +30,39 @@ pub async fn check_store(
     expected: Option<String>,
 ) -> StoreCheck {
     let checked = Timestamp::now();
-    let (own, others) = match load(store, owner, cluster_id).await {
+    let (timelines, others) = match load(store, owner, cluster_id).await {
         Ok(loaded) => loaded,
         Err(error) => return StoreCheck::failed(expected, &error),
     };
-    let verified =
-        own.as_ref().and_then(|own| own.usable().rfind(|(_, manifest)| manifest.verified.is_some()));
+    let verified = timelines
+        .as_ref()
+        .and_then(|timelines| timelines.usable().rfind(|(_, manifest)| manifest.verified.is_some()));
     // A backup that was taken to another store is not expected in this one.
     let location = store.named(&owner_directory(store.prefix(), owner));
-    let lost =
-        expected.as_deref().filter(|place| place.starts_with(&format!("{location}/"))).filter(|place| {
-            let is_newer =
-                |place: BackupLocation| verified.is_none_or(|(backup, _)| backup.place.time < place.time);
-            BackupLocation::of_dir(place).filter(|place| place.cluster_id == cluster_id).is_some_and(is_newer)
-        });
-    let lost = lost.map(|place| {
-        format!("backup {place} is missing from the backup store or is damaged; run `quorate backup` to take a new one")
+    let lost = expected.as_deref().filter(|path| path.starts_with(&format!("{location}/"))).filter(|path| {
+        let is_newer =
+            |path: BackupLocation| verified.is_none_or(|(backup, _)| backup.place.time < path.time);
+        BackupLocation::of_dir(path).filter(|path| path.cluster_id == cluster_id).is_some_and(is_newer)
     });
-    let shortfall = own.as_ref().and_then(|own| own.reach(None)?.shortfall);
-    let shortfall = shortfall.map(|why| format!("the latest data cannot be restored: {why}"));
-    let newest = own.as_ref().zip(verified).map(|(own, (backup, manifest))| VerifiedBackup {
+    let lost = lost.map(|path| {
+        format!("backup {path} is missing from the backup store or is damaged; run `quorate backup` to take a new one")
+    });
+    let shortfall = timelines.as_ref().and_then(|timelines| timelines.reach(None)?.shortfall);
+    let shortfall = shortfall.map(|reason| format!("the latest data cannot be restored: {reason}"));
+    let newest = timelines.as_ref().zip(verified).map(|(timelines, (backup, manifest))| VerifiedBackup {
         place: store.address(&backup.place),
         revision: manifest.revision,
         bytes: manifest.size.cast_signed(),
         time: format!("{:.3}", manifest.time),
-        restorable: own.ranges().pop().map(|Range { from, until }| {
+        restorable: timelines.ranges().pop().map(|Range { from, until }| {
             Box::new(Restorable {
-                timeline: own.id.to_string(),
+                timeline: timelines.id.to_string(),
                 from: format!("{:.3}", from.time),
                 until: format!("{:.3}", until.time),
                 from_revision: from.revision,
                 until_revision: until.revision,
                 checked: format!("{checked:.0}"),
-                other_timelines: unrelated(&others, own).into_iter().take(MAX_LISTED).collect(),
+                other_timelines: unrelated(&others, timelines).into_iter().take(MAX_LISTED).collect(),
             })
         }),
     });
@@ -76,15 +76,15 @@ async fn load(
     cluster_id: ClusterId,
 ) -> Result<(Option<Timeline>, Vec<Timeline>), StoreError> {
     let mut directories = store.timelines_of(owner).await?;
-    let Some(own) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
+    let Some(timelines) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
         return Ok((None, Vec::new()));
     };
-    let own = full_timeline(store, directories.remove(own)).await?;
+    let timelines = full_timeline(store, directories.remove(timelines)).await?;
     let mut others = Vec::new();
     for directory in directories {
         others.push(store.timeline(directory, 0).await?);
     }
-    Ok((Some(own), others))
+    Ok((Some(timelines), others))
 }
 
 /// Loads the timelines of one cluster, or of all clusters, completely. Each cluster's timelines are oldest first.
@@ -100,8 +100,8 @@ pub async fn inventory(
         clusters.insert(owner.clone(), store.timelines_of(owner).await?);
     }
     if clusters.values().all(Vec::is_empty) {
-        let places = store.discover().await?;
-        let groups = places.chunk_by(|one, other| one.owner == other.owner);
+        let locations = store.discover().await?;
+        let groups = locations.chunk_by(|one, other| one.owner == other.owner);
         let found = groups
             .filter_map(|group| Some((group.first()?.owner.clone(), Store::timelines_around(group.iter()))));
         clusters = found.filter(|(owner, _)| of.is_none_or(|of| of == owner)).collect();

@@ -164,7 +164,7 @@ fn with_bucket_in_host(builder: AmazonS3Builder, bucket: &str) -> Result<AmazonS
 /// Rejects a value that `object_store` accepts at first, and panics on when it builds a request.
 fn check(name: &str, value: &str) -> Result<(), SettingsError> {
     let upper = name.to_ascii_uppercase();
-    let is = |endings: &[&str]| endings.iter().any(|ending| upper.ends_with(ending));
+    let is = |suffixes: &[&str]| suffixes.iter().any(|suffix| upper.ends_with(suffix));
     let names_url = is(&["_ENDPOINT", "_URL", "_URL_S3", "_URL_STS", "_FULL_URI", "_AUTHORITY_HOST"])
         && !is(&["_USE_FABRIC_ENDPOINT"]);
     let rule = if value.contains(char::is_control) && !is(&["_SERVICE_ACCOUNT_KEY", "_CA_CERTIFICATE"]) {

@@ -39,12 +39,12 @@ impl Origin {
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
     pub async fn restore(
         &self,
-        programs: &EtcdBinaries,
+        binaries: &EtcdBinaries,
         seed: &Seed<'_>,
         seen: Option<i64>,
         on_progress: OnProgress<'_>,
     ) -> Result<Restored, RestoreError> {
-        Ok(self.restore_with_parent(programs, seed, seen, on_progress).await?.0)
+        Ok(self.restore_with_parent(binaries, seed, seen, on_progress).await?.0)
     }
 }
 

@@ -52,12 +52,12 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
 ) -> Result<Position, E> {
     let (cluster_id, _) = retry_on_timeout(|| member.revision()).await?;
     let all = store.timelines_of(owner).await?;
-    let own = || all.iter().rev().filter(|(id, _)| id.cluster_id == cluster_id);
-    let Some(&(newest, _)) = own().next() else {
+    let owned = || all.iter().rev().filter(|(id, _)| id.cluster_id == cluster_id);
+    let Some(&(newest, _)) = owned().next() else {
         return Ok(Position::New(cluster_id, all.iter().map(|(id, _)| *id).collect()));
     };
     let mut parent = Branch { timeline: newest, revision: 0 };
-    for directory in own() {
+    for directory in owned() {
         let mut timeline = store.timeline(directory.clone(), 2).await?;
         let oldest = timeline.usable().next();
         let after =
@@ -138,8 +138,9 @@ async fn compare<E: From<Failure> + From<StoreError>>(
             break;
         }
     }
-    let shared =
-        |before| actual.range(..before).map(|(revision, _)| *revision).rfind(|one| stored.contains_key(one));
+    let shared = |before| {
+        actual.range(..before).map(|(revision, _)| *revision).rfind(|item| stored.contains_key(item))
+    };
     Ok(match differs {
         Some(revision) => Verdict::Differs(shared(revision).unwrap_or(0)),
         None if comparable && actual.contains_key(&stored.keys().next_back().copied().unwrap_or(end)) => {
@@ -168,14 +169,14 @@ async fn read(member: &MemberClient, first: i64, last: i64) -> Result<Digests, H
     let mut found = Digests::from([(first, 0)]);
     let mut ticks = interval(PROGRESS_INTERVAL);
     loop {
-        let news = tokio::select! {
+        let event = tokio::select! {
             _ = ticks.tick() => {
                 history.request_progress().await?;
                 continue;
             }
             news = history.next() => news?,
         };
-        match news {
+        match event {
             WatchEvent::Changes(changes) => {
                 for (revision, change) in changes {
                     if revision > last {

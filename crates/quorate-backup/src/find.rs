@@ -112,7 +112,7 @@ async fn load_and_select(
 ) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
     let named = BackupLocation::of_dir(store.prefix());
-    let at = source.at.or(named.as_ref().map(|place| RecoveryTarget::Time(place.time)));
+    let at = source.at.or(named.as_ref().map(|location| RecoveryTarget::Time(location.time)));
     let mut timelines = Vec::new();
     for directory in directories(store, source, selection).await? {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
@@ -166,18 +166,18 @@ async fn directories(
     source: &Source,
     selection: &Selection,
 ) -> Result<Vec<(TimelineId, String)>, LookupError> {
-    let own = Owner::named(&source.own);
+    let own_name = Owner::named(&source.own);
     let named = source.cluster.as_deref().map(Owner::named);
-    let direct = store.timelines_of(named.as_ref().unwrap_or(&own)).await?;
+    let direct = store.timelines_of(named.as_ref().unwrap_or(&own_name)).await?;
     if !direct.is_empty() {
         return Ok(direct);
     }
     // The URL may point above or inside the layout, or the store may hold a single other cluster.
-    let places = store.discover().await?;
+    let locations = store.discover().await?;
     let owner = match selection.optional {
         // On the first day, another cluster in a shared store must not be taken for this one.
-        true => named.unwrap_or(own),
-        false => choose(&places, named, own).map_err(Refusal::from)?,
+        true => named.unwrap_or(own_name),
+        false => choose(&locations, named, own_name).map_err(Refusal::from)?,
     };
-    Ok(Store::timelines_around(places.iter().filter(|place| place.owner == owner)))
+    Ok(Store::timelines_around(locations.iter().filter(|location| location.owner == owner)))
 }

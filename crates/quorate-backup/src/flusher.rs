@@ -29,8 +29,8 @@ impl Flusher {
     pub async fn flush(&self) -> bool {
         self.0.send_modify(|requests| requests.requested.0 += 1);
         let (ticket, mut requests) = (self.ticket(), self.0.subscribe());
-        let answered = timeout(TIMEOUT, requests.wait_for(|requests| requests.completed >= ticket)).await;
-        answered.is_ok_and(|requests| requests.is_ok_and(|requests| requests.succeeded))
+        let responded = timeout(TIMEOUT, requests.wait_for(|requests| requests.completed >= ticket)).await;
+        responded.is_ok_and(|requests| requests.is_ok_and(|requests| requests.succeeded))
     }
 
     /// Flushes, and tells the recorder that the members are about to stop. It keeps its current watch, and neither

@@ -98,7 +98,7 @@ impl PodWork {
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
-        let programs = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
+        let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
         let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
         let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
@@ -110,7 +110,7 @@ impl PodWork {
                 member => break member?,
             }
         };
-        let job = Job { store, owner, programs, scratch: WORK.as_ref(), keep };
+        let job = Job { store, owner, programs: binaries, scratch: WORK.as_ref(), keep };
         Ok(job.run_with(self.lineage, &member, on_progress).await?)
     }
 
@@ -162,10 +162,10 @@ impl PodWork {
         let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
         let members: Vec<_> = self.members.iter().map(member).collect();
         let reports = join_all(members.iter().map(MemberClient::report)).await;
-        let answered =
+        let responded =
             members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
-        let own = answered.filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
-        super::source(own).cloned().ok_or_else(|| PodError::NoMember {
+        let owned = responded.filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
+        super::source(owned).cloned().ok_or_else(|| PodError::NoMember {
             cluster: self.cluster.clone(),
             why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
         })
@@ -211,7 +211,9 @@ async fn persistent_failure(state: &Mutex<Option<Recording>>) -> String {
     let mut last_healthy = Instant::now();
     loop {
         match &*state.lock() {
-            Some(Recording::Fails(why)) if last_healthy.elapsed() > RECORDER_TIMEOUT => return why.clone(),
+            Some(Recording::Fails(reason)) if last_healthy.elapsed() > RECORDER_TIMEOUT => {
+                return reason.clone();
+            }
             Some(Recording::Fails(_)) => {}
             _ => last_healthy = Instant::now(),
         }

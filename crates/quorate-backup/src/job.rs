@@ -82,21 +82,22 @@ impl Job<'_> {
         member: &MemberClient,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
-        let Self { store, owner, programs, scratch, keep } = self;
-        let store = &if programs.is_some() { store.with_temporary_key() } else { store.clone() };
-        let (place, manifest) =
-            take(member, store, (owner, lineage), programs.is_some(), on_progress).await?;
-        let taken = Outcome { place: store.address(&place), manifest, unproven: None, older: None };
-        let Some(programs) = programs else { return Ok(taken) };
-        let manifest = match verify(store, &place, &taken.manifest, &programs, scratch, on_progress).await {
+        let Self { store, owner, programs: binaries, scratch, keep } = self;
+        let store = &if binaries.is_some() { store.with_temporary_key() } else { store.clone() };
+        let (location, manifest) =
+            take(member, store, (owner, lineage), binaries.is_some(), on_progress).await?;
+        let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
+        let Some(binaries) = binaries else { return Ok(taken) };
+        let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await
+        {
             Ok(verified) => verified,
             Err(error) => {
-                let why = format!("backup {} was stored but NOT VERIFIED: {error}", taken.place);
-                return Ok(Outcome { unproven: Some(why), ..taken });
+                let reason = format!("backup {} was stored but NOT VERIFIED: {error}", taken.place);
+                return Ok(Outcome { unproven: Some(reason), ..taken });
             }
         };
         let oldest = keep.and_then(|keep| schedule::oldest(keep, Timestamp::now()));
-        let older = match retention::apply(store, &place, oldest).await {
+        let older = match retention::apply(store, &location, oldest).await {
             Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
             Err(error) => Some(format!("not deleted: {error}")),
         };

@@ -53,7 +53,11 @@ impl Recipient {
         let parse = |(index, text): (usize, &String)| Self::parse(text).ok_or(KeyError::Recipient(index));
         let all = texts.iter().enumerate().map(parse).collect::<Result<Vec<_>, _>>()?;
         let kind = std::mem::discriminant(all.first().ok_or(KeyError::NoRecipients)?);
-        if all.iter().all(|one| std::mem::discriminant(one) == kind) { Ok(all) } else { Err(KeyError::Mixed) }
+        if all.iter().all(|item| std::mem::discriminant(item) == kind) {
+            Ok(all)
+        } else {
+            Err(KeyError::Mixed)
+        }
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -97,7 +101,7 @@ fn has_private_key(recipient: &str) -> bool {
         Vec::from_iter(bits.chunks(8).take(32).map(byte)),
     );
     agreement::EphemeralPrivateKey::generate(&agreement::X25519, &SystemRandom::new())
-        .and_then(|own| agreement::agree_ephemeral(own, &key, |_| ()))
+        .and_then(|private_key| agreement::agree_ephemeral(private_key, &key, |_| ()))
         .is_ok()
 }
 

@@ -83,13 +83,13 @@ impl BackupLocation {
 
     /// Returns the location of a backup under `prefix`.
     pub fn on_timeline(prefix: &str, owner: Owner, timeline: TimelineId, time: Timestamp) -> Self {
-        let folder = format!("{}/{timeline}/{}", owner_directory(prefix, &owner), format_time(time));
-        Self { folder, owner, cluster_id: timeline.cluster_id, time }
+        let dir = format!("{}/{timeline}/{}", owner_directory(prefix, &owner), format_time(time));
+        Self { folder: dir, owner, cluster_id: timeline.cluster_id, time }
     }
 
     /// Returns the directory of the backup's timeline.
     pub fn timeline_dir(&self) -> &str {
-        self.folder.rsplit_once('/').map_or("", |(life, _)| life)
+        self.folder.rsplit_once('/').map_or("", |(timeline_dir, _)| timeline_dir)
     }
 
     /// Parses the key of a manifest. Returns `None` for any other key.
@@ -98,8 +98,8 @@ impl BackupLocation {
     }
 
     /// Parses the key of a backup directory, without checking its contents.
-    pub fn of_dir(folder: &str) -> Option<Self> {
-        let mut parts = folder.rsplit('/');
+    pub fn of_dir(dir: &str) -> Option<Self> {
+        let mut parts = dir.rsplit('/');
         let time = parse_time(parts.next()?)?;
         let cluster_id = parts.next()?.parse::<TimelineId>().ok()?.cluster_id;
         let mut text = || match parts.next()? {
@@ -107,7 +107,7 @@ impl BackupLocation {
             part => Some(percent_decode_str(part).decode_utf8().ok()?.into_owned()),
         };
         let (name, namespace) = (text()?, text()?);
-        Some(Self { folder: folder.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
+        Some(Self { folder: dir.to_owned(), owner: Owner { namespace, name }, cluster_id, time })
     }
 
     /// Returns the key of the snapshot, if it is neither compressed nor encrypted.
@@ -295,19 +295,23 @@ pub enum ChoiceError {
     Several(String),
 }
 
-/// Selects the cluster whose backup to restore: the `named` cluster if given, otherwise the cluster's `own`
+/// Selects the cluster whose backup to restore: the `named` cluster if given, otherwise the cluster's `own_name`
 /// name, otherwise the only cluster in the store.
 ///
 /// # Errors
 /// Returns an error if there is no matching backup, or the choice is ambiguous.
-pub fn choose(places: &[BackupLocation], named: Option<Owner>, own: Owner) -> Result<Owner, ChoiceError> {
-    let owners: BTreeSet<_> = places.iter().map(|place| &place.owner).collect();
+pub fn choose(
+    locations: &[BackupLocation],
+    named: Option<Owner>,
+    own_name: Owner,
+) -> Result<Owner, ChoiceError> {
+    let owners: BTreeSet<_> = locations.iter().map(|location| &location.owner).collect();
     let names = || owners.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     match (owners.first(), named) {
         (None, _) => Err(ChoiceError::Empty),
         (_, Some(named)) if owners.contains(&named) => Ok(named),
         (_, Some(named)) => Err(ChoiceError::Others(named, names())),
-        _ if owners.contains(&own) => Ok(own),
+        _ if owners.contains(&own_name) => Ok(own_name),
         (Some(&only), None) if owners.len() == 1 => Ok(only.clone()),
         _ => Err(ChoiceError::Several(names())),
     }
@@ -324,8 +328,8 @@ mod tests {
 
     #[test]
     fn a_place_round_trips_through_its_key() {
-        let one = location("prod", "demo", "2026-12-20T06:18:18.123Z");
-        assert_eq!(one.manifest(), "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/manifest.json");
+        let backup = location("prod", "demo", "2026-12-20T06:18:18.123Z");
+        assert_eq!(backup.manifest(), "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/manifest.json");
         let long = "x".repeat(300);
         for (namespace, name) in [
             ("prod", "demo"),
@@ -336,15 +340,15 @@ mod tests {
             ("%2F", "ü\n"),
             ("", long.as_str()),
         ] {
-            let one = location(namespace, name, "2026-12-20T06:18:18Z");
+            let backup = location(namespace, name, "2026-12-20T06:18:18Z");
             assert_eq!(
-                one.folder.split('/').count(),
+                backup.folder.split('/').count(),
                 6,
                 "{} must have one directory for each name",
-                one.folder
+                backup.folder
             );
-            assert!(!one.folder.contains(".."), "{}", one.folder);
-            assert_eq!(BackupLocation::of(&one.manifest()).as_ref(), Some(&one));
+            assert!(!backup.folder.contains(".."), "{}", backup.folder);
+            assert_eq!(BackupLocation::of(&backup.manifest()).as_ref(), Some(&backup));
         }
         for other in [
             "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/snapshot.db",

@@ -69,9 +69,9 @@ pub use self::{
 pub type OnProgress<'p> = &'p (dyn Fn(&'static str, u64, u64) + Sync);
 
 /// Formats the arguments of [`OnProgress`], with the percentage rounded down to a multiple of 10.
-pub fn progress_text(what: &str, done: u64, total: u64) -> String {
+pub fn progress_text(stage: &str, done: u64, total: u64) -> String {
     match done.saturating_mul(10).checked_div(total) {
-        Some(tenths) => format!("{what} ({} %)", tenths * 10),
-        None => what.to_owned(),
+        Some(tenths) => format!("{stage} ({} %)", tenths * 10),
+        None => stage.to_owned(),
     }
 }

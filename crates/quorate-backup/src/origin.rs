@@ -220,7 +220,7 @@ impl Origin {
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
     pub async fn restore_with_parent(
         &self,
-        programs: &EtcdBinaries,
+        binaries: &EtcdBinaries,
         seed: &Seed<'_>,
         seen: Option<i64>,
         on_progress: OnProgress<'_>,
@@ -228,9 +228,9 @@ impl Origin {
         let work = seed.folder.join("fetched");
         files::create_empty_dir(&work)?;
         let (Fetched { file, notes, newest }, parent) =
-            self.fetch_with_parent(programs, &work, on_progress).await?;
+            self.fetch_with_parent(binaries, &work, on_progress).await?;
         on_progress("restoring", 0, 0);
-        let mut restored = restore(programs, &file, seed, seen.max(newest)).await?;
+        let mut restored = restore(binaries, &file, seed, seen.max(newest)).await?;
         files::remove_dir(&work)?;
         restored.notes.splice(..0, notes);
         Ok((restored, parent))
@@ -243,11 +243,11 @@ impl Origin {
     /// Returns an error if the data cannot be fetched, or the change log cannot be replayed.
     pub async fn fetch(
         &self,
-        programs: &EtcdBinaries,
+        binaries: &EtcdBinaries,
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Fetched, RestoreError> {
-        Ok(self.fetch_with_parent(programs, work, on_progress).await?.0)
+        Ok(self.fetch_with_parent(binaries, work, on_progress).await?.0)
     }
 
     /// Like [`Self::fetch`], but also returns the timeline and the revision of the data if it is from a backup store.
@@ -256,20 +256,20 @@ impl Origin {
     /// See [`Self::fetch`].
     pub async fn fetch_with_parent(
         &self,
-        programs: &EtcdBinaries,
+        binaries: &EtcdBinaries,
         work: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<(Fetched, Option<Branch>), RestoreError> {
         let mut file = work.join("snapshot.db");
         match self {
-            Self::File(there) | Self::Survivor(_, there) => file.clone_from(there),
-            Self::Folder(data) => file = salvage(programs, data, work, on_progress).await?.file,
+            Self::File(path) | Self::Survivor(_, path) => file.clone_from(path),
+            Self::Folder(data) => file = salvage(binaries, data, work, on_progress).await?.file,
             Self::Object(store, size) => {
                 check_free_space(work, *size)?;
                 store.download(store.prefix(), *size, &file, on_progress).await?;
             }
             Self::Backup(store, found, _) => {
-                let (fetched, parent) = fetch_backup(store, found, programs, work, on_progress).await?;
+                let (fetched, parent) = fetch_backup(store, found, binaries, work, on_progress).await?;
                 return Ok((fetched, Some(parent)));
             }
         }
@@ -281,7 +281,7 @@ impl Origin {
 async fn fetch_backup(
     store: &Store,
     found: &FoundBackup,
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     work: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<(Fetched, Branch), RestoreError> {
@@ -310,7 +310,7 @@ async fn fetch_backup(
         let log = (store, &found.chain.segments[..], recent);
         let paths = (&*file, &*work.join("replay"));
         let replayed =
-            replay(log, found.branch.revision, programs, paths, on_progress).await.map_err(|error| {
+            replay(log, found.branch.revision, binaries, paths, on_progress).await.map_err(|error| {
                 match error {
                     ReplayError::Store(error) => RestoreError::Store(error),
                     error => error.into(),
@@ -329,8 +329,9 @@ async fn substitute(
     found: &FoundBackup,
     error: StoreError,
 ) -> Result<FoundBackup, StoreError> {
-    let StoreError::Damaged { place, why } = error else { return Err(error) };
-    let no_substitute = |refusal| StoreError::Damaged { place, why: format!("{why}. Without it, {refusal}") };
+    let StoreError::Damaged { place: location, why: reason } = error else { return Err(error) };
+    let no_substitute =
+        |refusal| StoreError::Damaged { place: location, why: format!("{reason}. Without it, {refusal}") };
     found.without_backup(store).await?.map_err(no_substitute)
 }
 
@@ -343,19 +344,19 @@ fn encoded_size(path: &Path) -> Option<u64> {
 
 fn describe(
     store: &Store,
-    FoundBackup { location: place, manifest, chain, missing, branch, .. }: &FoundBackup,
+    FoundBackup { location, manifest, chain, missing, branch, .. }: &FoundBackup,
 ) -> String {
     let verified = if manifest.verified.is_some() { "" } else { ", NOT VERIFIED" };
     let mut text = format!(
         "{} (cluster {}, revision {}{verified})",
-        store.address(place),
-        place.owner,
+        store.address(location),
+        location.owner,
         manifest.revision
     );
     if !chain.segments.is_empty() {
         text += &format!(" plus the change log up to revision {}", branch.revision);
     }
-    missing.iter().fold(text, |text, what| format!("{text}; {what}"))
+    missing.iter().fold(text, |text, description| format!("{text}; {description}"))
 }
 
 impl fmt::Display for Origin {

@@ -28,7 +28,7 @@ impl PastState {
     /// Returns an error if the data cannot be fetched or decrypted, or if etcd rejects it.
     pub async fn open(
         origin: &Origin,
-        programs: &EtcdBinaries,
+        binaries: &EtcdBinaries,
         scratch: &Path,
         on_progress: OnProgress<'_>,
     ) -> Result<Self, RestoreError> {
@@ -36,13 +36,13 @@ impl PastState {
         let fetched = dir.join("fetched");
         files::create_empty_dir(&dir)?;
         files::create_empty_dir(&fetched)?;
-        let file = origin.fetch(programs, &fetched, on_progress).await?.file;
+        let file = origin.fetch(binaries, &fetched, on_progress).await?.file;
         on_progress("opening", 0, 0);
-        check_version(programs, &file).await?;
-        let alone = start_copy(programs, &file, &dir, &[]).await?;
+        check_version(binaries, &file).await?;
+        let etcd = start_copy(binaries, &file, &dir, &[]).await?;
         files::remove_dir(&fetched)?;
-        let revision = alone.report().await.map_err(ToolError::from)?.revision;
-        Ok(Self { etcd: alone, revision, dir })
+        let revision = etcd.report().await.map_err(ToolError::from)?.revision;
+        Ok(Self { etcd, revision, dir })
     }
 
     /// Returns a client that can read all keys, even if the data has authentication enabled.

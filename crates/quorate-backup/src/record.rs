@@ -98,11 +98,11 @@ impl<'r> Recorder<'r> {
             let mut start = starts.pop().ok_or(RecordError::NoBackup)?;
             loop {
                 let session = Session::new(self, &timeline, member, start);
-                let ended = tokio::select! {
+                let result = tokio::select! {
                     Err(error) = session.follow(report) => Err(error),
                     audited = session.audit() => audited,
                 };
-                match ended {
+                match result {
                     Ok(()) => break,
                     Err(RecordError::History(HistoryError::Compacted(_))) => {
                         let done = session.written.lock().last;
@@ -250,27 +250,32 @@ impl<'s> Session<'s> {
 
     /// Writes the complete revisions as a segment. Writes a mark if there are none, or if `marked` is set.
     async fn write(&self, buffer: &mut Buffer, marked: bool) -> Result<(), StoreError> {
-        let life = &self.timeline.directory;
+        let timeline_dir = &self.timeline.directory;
         let stored = buffer.take();
         let mut superseded = None;
-        if let Some((stored, name)) = stored.as_ref().and_then(|stored| Some((stored, stored.name(life)?))) {
+        if let Some((stored, name)) =
+            stored.as_ref().and_then(|stored| Some((stored, stored.name(timeline_dir)?)))
+        {
             self.written.lock().segments.insert((name.last, name.first));
             self.store.put_segment(&name, stored).await?;
             let mut written = self.written.lock();
             written.last = name.last;
             // Before a late revision, only the mark shows until when nothing had changed.
-            superseded = written.mark.take().filter(|_| stored.segment.revisions.iter().all(|one| !one.late));
+            superseded = written
+                .mark
+                .take()
+                .filter(|_| stored.segment.revisions.iter().all(|revision| !revision.late));
         }
         let previous = self.written.lock().mark;
         if let Some(mark) =
             buffer.mark().filter(|mark| (marked || stored.is_none()) && Some(*mark) != previous)
         {
-            self.store.put_mark(life, mark).await?;
+            self.store.put_mark(timeline_dir, mark).await?;
             superseded = superseded.or(self.written.lock().mark.replace(mark));
         }
         if let Some(mark) = superseded {
             // A write-once bucket refuses this, and a leftover mark is harmless.
-            let _ = self.store.delete(&SegmentName::dir(life), &[mark.key(life)]).await;
+            let _ = self.store.delete(&SegmentName::dir(timeline_dir), &[mark.key(timeline_dir)]).await;
         }
         Ok(())
     }
@@ -278,17 +283,17 @@ impl<'s> Session<'s> {
     /// Checks the store from time to time. Returns when the stored changes no longer connect to a backup, or when
     /// another recorder has written to the timeline.
     async fn audit(&self) -> Result<(), RecordError> {
-        let mut took = Duration::ZERO;
+        let mut elapsed = Duration::ZERO;
         loop {
-            sleep(check_interval(took)).await;
-            let (began, last) = (Instant::now(), self.written.lock().last);
+            sleep(check_interval(elapsed)).await;
+            let (start, last) = (Instant::now(), self.written.lock().last);
             let Timeline { id, directory, .. } = self.timeline;
             let mut now = self.store.timeline((*id, directory.clone()), 1).await?;
             let base = now.base_point(None);
             if base.is_some() {
                 self.store.load_log(&mut now, base, None).await?;
             }
-            took = began.elapsed();
+            elapsed = start.elapsed();
             let Some(range) = now.ranges().pop().filter(|range| range.until.revision >= last) else {
                 warn!(timeline = %id, "the backup store has lost the base backup or a part of the change log");
                 return Ok(());

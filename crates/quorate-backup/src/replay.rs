@@ -90,28 +90,28 @@ impl fmt::Display for Replayed {
 pub async fn replay(
     (store, segments, mut known): (&Store, &[SegmentName], Digests),
     until: i64,
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
     let leases = database::leases(file).await?;
     let keys = if leases.is_empty() { Default::default() } else { database::leased_keys(file).await? };
     let mut leases = Leases::new(leases, keys);
-    let (mut alone, mut budget) = begin_round(programs, file, work).await?;
-    let begin = alone.report().await?.revision;
+    let (mut etcd, mut budget) = begin_round(binaries, file, work).await?;
+    let begin = etcd.report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None };
     let total = u64::try_from(until - begin).unwrap_or_default();
     for name in segments {
         if budget == 0 {
-            finish_round(alone, reached.revision, file, work).await?;
-            (alone, budget) = begin_round(programs, file, work).await?;
+            finish_round(etcd, reached.revision, file, work).await?;
+            (etcd, budget) = begin_round(binaries, file, work).await?;
         }
         let segment = store.next_segment(name, &mut known).await?;
         on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
         budget = budget.saturating_sub(size(&segment));
-        replay_segment(alone.client(), segment, until, &mut leases, &mut reached).await?;
+        replay_segment(etcd.client(), segment, until, &mut leases, &mut reached).await?;
     }
-    finish_round(alone, reached.revision, file, work).await?;
+    finish_round(etcd, reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
     database::seal(file).await?;
     Ok(reached)
@@ -119,7 +119,7 @@ pub async fn replay(
 
 /// Moves the data in `file` into a temporary etcd. Also returns the number of bytes to write in this round.
 async fn begin_round(
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     file: &Path,
     work: &Path,
 ) -> Result<(TemporaryEtcd, u64), ReplayError> {
@@ -128,28 +128,28 @@ async fn begin_round(
     files::create_empty_dir(work)?;
     // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
     check_free_space(work, size + budget * 3 / 2)?;
-    let alone = start_copy(programs, file, work, &FLAGS).await?;
+    let etcd = start_copy(binaries, file, work, &FLAGS).await?;
     files::remove(file)?;
-    alone.disarm().await?;
-    Ok((alone, budget))
+    etcd.disarm().await?;
+    Ok((etcd, budget))
 }
 
 /// Drops the history from the database of a temporary etcd, stops it, and moves the database to `file`.
 async fn finish_round(
-    alone: TemporaryEtcd,
+    etcd: TemporaryEtcd,
     revision: i64,
     file: &Path,
     work: &Path,
 ) -> Result<(), ReplayError> {
-    let found = alone.report().await?.revision;
+    let found = etcd.report().await?.revision;
     if found != revision {
         return Err(ReplayError::Shifted(revision, found));
     }
     // Keep the last revision even if it only deletes keys, because `etcdutl` derives the revision from it.
-    alone.client().drop_history(revision - 1).await?;
+    etcd.client().drop_history(revision - 1).await?;
     // Defragmentation also commits all changes to the database, so the WAL is no longer needed.
-    alone.client().defragment().await?;
-    alone.stop().await?;
+    etcd.client().defragment().await?;
+    etcd.stop().await?;
     files::rename(&work.join(DATABASE), file)?;
     Ok(files::remove_dir(work)?)
 }

@@ -104,37 +104,37 @@ fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
 /// # Errors
 /// Returns an error if a newer minor version of etcd wrote the data, or if `etcdutl` or etcd rejects it.
 pub async fn restore(
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     file: &Path,
     seed: &Seed<'_>,
     seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
-    check_version(programs, file).await?;
-    let revision = revision(programs, file).await?;
+    check_version(binaries, file).await?;
+    let revision = revision(binaries, file).await?;
     // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
-    unpack(programs, file, seed, &[&bump, "--mark-compacted=true"]).await?;
+    unpack(binaries, file, seed, &[&bump, "--mark-compacted=true"]).await?;
     let database = seed.folder.join(DATABASE);
     let suspended = database::suspend_leases(&database).await?;
-    let alone = TemporaryEtcd::start(programs, seed.name, seed.folder, &[]).await?;
-    let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = alone.report().await?;
+    let etcd = TemporaryEtcd::start(binaries, seed.name, seed.folder, &[]).await?;
+    let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = etcd.report().await?;
     // Free pages count against the quota, and every member that joins would receive them.
     let has_room = || check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
     if db_size - db_size_in_use > db_size / 10 && has_room() {
-        alone.client().defragment().await?;
+        etcd.client().defragment().await?;
     }
     let mut notes =
         vec![("revision", format!("{revision}; watchers get a compaction error and must list again"))];
     notes.extend(leases(suspended.iter().map(|lease| lease.id).collect()).map(|text| ("leases", text)));
-    let alarms = alone.disarm().await?.into_iter();
+    let alarms = etcd.disarm().await?.into_iter();
     notes.extend(alarms.map(|alarm| ("alarm", format!("disarmed the {alarm} alarm in the restored data"))));
-    if alone.has_authentication().await {
+    if etcd.has_authentication().await {
         notes.push((
             "users",
             "authentication is enabled, with the users and passwords from the backup".to_owned(),
         ));
     }
-    alone.stop().await?;
+    etcd.stop().await?;
     if !suspended.is_empty() {
         database::set_leases(&database, suspended).await?;
     }
@@ -144,18 +144,18 @@ pub async fn restore(
 
 /// Refuses a snapshot or database from a newer minor version of etcd. etcd 3.5 would accept it, and the next
 /// upgrade would then fail.
-pub(super) async fn check_version(programs: &EtcdBinaries, file: &Path) -> Result<(), ToolError> {
+pub(super) async fn check_version(binaries: &EtcdBinaries, file: &Path) -> Result<(), ToolError> {
     // etcd describes an unreadable database better, and can recover from some damage.
     let Ok(Some(stored)) = database::storage_version(file).await else { return Ok(()) };
-    let output = programs.etcdutl(&["version".to_owned()], None).await?;
-    let Some(own) = output.split_whitespace().find_map(Minor::of) else { return Ok(()) };
+    let output = binaries.etcdutl(&["version".to_owned()], None).await?;
+    let Some(binary_minor) = output.split_whitespace().find_map(Minor::of) else { return Ok(()) };
     let (written, advice) = match Minor::of(&stored) {
-        Some(minor) if minor <= own => return Ok(()),
+        Some(minor) if minor <= binary_minor => return Ok(()),
         Some(minor) => (minor.to_string(), format!("set spec.version to a {minor} release")),
         None => (stored, "use a release of Quorate that supports that version".to_owned()),
     };
     Err(ToolError::Silent(format!(
-        "it was written by etcd {written}, which is newer than etcd {own}; {advice}"
+        "it was written by etcd {written}, which is newer than etcd {binary_minor}; {advice}"
     )))
 }
 
@@ -176,32 +176,32 @@ fn leases(mut ids: Vec<i64>) -> Option<String> {
 /// Starts a temporary etcd on a copy of a snapshot, without bumping revisions. Its leases do not expire.
 /// Skips the hash check, because the SHA-256 was verified during the download.
 pub(super) async fn start_copy(
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     file: &Path,
-    folder: &Path,
+    dir: &Path,
     flags: &[&str],
 ) -> Result<TemporaryEtcd, ToolError> {
     let name = MemberName("copy".into());
-    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder };
-    unpack(programs, file, &seed, &["--skip-hash-check"]).await?;
-    database::suspend_leases(&folder.join(DATABASE)).await?;
-    TemporaryEtcd::start(programs, &name, folder, flags).await
+    let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder: dir };
+    unpack(binaries, file, &seed, &["--skip-hash-check"]).await?;
+    database::suspend_leases(&dir.join(DATABASE)).await?;
+    TemporaryEtcd::start(binaries, &name, dir, flags).await
 }
 
 /// Returns the revision of a snapshot.
-async fn revision(programs: &EtcdBinaries, file: &Path) -> Result<i64, ToolError> {
+async fn revision(binaries: &EtcdBinaries, file: &Path) -> Result<i64, ToolError> {
     let arguments = ["snapshot", "status", &file.display().to_string(), "-w", "json"].map(str::to_owned);
-    let output = programs.etcdutl(&arguments, None).await?;
+    let output = binaries.etcdutl(&arguments, None).await?;
     let status: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
     let revision = status.get("revision").and_then(serde_json::Value::as_i64);
     revision.ok_or_else(|| {
-        ToolError::Refused(programs.etcdutl.clone(), format!("no revision in its output: {output}"))
+        ToolError::Refused(binaries.etcdutl.clone(), format!("no revision in its output: {output}"))
     })
 }
 
 /// Runs `etcdutl snapshot restore` for a seed, with additional flags.
 async fn unpack(
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     file: &Path,
     seed: &Seed<'_>,
     extra: &[&str],
@@ -216,7 +216,7 @@ async fn unpack(
     ];
     arguments.extend(flags.into_iter().map(|(name, value)| format!("--{name}={value}")));
     arguments.extend(extra.iter().map(|&flag| flag.to_owned()));
-    programs.etcdutl(&arguments, Some(&seed.folder.join(DATABASE))).await.map(drop)
+    binaries.etcdutl(&arguments, Some(&seed.folder.join(DATABASE))).await.map(drop)
 }
 
 #[cfg(test)]

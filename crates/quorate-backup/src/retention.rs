@@ -26,16 +26,16 @@ pub(super) async fn apply(
     verified: &BackupLocation,
     oldest: Option<Timestamp>,
 ) -> Result<usize, StoreError> {
-    let life = verified.timeline_dir();
-    let keys = store.keys(life).await?;
+    let timeline_dir = verified.timeline_dir();
+    let keys = store.keys(timeline_dir).await?;
     let Contents { mut expired, unfinished, mut log } = Contents::of(&keys, verified, oldest);
     // With a change log, keep the last verified backup before `oldest`. It is the base for a recovery target
     // just after `oldest`.
     let mut begin = 0;
     while !log.is_empty()
-        && let Some(place) = expired.pop()
+        && let Some(location) = expired.pop()
     {
-        match store.manifest(&place).await {
+        match store.manifest(&location).await {
             Ok(manifest) if manifest.verified.is_some() => {
                 begin = manifest.revision;
                 break;
@@ -46,13 +46,13 @@ pub(super) async fn apply(
     }
     log.retain(|segment| segment.last <= begin);
     // Delete the manifests first, so that a partially deleted backup never looks complete.
-    store.delete(life, &expired.iter().map(BackupLocation::manifest).collect::<Vec<_>>()).await?;
+    store.delete(timeline_dir, &expired.iter().map(BackupLocation::manifest).collect::<Vec<_>>()).await?;
     let data = expired.iter().chain(&unfinished).flat_map(BackupLocation::contents);
     let is_old = |mark: &Mark| oldest.is_some_and(|oldest| mark.time < oldest.min(verified.time));
-    let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(life));
+    let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(timeline_dir));
     let data = data.chain(log.iter().map(SegmentName::key)).chain(marks);
-    store.delete(life, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
-    store.delete_parts(life, abandoned_before(verified)).await?;
+    store.delete(timeline_dir, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
+    store.delete_parts(timeline_dir, abandoned_before(verified)).await?;
     Ok(expired.len())
 }
 
@@ -72,15 +72,21 @@ struct Contents {
 
 impl Contents {
     fn of(keys: &BTreeSet<String>, verified: &BackupLocation, oldest: Option<Timestamp>) -> Self {
-        let life = verified.timeline_dir();
+        let timeline_dir = verified.timeline_dir();
         let dirs: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
-        let places =
-            dirs.into_iter().filter_map(BackupLocation::of_dir).filter(|one| one.timeline_dir() == life);
+        let locations = dirs
+            .into_iter()
+            .filter_map(BackupLocation::of_dir)
+            .filter(|item| item.timeline_dir() == timeline_dir);
         let (mut expired, mut unfinished): (Vec<_>, Vec<_>) =
-            places.partition(|one| keys.contains(&one.manifest()));
-        expired.retain(|one| oldest.is_some_and(|oldest| one.time < oldest.min(verified.time)));
-        unfinished.retain(|one| one.time < abandoned_before(verified));
-        let log = keys.iter().filter_map(|key| SegmentName::of(key)).filter(|one| one.life == life).collect();
+            locations.partition(|backup| keys.contains(&backup.manifest()));
+        expired.retain(|item| oldest.is_some_and(|oldest| item.time < oldest.min(verified.time)));
+        unfinished.retain(|item| item.time < abandoned_before(verified));
+        let log = keys
+            .iter()
+            .filter_map(|key| SegmentName::of(key))
+            .filter(|item| item.life == timeline_dir)
+            .collect();
         Self { expired, unfinished, log }
     }
 }
@@ -95,26 +101,30 @@ mod tests {
     #[test]
     fn only_old_backups_of_the_same_cluster_expire() {
         let day = |day: u8| format!("2026-12-{day:02}T06:00:00Z").parse().unwrap();
-        let place = |prefix, owner, id, time| {
+        let location = |prefix, owner, id, time| {
             BackupLocation::new(prefix, Owner::named(owner), ClusterId(id), day(time))
         };
-        let own = |time| place("a", "prod/demo", 1, time);
+        let own_backup = |time| location("a", "prod/demo", 1, time);
         let others = [
-            place("a", "prod/demo2", 1, 1),
-            place("a", "test/demo", 1, 1),
-            place("a", "prod/demo", 7, 1),
-            place("a/prod/demo/1/copy", "prod/demo", 1, 1),
+            location("a", "prod/demo2", 1, 1),
+            location("a", "test/demo", 1, 1),
+            location("a", "prod/demo", 7, 1),
+            location("a/prod/demo/1/copy", "prod/demo", 1, 1),
         ];
         let mut keys: BTreeSet<_> =
-            [1, 15, 20, 21].map(own).iter().chain(&others).map(BackupLocation::manifest).collect();
-        keys.extend([own(2).snapshot(), own(19).snapshot(), "a/prod/demo/1/notes/manifest.json".into()]);
-        let contents = |oldest: Option<u8>| Contents::of(&keys, &own(20), oldest.map(day));
-        assert_eq!(contents(Some(10)).expired, [own(1)]);
+            [1, 15, 20, 21].map(own_backup).iter().chain(&others).map(BackupLocation::manifest).collect();
+        keys.extend([
+            own_backup(2).snapshot(),
+            own_backup(19).snapshot(),
+            "a/prod/demo/1/notes/manifest.json".into(),
+        ]);
+        let contents = |oldest: Option<u8>| Contents::of(&keys, &own_backup(20), oldest.map(day));
+        assert_eq!(contents(Some(10)).expired, [own_backup(1)]);
         assert_eq!(
             contents(Some(30)).expired,
-            [own(1), own(15)],
+            [own_backup(1), own_backup(15)],
             "the verified backup and newer backups are kept"
         );
-        assert_eq!((contents(None).expired, contents(None).unfinished), (vec![], vec![own(2)]));
+        assert_eq!((contents(None).expired, contents(None).unfinished), (vec![], vec![own_backup(2)]));
     }
 }

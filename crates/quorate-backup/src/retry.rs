@@ -16,11 +16,11 @@ where
     F: Future<Output = Result<T, Failure>>,
 {
     for _ in 1..MAX_ATTEMPTS {
-        let began = Instant::now();
+        let start = Instant::now();
         match call().await {
             Err(failure)
-                if began.elapsed() >= failure.call.deadline() || failure.class == Class::Ambiguous => {}
-            answer => return answer,
+                if start.elapsed() >= failure.call.deadline() || failure.class == Class::Ambiguous => {}
+            result => return result,
         }
     }
     call().await
@@ -33,13 +33,13 @@ async fn only_timeouts_are_retried_and_not_forever() {
 
     let deadline = Call::Status.deadline();
     for (takes, tries) in [(deadline, MAX_ATTEMPTS), (deadline / 2, 1)] {
-        let asked = std::cell::Cell::new(0);
+        let attempts = std::cell::Cell::new(0);
         let failed = retry_on_timeout(async || {
-            asked.set(asked.get() + 1);
+            attempts.set(attempts.get() + 1);
             tokio::time::sleep(takes).await;
             Err::<(), _>(Failure::new(Call::Status, "a", RawError::NoAnswer, String::new()))
         });
         assert!(failed.await.is_err());
-        assert_eq!(asked.get(), tries);
+        assert_eq!(attempts.get(), tries);
     }
 }

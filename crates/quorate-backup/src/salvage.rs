@@ -56,7 +56,7 @@ pub fn data_in(dir: &Path) -> Vec<PathBuf> {
 /// # Errors
 /// Returns an error if etcd is still running on the directory, or the data cannot be read.
 pub async fn salvage(
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     data: &Path,
     work: &Path,
     on_progress: OnProgress<'_>,
@@ -70,7 +70,7 @@ pub async fn salvage(
         Err(TryLockError::WouldBlock) => return Err(SalvageError::Runs(data.to_owned())),
         Err(TryLockError::Error(error)) => return Err(failed(error).into()),
     }
-    check_version(programs, &path).await?;
+    check_version(binaries, &path).await?;
     let member = data.join("member");
     let size = size(&member).map_err(|error| FileError::io("reading", &member, error))?;
     check_free_space(work, size)?;
@@ -81,14 +81,14 @@ pub async fn salvage(
     copied.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(failed)?;
     drop(locked);
     on_progress("reading", 0, 0);
-    let alone =
-        TemporaryEtcd::start(programs, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"])
+    let etcd =
+        TemporaryEtcd::start(binaries, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"])
             .await?;
     let file = work.join("salvaged.db");
     // Do this immediately, because an expiring lease would add a revision that the member did not have.
-    let report = alone.report().await.map_err(ToolError::from)?;
-    alone.client().save_snapshot(&file).await?;
-    alone.stop().await?;
+    let report = etcd.report().await.map_err(ToolError::from)?;
+    etcd.client().save_snapshot(&file).await?;
+    etcd.stop().await?;
     files::remove_dir(&copy)?;
     Ok(Salvaged { file, revision: report.revision })
 }

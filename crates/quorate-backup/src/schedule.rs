@@ -67,8 +67,8 @@ pub fn next(schedule: &str, after: Timestamp) -> Option<Timestamp> {
 pub fn not_applied(schedule: &str) -> Option<String> {
     let never =
         || next(schedule, Timestamp::UNIX_EPOCH).is_none().then(|| format!("{schedule:?} is never due"));
-    let why = parse(schedule).err().or_else(never)?;
-    Some(format!("spec.backup.schedule is not applied: {why}"))
+    let reason = parse(schedule).err().or_else(never)?;
+    Some(format!("spec.backup.schedule is not applied: {reason}"))
 }
 
 struct Schedule {
@@ -199,12 +199,12 @@ mod tests {
     #[test]
     fn backups_are_kept_for_hours_days_or_weeks() {
         let now: Timestamp = "2026-12-20T06:00:00Z".parse().unwrap();
-        let kept = |text| oldest(text, now).map(|time| time.to_string());
-        assert_eq!(kept("36h").as_deref(), Some("2026-12-18T18:00:00Z"));
-        assert_eq!(kept("14d").as_deref(), Some("2026-12-06T06:00:00Z"));
-        assert_eq!(kept("2w"), kept("14d"));
+        let is_kept = |text| oldest(text, now).map(|time| time.to_string());
+        assert_eq!(is_kept("36h").as_deref(), Some("2026-12-18T18:00:00Z"));
+        assert_eq!(is_kept("14d").as_deref(), Some("2026-12-06T06:00:00Z"));
+        assert_eq!(is_kept("2w"), is_kept("14d"));
         for wrong in ["", "d", "0d", "-1d", "14", "14y", "99999d9", "9999999999999999h"] {
-            assert_eq!(kept(wrong), None, "{wrong}");
+            assert_eq!(is_kept(wrong), None, "{wrong}");
         }
     }
 }

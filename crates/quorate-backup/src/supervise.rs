@@ -41,9 +41,9 @@ pub async fn supervise<E: Display>(
     state: &Mutex<Option<Recording>>,
 ) -> Infallible {
     let is_new = |now: Recording| state.lock().replace(now.clone()) != Some(now);
-    let report_failure = |why: String| {
-        if is_new(Recording::Fails(why.clone())) {
-            warn!(error = %why, "failed to record changes, retrying");
+    let report_failure = |reason: String| {
+        if is_new(Recording::Fails(reason.clone())) {
+            warn!(error = %reason, "failed to record changes, retrying");
         }
     };
     let progress = Notify::new();
@@ -74,7 +74,7 @@ pub async fn supervise<E: Display>(
             }
             Err(error) => Err(error.to_string()),
         };
-        let (why, delay) = match recorded {
+        let (reason, delay) = match recorded {
             _ if flusher.is_closed() => break,
             // A base backup that did not let the recorder start is not repeated at once.
             Ok(Err(error @ RecordError::NoBackup)) if backed_up.swap(false, Relaxed) => {
@@ -87,8 +87,8 @@ pub async fn supervise<E: Display>(
                     () = flusher.closed() => break,
                 };
                 match outcome {
-                    Ok(Outcome { place, .. }) => {
-                        info!(location = place, "created the base backup for the change log");
+                    Ok(Outcome { place: location, .. }) => {
+                        info!(location, "created the base backup for the change log");
                         backed_up.store(true, Relaxed);
                         continue;
                     }
@@ -101,10 +101,10 @@ pub async fn supervise<E: Display>(
                 continue;
             }
             Ok(Err(error)) => (error.to_string(), RETRY_INTERVAL),
-            Err(why) => (why, RETRY_INTERVAL),
+            Err(error) => (error, RETRY_INTERVAL),
         };
         healthy.store(false, Relaxed);
-        report_failure(why);
+        report_failure(reason);
         flusher.failed();
         tokio::select! {
             () = tokio::time::sleep(delay) => {}
@@ -147,6 +147,6 @@ async fn an_unresponsive_store_is_reported() {
             progress.notify_one();
         }
     };
-    with_watchdog(work, &progress, |why| failures.lock().push(why)).await;
+    with_watchdog(work, &progress, |reason| failures.lock().push(reason)).await;
     assert_eq!(*failures.lock(), ["nothing was written to the backup store for 25 s"]);
 }

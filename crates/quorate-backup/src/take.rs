@@ -72,12 +72,12 @@ pub(super) async fn take(
     if report.cluster_id != timeline.cluster_id {
         return Err(member.other_cluster(report.cluster_id).into());
     }
-    let place = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
+    let location = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
     if let Some(lineage) = lineage {
-        store.begin_timeline(place.timeline_dir(), &Header { started: time, lineage }).await?;
+        store.begin_timeline(location.timeline_dir(), &Header { started: time, lineage }).await?;
     }
     let plain_size = snapshot.size();
-    let (size, sha256) = store.upload::<BackupError>(snapshot, &place, on_progress).await?;
+    let (size, sha256) = store.upload::<BackupError>(snapshot, &location, on_progress).await?;
     let manifest = Manifest {
         format: FORMAT,
         time,
@@ -92,8 +92,8 @@ pub(super) async fn take(
         verified: None,
         bad: false,
     };
-    let manifest = store.complete(&place, manifest, recent, plain_size).await?;
-    Ok((place, manifest))
+    let manifest = store.complete(&location, manifest, recent, plain_size).await?;
+    Ok((location, manifest))
 }
 
 /// Returns the timeline that a backup of the member belongs to and, if that timeline is new, its lineage.
@@ -169,7 +169,7 @@ mod tests {
             [report(1, 90, true, false), report(2, 80, true, false), report(3, 90, false, false)];
         let [follower, learner] = [report(4, 89, true, false), report(5, 90, true, true)];
         let all = [&leader, &behind, &down, &follower, &learner];
-        assert_eq!(source(all.map(|one| (one.id.0, one))), Some(4));
+        assert_eq!(source(all.map(|item| (item.id.0, item))), Some(4));
         assert_eq!(source([(1, &leader), (3, &down), (5, &learner)]), Some(1), "there is no other voter");
         assert_eq!(source([(3, &down)]), None);
     }

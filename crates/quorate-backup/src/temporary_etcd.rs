@@ -149,7 +149,7 @@ impl TemporaryEtcd {
     /// # Errors
     /// Returns an error if etcd does not become ready with this data.
     pub async fn start(
-        programs: &EtcdBinaries,
+        binaries: &EtcdBinaries,
         name: &MemberName,
         dir: &Path,
         extra_flags: &[&str],
@@ -170,7 +170,7 @@ impl TemporaryEtcd {
             Ok(tls_config(ca.certificate(), Some((&user.certificate, &user.key)))?)
         };
         let [client_port, peer_port] =
-            free_ports().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
+            free_ports().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
         let client_url = format!("https://127.0.0.1:{client_port}");
         let peer_url = format!("https://127.0.0.1:{peer_port}");
         let file = |name: &str| private_dir.join(name).display().to_string();
@@ -199,19 +199,19 @@ impl TemporaryEtcd {
         let flags: Vec<_> = flags.chain(extra_flags.iter().map(|&flag| flag.to_owned())).collect();
         let errors = fs::File::create(private_dir.join("stderr.log"));
         let errors = errors.map_err(|error| FileError::io("creating", &private_dir, error))?;
-        let mut command = subprocess::command(&programs.etcd, &flags);
+        let mut command = subprocess::command(&binaries.etcd, &flags);
         command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
         let watchdog = Watchdog::over(&mut command);
-        let child = command.spawn().map_err(|error| ToolError::NotRun(programs.etcd.clone(), error))?;
+        let child = command.spawn().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
         let endpoint = Endpoint { client_url, peer_url, metrics_url: None };
         let client = |config: ClientConfig| {
             let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
             MemberClient::new(endpoint.clone(), Http::with(credentials), None)
         };
         let (client, unprivileged) = (client(config(ROOT)?), client(config(UNKNOWN_USER)?));
-        let mut alone = Self { child, _watchdog: watchdog, client, unprivileged, private_dir };
-        alone.wait().await?;
-        Ok(alone)
+        let mut etcd = Self { child, _watchdog: watchdog, client, unprivileged, private_dir };
+        etcd.wait().await?;
+        Ok(etcd)
     }
 
     async fn wait(&mut self) -> Result<(), ToolError> {

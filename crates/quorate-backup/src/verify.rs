@@ -69,9 +69,9 @@ pub enum VerifyError {
 /// Returns an error if the backup cannot be shown to match the cluster's data. The backup stays in the store.
 pub(super) async fn verify(
     store: &Store,
-    place: &BackupLocation,
+    location: &BackupLocation,
     manifest: &Manifest,
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     scratch: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<Manifest, VerifyError> {
@@ -79,18 +79,18 @@ pub(super) async fn verify(
     let file = dir.join("snapshot.db");
     files::create_empty_dir(&dir)?;
     let compared = async {
-        let secrets = store.secrets(place).await?;
+        let secrets = store.secrets(location).await?;
         let expected = secrets.hash_kv.ok_or(VerifyError::Unknown)?;
         check_free_space(&dir, secrets.plain_size)?;
-        store.fetch(place, manifest, &file, on_progress).await?;
+        store.fetch(location, manifest, &file, on_progress).await?;
         on_progress("verifying", 0, 0);
-        compare(manifest, Some(expected), programs, &file, &dir).await
+        compare(manifest, Some(expected), binaries, &file, &dir).await
     }
     .await;
     match &compared {
-        Ok(verified) => store.publish(place, verified).await?,
+        Ok(verified) => store.publish(location, verified).await?,
         Err(VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })) => {
-            store.publish(place, &Manifest { bad: true, ..manifest.clone() }).await?;
+            store.publish(location, &Manifest { bad: true, ..manifest.clone() }).await?;
         }
         // A full disk or an unreachable store does not mean that the backup is bad.
         Err(_) => {}
@@ -108,29 +108,29 @@ pub(super) async fn verify(
 pub(crate) async fn compare(
     manifest: &Manifest,
     expected: Option<HashKv>,
-    programs: &EtcdBinaries,
+    binaries: &EtcdBinaries,
     file: &Path,
     dir: &Path,
 ) -> Result<Manifest, VerifyError> {
-    let alone = start_copy(programs, file, dir, &[]).await?;
+    let etcd = start_copy(binaries, file, dir, &[]).await?;
     // Do this immediately, because an expiring lease would add a revision that the snapshot does not have.
-    let revision = alone.report().await?.revision;
+    let revision = etcd.report().await?.revision;
     if let Some(expected) = expected {
-        let (current, (mut found, compacted)) = alone.client().current_hash_kv().await?;
+        let (current, (mut found, compacted)) = etcd.client().current_hash_kv().await?;
         if compacted != expected.compacted {
-            alone.stop().await?;
+            etcd.stop().await?;
             return Err(VerifyError::Compacted(compacted));
         }
         if current != expected.revision {
-            (found, _) = alone.client().hash_kv(expected.revision).await?;
+            (found, _) = etcd.client().hash_kv(expected.revision).await?;
         }
         if found != expected.hash {
-            alone.stop().await?;
+            etcd.stop().await?;
             return Err(VerifyError::Differs { revision: expected.revision, found, expected: expected.hash });
         }
     }
-    let authentication = alone.has_authentication().await;
-    alone.stop().await?;
+    let authentication = etcd.has_authentication().await;
+    etcd.stop().await?;
     Ok(Manifest {
         revision,
         highest_revision: revision,

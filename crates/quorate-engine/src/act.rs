@@ -66,14 +66,16 @@ pub(super) async fn run_step<P: Platform>(
         platform.confirm(step).await.map_err(refused)?;
     }
     let done_by_platform = match step {
-        Step::Reserve { name, serial, recipe, admission } => {
-            platform.reserve(name, *serial, recipe, admission.as_ref()).await
+        Step::Reserve { name, serial, recipe: template, admission } => {
+            platform.reserve(name, *serial, template, admission.as_ref()).await
         }
-        Step::Adopt { name, alone, transport } => platform.adopt(name, *alone, transport).await,
+        Step::Adopt { name, alone: is_sole_volume, transport } => {
+            platform.adopt(name, *is_sole_volume, transport).await
+        }
         Step::Admit { name, admission } => platform.admit(name, admission).await,
         Step::Start { name, check } => platform.start(name, *check).await,
         Step::Stop { name } => platform.stop(name).await,
-        Step::Recreate { name, recipe } => platform.recreate(name, recipe).await,
+        Step::Recreate { name, recipe: template } => platform.recreate(name, template).await,
         Step::Snapshot { name, to } => platform.snapshot(name, *to).await,
         Step::AddAuthority { side } => platform.add_authority(*side).await,
         Step::UseAuthority { side, id } => platform.use_authority(*side, id).await,

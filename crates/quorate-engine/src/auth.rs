@@ -117,8 +117,8 @@ pub(super) fn password_for(
     change: &AuthChange,
 ) -> Result<Option<Password>, String> {
     let AuthChange::UserAddWithPassword(user) = change else { return Ok(None) };
-    let mut wanted = world.desired.users.iter().filter_map(|users| users.get(user)).flatten();
-    let Some(mark) = wanted.find(|permission| permission.is_password_mark()) else { return Ok(None) };
+    let mut desired = world.desired.users.iter().filter_map(|users| users.get(user)).flatten();
+    let Some(mark) = desired.find(|permission| permission.is_password_mark()) else { return Ok(None) };
     let is_planned = |password: &Password| admin.is_some_and(|admin| admin.mark(user, password) == *mark);
     platform.user_password(user).filter(is_planned).map(Some).ok_or_else(|| user.clone())
 }

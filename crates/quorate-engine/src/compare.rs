@@ -25,24 +25,24 @@ pub(super) fn start(question: Comparison, clients: &Clients) -> Option<JoinHandl
 /// quorum.
 async fn run(question: Comparison, voters: Vec<(MemberName, MemberClient)>) -> Divergence {
     let mut hashes = Vec::new();
-    let mut took = Duration::ZERO;
+    let mut elapsed = Duration::ZERO;
     for (name, client) in voters {
-        let began = Instant::now();
+        let start = Instant::now();
         match client.read_database().and_then(|()| client.hash_kv(question.revision)).await {
             Ok((hash, compact_revision)) => hashes.push(Hash { name, hash, compact_revision }),
             Err(Failure { class: Class::Forbidden, .. }) => {
-                return question.answered(Timestamp::now(), took, Outcome::Forbidden);
+                return question.answered(Timestamp::now(), elapsed, Outcome::Forbidden);
             }
             Err(error) => debug!(member = %name, %error, "failed to hash member data"),
         }
-        took = took.max(began.elapsed());
+        elapsed = elapsed.max(start.elapsed());
         // etcd keeps hashing after the call times out, so the next voter must not start.
-        if took >= Call::HashKv.deadline() {
+        if elapsed >= Call::HashKv.deadline() {
             break;
         }
     }
     let outcome = divergence::compare(&hashes, question.voters);
-    question.answered(Timestamp::now(), took, outcome)
+    question.answered(Timestamp::now(), elapsed, outcome)
 }
 
 /// Logs the result of a comparison. Only an inconsistency and its end are logged above debug level.
@@ -53,7 +53,7 @@ pub(super) fn log(before: Option<&Divergence>, now: &Divergence) {
             info!("member data is consistent again");
         }
         Outcome::Agree => debug!("member data is consistent"),
-        Outcome::Unclear(why) => debug!(reason = why, "cannot compare member data"),
+        Outcome::Unclear(reason) => debug!(reason, "cannot compare member data"),
         Outcome::Forbidden => debug!("cannot compare member data without the etcd root role"),
     }
 }

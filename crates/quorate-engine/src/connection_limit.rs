@@ -23,8 +23,8 @@ impl ConnectionLimit {
     }
 
     /// Sets whether settled clusters keep their connections. They do not count toward the limit.
-    pub fn settled(&self, kept: bool) {
-        self.settled.store(kept, Ordering::Relaxed);
+    pub fn settled(&self, is_kept: bool) {
+        self.settled.store(is_kept, Ordering::Relaxed);
     }
 }
 

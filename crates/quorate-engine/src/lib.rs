@@ -186,18 +186,18 @@ impl<P: Platform> Engine<P> {
         pass
     }
 
-    /// Waits for `rest`, or until the cluster changes.
-    pub async fn wait(&self, rest: Duration) {
+    /// Waits for `delay`, or until the cluster changes.
+    pub async fn wait(&self, delay: Duration) {
         tokio::select! {
-            () = self.until_due(rest) => {}
+            () = self.until_due(delay) => {}
             () = self.platform.changed() => {}
         }
     }
 
-    /// Sleeps for `rest`, or until a settled cluster changes its leader or raises an alarm. The leader is
+    /// Sleeps for `delay`, or until a settled cluster changes its leader or raises an alarm. The leader is
     /// polled, because no watch reports an election.
-    async fn until_due(&self, rest: Duration) {
-        let due = Instant::now() + rest;
+    async fn until_due(&self, delay: Duration) {
+        let due = Instant::now() + delay;
         while self.settled && Instant::now() + self.policy.glance < due {
             tokio::time::sleep(self.policy.glance).await;
             // Boxed, so that the future of an idle cluster does not reserve memory for the call.
@@ -227,7 +227,7 @@ impl<P: Platform> Engine<P> {
             warn!(%refusal, "refused a recovery request");
             self.platform.refuse_restore(&refusal).await?;
         }
-        let Acted { decision, outcomes, delay: rest } = self.act(&world, ruling.decision.clone()).await;
+        let Acted { decision, outcomes, delay: idle_time } = self.act(&world, ruling.decision.clone()).await;
         let previous = self.published.as_ref();
         let mut status = plan::status::describe(&world, &decision, generation, previous, now);
         plan::status::add_failures(&mut status, &self.platform.optional_failures(), previous, now);
@@ -238,8 +238,8 @@ impl<P: Platform> Engine<P> {
         self.metrics.record_pass(started.elapsed(), &world.desired, &status);
         self.platform.publish_ruling(&world, &ruling).await;
         self.publish(status.clone()).await?;
-        let rest = self.until_publishable(&status).map_or(rest, |delay| delay.min(rest));
-        Ok(Pass { status, decision, outcomes, rest })
+        let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));
+        Ok(Pass { status, decision, outcomes, rest: delay })
     }
 
     /// Runs [`Platform::ensure`], the first stage of a reconcile pass. Returns a message for each part of the
@@ -302,9 +302,9 @@ impl<P: Platform> Engine<P> {
             observe_world(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
         if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
         {
-            let why =
+            let reason =
                 format!("the admin password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts");
-            world.desired.not_applied.push(why);
+            world.desired.not_applied.push(reason);
         }
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
@@ -337,20 +337,16 @@ impl<P: Platform> Engine<P> {
             self.metrics.step(step.kind(), error.result());
             outcomes.push(Outcome { step: step.clone(), error: Some(error.to_string()) });
             // Turn the decision into a wait, so that the status shows the error.
-            let rest = error.pause();
+            let delay = error.pause();
             let reason = format!("{}; {error}", decision.reason());
             let operation = decision.operation().cloned();
-            return Acted {
-                decision: Decision::Wait { operation, reason, again: rest },
-                outcomes,
-                delay: rest,
-            };
+            return Acted { decision: Decision::Wait { operation, reason, again: delay }, outcomes, delay };
         }
         if decision == Decision::Settled {
             self.maintenance.scan_if_full(world, &self.clients);
         }
-        let rest = self.poll_interval.next(&decision, &self.policy);
-        Acted { decision, outcomes, delay: rest }
+        let delay = self.poll_interval.next(&decision, &self.policy);
+        Acted { decision, outcomes, delay }
     }
 
     /// Runs one step.
@@ -371,8 +367,8 @@ impl<P: Platform> Engine<P> {
 
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
-    pub fn pass_failed(&self, why: &str) -> ClusterStatus {
-        let status = plan::status::unobserved(self.status(), why, Timestamp::now());
+    pub fn pass_failed(&self, reason: &str) -> ClusterStatus {
+        let status = plan::status::unobserved(self.status(), reason, Timestamp::now());
         self.metrics.failed_pass();
         self.metrics.unobserved(&status);
         status

@@ -89,7 +89,7 @@ impl Clients {
     async fn query_source_members(
         &mut self,
         join: &Join,
-        own: &str,
+        own_url: &str,
         learner: Option<MemberId>,
     ) -> source_members::Responses {
         let client = |url: &String| {
@@ -99,12 +99,12 @@ impl Clients {
         if !self.old.iter().map(|member| &member.endpoint().client_url).eq(&join.endpoints) {
             self.old = join.endpoints.iter().map(client).collect();
         }
-        let mut answers = source_members::query_all(&self.old, join.cluster_id, learner).await;
+        let mut responses = source_members::query_all(&self.old, join.cluster_id, learner).await;
         let more: Vec<_> =
-            answers.undiscovered_urls(&self.old, own).await.iter().flatten().map(client).collect();
-        answers.members.extend(source_members::query_all(&more, join.cluster_id, learner).await.members);
+            responses.undiscovered_urls(&self.old, own_url).await.iter().flatten().map(client).collect();
+        responses.members.extend(source_members::query_all(&more, join.cluster_id, learner).await.members);
         self.old.extend(more);
-        answers
+        responses
     }
 
     /// Returns the report and client of each member that responded, with source members last.
@@ -112,9 +112,9 @@ impl Clients {
         &'c self,
         world: &'w World,
     ) -> impl Iterator<Item = (&'w Report, &'c MemberClient)> {
-        let own =
+        let own_url =
             world.incarnations.iter().filter_map(|member| member.report.as_ref().zip(self.get(&member.name)));
-        own.chain(
+        own_url.chain(
             world
                 .old
                 .iter()
@@ -163,11 +163,11 @@ pub async fn observe_world(
         .map(|member| {
             report(clients, member, desired, observed.ready_by_kubelet.contains(&member.name), formed)
         });
-    let answers = join_all(queries).await;
+    let responses = join_all(queries).await;
     let mut silent = BTreeMap::new();
     let next = successor.iter_mut().filter_map(|successor| successor.member.as_mut());
-    for (member, answer) in incarnations.iter_mut().chain(next).zip(answers) {
-        match answer {
+    for (member, response) in incarnations.iter_mut().chain(next).zip(responses) {
+        match response {
             Some(Ok(report)) => member.report = Some(report),
             Some(Err(silence)) => _ = silent.insert(member.name.clone(), silence),
             None => {}
@@ -244,8 +244,8 @@ async fn report(
     formed: bool,
 ) -> Option<Result<Report, ProbeError>> {
     let client = clients.get(&member.name).filter(|_| member.running())?;
-    let answer = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
-    match answer {
+    let response = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
+    match response {
         Ok(mut report) => {
             if version::should_query_cluster_version(member.version, desired) {
                 report.cluster_version = client.cluster_version().await.ok();
@@ -259,8 +259,8 @@ async fn report(
             tracing::debug!(member = %member.name, %error, "failed to read member status");
             // Only bootstrap needs this extra call. Later, it would delay the detection of a new leader.
             let leaderless = !formed && client.has_leader().await == Ok(false);
-            let unheard = || ProbeError::Unheard(format!("{}: {}", error.member, error.message));
-            Some(Err(if leaderless { ProbeError::NoLeader } else { unheard() }))
+            let unresponsive = || ProbeError::Unheard(format!("{}: {}", error.member, error.message));
+            Some(Err(if leaderless { ProbeError::NoLeader } else { unresponsive() }))
         }
     }
 }
@@ -272,17 +272,17 @@ async fn membership(
     silent: &BTreeMap<MemberName, ProbeError>,
     expected: ClusterId,
 ) -> Membership {
-    let unheard = silent.iter().find_map(|(name, silence)| match silence {
-        ProbeError::Unheard(why) => Some(format!("no member responds ({name} at {why})")),
+    let unresponsive = silent.iter().find_map(|(name, silence)| match silence {
+        ProbeError::Unheard(reason) => Some(format!("no member responds ({name} at {reason})")),
         ProbeError::NoLeader => None,
     });
-    let mut why = unheard.unwrap_or_else(|| "no member responds".to_owned());
+    let mut reason = unresponsive.unwrap_or_else(|| "no member responds".to_owned());
     for member in voters_to_query(incarnations) {
         let Some(client) = clients.get(&member.name) else { continue };
         match client.members().await {
             Ok((cluster_id, list)) if cluster_id == expected => return Membership::Known(list),
             Ok((cluster_id, _)) => {
-                why = format!("{} belongs to another cluster (ID {cluster_id})", member.name)
+                reason = format!("{} belongs to another cluster (ID {cluster_id})", member.name)
             }
             // The member's `/readyz` has just done a linearizable read, so its peer endpoint is up to date.
             Err(Failure { class: Class::Forbidden, .. }) if is_ready(member, expected) => {
@@ -291,13 +291,13 @@ async fn membership(
                     Err(_) if clients.http.credentials().is_bound() => {
                         return Membership::Known(list_from_reports(incarnations));
                     }
-                    Err(error) => why = error.to_string(),
+                    Err(error) => reason = error.to_string(),
                 }
             }
-            Err(error) => why = error.to_string(),
+            Err(error) => reason = error.to_string(),
         }
     }
-    Membership::Unknown { why, hearsay: unconfirmed_members(clients, incarnations).await }
+    Membership::Unknown { why: reason, hearsay: unconfirmed_members(clients, incarnations).await }
 }
 
 /// Builds a member list from the admitted members and their reports. This is the fallback when etcd serves
@@ -335,8 +335,8 @@ fn voters_to_query(incarnations: &[Incarnation]) -> Vec<&Incarnation> {
 async fn unconfirmed_members(clients: &Clients, incarnations: &[Incarnation]) -> Vec<Listed> {
     let queries =
         incarnations.iter().filter(|member| member.running()).filter_map(|member| clients.get(&member.name));
-    let answers = join_all(queries.map(MemberClient::unconfirmed_members)).await;
-    answers.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
+    let responses = join_all(queries.map(MemberClient::unconfirmed_members)).await;
+    responses.into_iter().flatten().max_by_key(Vec::len).unwrap_or_default()
 }
 
 /// Returns the client of a ready member other than `not`. Prefers the leader, because the member that

@@ -97,7 +97,7 @@ pub trait Platform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Creates a member on a volume left by a former cluster with this name. `alone` is set if no other
@@ -105,7 +105,7 @@ pub trait Platform {
     fn adopt(
         &self,
         name: &MemberName,
-        alone: bool,
+        is_sole_volume: bool,
         transport: &Transport,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Records the bootstrap settings with which a member joins the cluster.
@@ -123,7 +123,7 @@ pub trait Platform {
     fn recreate(
         &self,
         name: &MemberName,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Starts saving a snapshot from a member. Later observations report the result.
     fn snapshot(&self, name: &MemberName, to: Minor) -> impl Future<Output = Result<(), Self::Error>>;

@@ -23,9 +23,9 @@ impl PollInterval {
                 Duration::ZERO
             }
             Decision::Wait { again, .. } => {
-                let rest = FIRST_INTERVAL.mul_f64(1.5_f64.powi(self.waited.min(20).cast_signed()));
+                let delay = FIRST_INTERVAL.mul_f64(1.5_f64.powi(self.waited.min(20).cast_signed()));
                 *self = Self { waited: self.waited + 1, settled: None };
-                rest.min(*again)
+                delay.min(*again)
             }
             Decision::Settled => {
                 self.waited = 0;
@@ -53,9 +53,9 @@ mod tests {
         let mut intervals = async |decision, passes| {
             let mut intervals = Vec::new();
             for _ in 0..passes {
-                let rest = interval.next(decision, &policy);
-                tokio::time::advance(rest).await;
-                intervals.push(rest.as_millis());
+                let delay = interval.next(decision, &policy);
+                tokio::time::advance(delay).await;
+                intervals.push(delay.as_millis());
             }
             intervals
         };

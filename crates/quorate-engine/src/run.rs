@@ -76,28 +76,28 @@ impl<P: Platform> Engine<P> {
     pub async fn run<D: Driver<P>>(&mut self, driver: &mut D) {
         let mut retries = Retries::default();
         loop {
-            let began = Instant::now();
+            let start = Instant::now();
             let turn = driver.begin(self).await;
-            if self.iterate(driver, turn, began, &mut retries).await.is_break() {
+            if self.iterate(driver, turn, start, &mut retries).await.is_break() {
                 return;
             }
         }
     }
 
-    /// Runs one iteration of [`Self::run`], which started at `began`: the pass, and the wait after it.
+    /// Runs one iteration of [`Self::run`], which started at `start`: the pass, and the wait after it.
     pub async fn iterate<D: Driver<P>>(
         &mut self,
         driver: &mut D,
         turn: Turn<D::Guard>,
-        began: Instant,
+        start: Instant,
         retries: &mut Retries,
     ) -> ControlFlow<()> {
         // Boxed, so that the future of an idle cluster does not hold the memory of a pass.
-        let rest = Box::pin(self.run_pass(driver, turn, retries)).await?;
-        if began.elapsed() < D::MIN_INTERVAL {
-            sleep_until(began + D::MIN_INTERVAL).await;
+        let delay = Box::pin(self.run_pass(driver, turn, retries)).await?;
+        if start.elapsed() < D::MIN_INTERVAL {
+            sleep_until(start + D::MIN_INTERVAL).await;
         }
-        self.wait(rest).await;
+        self.wait(delay).await;
         ControlFlow::Continue(())
     }
 
@@ -106,20 +106,20 @@ impl<P: Platform> Engine<P> {
         &mut self,
         driver: &mut D,
         turn: Turn<D::Guard>,
-        Retries { failures, last_error: complaint }: &mut Retries,
+        Retries { failures, last_error }: &mut Retries,
     ) -> ControlFlow<(), Duration> {
         let result = match turn {
             Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass()).await {
                 Ok(result) => result.map_err(PassError::Platform),
                 Err(_) => Err(PassError::TimedOut(D::PASS_TIMEOUT)),
             },
-            Turn::Fail(why) => Err(PassError::Skipped(why)),
+            Turn::Fail(reason) => Err(PassError::Skipped(reason)),
             Turn::Stop => return ControlFlow::Break(()),
         };
         let error = match result {
             Ok(pass) => {
                 *failures = 0;
-                complaint.settle();
+                last_error.settle();
                 driver.end(&self.platform, Ok(&pass))?;
                 return ControlFlow::Continue(pass.rest);
             }
@@ -128,9 +128,9 @@ impl<P: Platform> Engine<P> {
         // A pass that was canceled or skipped has not reset this.
         self.settled = false;
         *failures = failures.saturating_add(1);
-        let Some(rest) = driver.retry_after(&error, *failures) else { return ControlFlow::Break(()) };
+        let Some(delay) = driver.retry_after(&error, *failures) else { return ControlFlow::Break(()) };
         let message = error.to_string();
-        if complaint.is_new(&message) {
+        if last_error.is_new(&message) {
             error!(error = %message, "reconcile pass failed");
         }
         let status = self.pass_failed(&message);
@@ -144,6 +144,6 @@ impl<P: Platform> Engine<P> {
             let _ = self.publish(status.clone()).await;
         }
         driver.end(&self.platform, Err(&status))?;
-        ControlFlow::Continue(rest)
+        ControlFlow::Continue(delay)
     }
 }

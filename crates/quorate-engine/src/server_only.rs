@@ -43,9 +43,9 @@ impl ServerOnlyGate {
             if Box::pin(client.can_log_in()).await {
                 return;
             }
-            let why =
+            let reason =
                 format!("spec.tls.client.serverOnly: cannot log in as {ADMIN} with the stored password");
-            world.desired.not_applied.push(why);
+            world.desired.not_applied.push(reason);
         }
         world.desired.server_only = false;
     }

@@ -19,20 +19,23 @@ pub(super) async fn query_all(
     cluster: ClusterId,
     learner: Option<MemberId>,
 ) -> Responses {
-    let answers = join_all(clients.iter().map(|client| query(client, cluster, learner))).await;
-    let (members, lists): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+    let responses = join_all(clients.iter().map(|client| query(client, cluster, learner))).await;
+    let (members, lists): (Vec<_>, Vec<_>) = responses.into_iter().unzip();
     Responses { members, list: lists.into_iter().flatten().next() }
 }
 
 impl Responses {
     /// Returns the client URLs of listed source members that did not respond through `clients`. These members
-    /// were added or changed their address after the migration began. `own` is the Quorate cluster's name.
-    pub async fn undiscovered_urls(&self, clients: &[MemberClient], own: &str) -> Option<Vec<String>> {
-        let answered =
+    /// were added or changed their address after the migration began. `own_url` is the Quorate cluster's name.
+    pub async fn undiscovered_urls(&self, clients: &[MemberClient], own_url: &str) -> Option<Vec<String>> {
+        let responded =
             |id| self.members.iter().flat_map(|member| &member.report).any(|report| report.id == id);
-        let others =
-            self.list.iter().flatten().filter(|member| !member.name.is_empty() && !member.is_named_for(own));
-        let missing: Vec<_> = others.map(|member| member.id).filter(|id| !answered(*id)).collect();
+        let others = self
+            .list
+            .iter()
+            .flatten()
+            .filter(|member| !member.name.is_empty() && !member.is_named_for(own_url));
+        let missing: Vec<_> = others.map(|member| member.id).filter(|id| !responded(*id)).collect();
         missing.first()?;
         let serves = |member: &OldMember| member.report.as_ref().is_some_and(|report| report.ready);
         let (serving, client) = self.members.iter().zip(clients).find(|(member, _)| serves(member))?;

@@ -50,9 +50,9 @@ impl MemberClient {
             let mut grpc = tonic::client::Grpc::new(*etcd.raw);
             grpc.ready().await.map_err(tonic::Status::from_error)?;
             let path = PathAndQuery::from_static("/etcdserverpb.Auth/AuthStatus");
-            let answer =
+            let response =
                 grpc.unary(tonic::Request::new(()), path, tonic_prost::ProstCodec::default()).await?;
-            let AuthStatus { enabled, revision } = answer.into_inner();
+            let AuthStatus { enabled, revision } = response.into_inner();
             Ok((enabled, revision))
         })
         .await
@@ -82,16 +82,16 @@ impl MemberClient {
 
     async fn user(&self, name: String) -> Result<(String, Vec<String>)> {
         let requested = name.clone();
-        let answer =
+        let response =
             self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_get(requested).await).await?;
-        Ok((name, answer.roles().to_vec()))
+        Ok((name, response.roles().to_vec()))
     }
 
     async fn role(&self, name: String) -> Result<(String, Vec<Permission>)> {
         let requested = name.clone();
-        let answer =
+        let response =
             self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.role_get(requested).await).await?;
-        let permissions = answer.permissions().into_iter().map(|permission| {
+        let permissions = response.permissions().into_iter().map(|permission| {
             let may = [AccessLevel::Read, AccessLevel::Write]
                 .into_iter()
                 .find(|may| kind(*may) as i32 == permission.get_type());

@@ -112,8 +112,8 @@ pub struct Row {
     pub why: &'static str,
 }
 
-const fn row(scope: Scope, sign: ErrorPattern, class: Class, why: &'static str) -> Row {
-    Row { scope, sign, class, why }
+const fn row(scope: Scope, sign: ErrorPattern, class: Class, reason: &'static str) -> Row {
+    Row { scope, sign, class, why: reason }
 }
 
 const fn after(millis: u64) -> Class {
@@ -336,8 +336,8 @@ pub const TABLE: &[Row] = &[
 const UNKNOWN: Row = row(Any, Otherwise, Ambiguous, OUTCOME_UNKNOWN);
 
 /// Returns the first row of [`TABLE`] that matches a failed call.
-pub fn classify(call: Call, answer: RawError<'_>) -> &'static Row {
-    TABLE.iter().find(|row| row.scope.covers(call) && row.sign.matches(answer)).unwrap_or(&UNKNOWN)
+pub fn classify(call: Call, error: RawError<'_>) -> &'static Row {
+    TABLE.iter().find(|row| row.scope.covers(call) && row.sign.matches(error)).unwrap_or(&UNKNOWN)
 }
 
 /// Strips the component prefix from an etcd message. etcd 3.5 prefixes the same error with either
@@ -360,8 +360,8 @@ impl Scope {
 }
 
 impl ErrorPattern {
-    fn matches(self, answer: RawError<'_>) -> bool {
-        match (self, answer) {
+    fn matches(self, error: RawError<'_>) -> bool {
+        match (self, error) {
             (ErrorPattern::Says(text), RawError::Said { message, .. }) => strip_component(message) == text,
             (ErrorPattern::Begins(text), RawError::Said { message, .. }) => {
                 strip_component(message).starts_with(text)
@@ -425,8 +425,8 @@ mod tests {
     #[test]
     fn a_change_without_a_response_is_ambiguous() {
         for call in Call::ALL.into_iter().filter(|call| call.changes()) {
-            for answer in [RawError::NoAnswer, RawError::Lost, RawError::Nonsense] {
-                assert_eq!(classify(call, answer).class, Ambiguous, "{call:?} {answer:?}");
+            for error in [RawError::NoAnswer, RawError::Lost, RawError::Nonsense] {
+                assert_eq!(classify(call, error).class, Ambiguous, "{call:?} {error:?}");
             }
             for code in [1, 2, 4, 10, 13, 14, 99] {
                 assert_eq!(classify_status(call, code, "unheard of"), Ambiguous, "{call:?} {code}");
@@ -440,7 +440,7 @@ mod tests {
         let mut reached = vec![false; TABLE.len()];
         for call in Call::ALL {
             for (index, row) in TABLE.iter().enumerate() {
-                let answer = match row.sign {
+                let error = match row.sign {
                     Says(message) | Begins(message) => RawError::Said { code: Code::Unknown, message },
                     Codes(codes) => RawError::Said { code: codes[0], message: "" },
                     Otherwise => RawError::Said { code: Code::Internal, message: "" },
@@ -449,9 +449,9 @@ mod tests {
                     Lost => RawError::Lost,
                     Nonsense => RawError::Nonsense,
                 };
-                let found = classify(call, answer);
+                let found = classify(call, error);
                 reached[index] |= found == row;
-                assert!(call.changes() || found.class != Ambiguous, "{call:?} {answer:?}");
+                assert!(call.changes() || found.class != Ambiguous, "{call:?} {error:?}");
             }
         }
         let missed: Vec<_> =

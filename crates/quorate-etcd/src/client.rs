@@ -95,7 +95,7 @@ impl MemberClient {
                 Err(Failure { class: Class::Forbidden, .. }) => {
                     return Box::pin(self.public_report(known_ready)).await;
                 }
-                answer => answer?,
+                response => response?,
             };
         let (cluster_id, id, revision) = self.identity(Call::Status, status.header())?;
         let leader = (status.leader() != 0).then(|| MemberId(status.leader()));
@@ -170,9 +170,10 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails. It needs a quorum.
     pub async fn members(&self) -> Result<(ClusterId, Vec<Listed>)> {
-        let answer = self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
-        let (cluster_id, ..) = self.identity(Call::Members, answer.header())?;
-        let members = answer.members().iter().map(|member| Listed {
+        let response =
+            self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
+        let (cluster_id, ..) = self.identity(Call::Members, response.header())?;
+        let members = response.members().iter().map(|member| Listed {
             id: MemberId(member.id()),
             name: member.name().to_owned(),
             peer_urls: member.peer_urls().to_vec(),
@@ -302,7 +303,7 @@ impl MemberClient {
             let (mut again, mut work) = (credentials.login.is_some().then(|| work.clone()), work);
             loop {
                 let failure = match tokio::time::timeout(call.deadline(), work(connection.clone())).await {
-                    Ok(Ok(answer)) => return Ok(answer),
+                    Ok(Ok(response)) => return Ok(response),
                     Ok(Err(error)) => Failure::of_client(call, member, &error),
                     Err(_) => Failure::timed_out(call, member),
                 };
@@ -317,10 +318,10 @@ impl MemberClient {
 
     /// Runs a call and reports its duration and result to the observer.
     pub(super) async fn observed<T>(&self, call: Call, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let began = Instant::now();
+        let start = Instant::now();
         let result = work.await;
         if let Some(observer) = &self.inner.observer {
-            observer(call, began.elapsed(), result.as_ref().err().map(|failure| &failure.class));
+            observer(call, start.elapsed(), result.as_ref().err().map(|failure| &failure.class));
         }
         result
     }

@@ -60,17 +60,18 @@ impl Credentials {
     /// Returns the common name of the client certificate, which etcd uses as the user name when
     /// authentication is enabled. Returns `None` without a client certificate.
     pub fn user(&self) -> Option<String> {
-        let own = self.client.as_ref()?.client_auth_cert_resolver.resolve(&[], &[])?;
-        let (_, certificate) = x509_parser::parse_x509_certificate(own.cert.first()?).ok()?;
+        let own_certificate = self.client.as_ref()?.client_auth_cert_resolver.resolve(&[], &[])?;
+        let (_, certificate) = x509_parser::parse_x509_certificate(own_certificate.cert.first()?).ok()?;
         certificate.subject().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned)
     }
 
     /// Returns whether the peer certificate has subject alternative names. etcd accepts such a certificate
     /// only from those addresses, so a member's certificate does not work for another caller.
     pub fn is_bound(&self) -> bool {
-        let own = self.peer.as_ref().and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]));
-        let certificate = own.as_ref().and_then(|own| own.cert.first());
-        let parsed = certificate.and_then(|one| x509_parser::parse_x509_certificate(one).ok());
+        let own_certificate =
+            self.peer.as_ref().and_then(|peer| peer.client_auth_cert_resolver.resolve(&[], &[]));
+        let certificate = own_certificate.as_ref().and_then(|own_certificate| own_certificate.cert.first());
+        let parsed = certificate.and_then(|item| x509_parser::parse_x509_certificate(item).ok());
         parsed.is_some_and(|(_, one)| one.subject_alternative_name().is_ok_and(|names| names.is_some()))
     }
 }
@@ -99,19 +100,22 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Builds a TLS client configuration that trusts only the CAs in the PEM bundle `authorities`. `own` is the
+/// Builds a TLS client configuration that trusts only the CAs in the PEM bundle `authorities`. `key_pair` is the
 /// optional client certificate with its key.
 ///
 /// # Errors
 /// Fails if the bundle, the certificate or the key is invalid.
-pub fn config(authorities: &str, own: Option<(&str, &SecretKey)>) -> Result<ClientConfig, CredentialsError> {
+pub fn config(
+    authorities: &str,
+    key_pair: Option<(&str, &SecretKey)>,
+) -> Result<ClientConfig, CredentialsError> {
     let mut roots = RootCertStore::empty();
     let found = certificates(authorities).map_err(CredentialsError::Authorities)?;
     if roots.add_parsable_certificates(found).0 == 0 {
         return Err(CredentialsError::Authorities("no CA certificate found".into()));
     }
     let builder = builder()?.with_root_certificates(roots);
-    let mut config = match own {
+    let mut config = match key_pair {
         None => builder.with_no_client_auth(),
         Some((certificate, key)) => {
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified(certificate, key)?)))
@@ -128,8 +132,9 @@ fn certified(chain: &str, key: &SecretKey) -> Result<CertifiedKey, CredentialsEr
     let der = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).map_err(|_| CredentialsError::Key)?;
     let parsed = certificates(chain).map_err(CredentialsError::Certificate)?;
     let signer = any_supported_type(&der).map_err(|error| CredentialsError::Unusable(error.to_string()))?;
-    let own = Certificate::read(chain).map_err(|error| CredentialsError::Certificate(error.to_string()))?;
-    if !own.fits(key) {
+    let own_certificate =
+        Certificate::read(chain).map_err(|error| CredentialsError::Certificate(error.to_string()))?;
+    if !own_certificate.fits(key) {
         return Err(CredentialsError::Unusable("the key belongs to another certificate".into()));
     }
     Ok(CertifiedKey::new(parsed, signer))
@@ -169,24 +174,24 @@ mod tests {
         let year = Duration::from_secs(365 * 24 * 3600);
         let authority = Authority::generate("demo", Timestamp::now(), year).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };
-        let own = authority.issue(&request, Timestamp::now(), year).unwrap();
+        let issued = authority.issue(&request, Timestamp::now(), year).unwrap();
         let good = authority.certificate();
-        let client = config(good, Some((&own.certificate, &own.key))).unwrap();
+        let client = config(good, Some((&issued.certificate, &issued.key))).unwrap();
         let credentials = Credentials { client: Some(Arc::new(client)), ..Credentials::default() };
         assert_eq!(credentials.user().as_deref(), Some("client"));
         let shown = |names: &[&str]| {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
             let request = Request { common_name: "peer".into(), names };
-            let own = authority.issue(&request, Timestamp::now(), year).unwrap();
-            let peer = config(good, Some((&own.certificate, &own.key))).unwrap();
+            let issued = authority.issue(&request, Timestamp::now(), year).unwrap();
+            let peer = config(good, Some((&issued.certificate, &issued.key))).unwrap();
             Credentials { peer: Some(Arc::new(peer)), ..Credentials::default() }
         };
         assert!(shown(&["10.0.0.1"]).is_bound() && !shown(&[]).is_bound() && !credentials.is_bound());
         assert_eq!(Credentials::default().user(), None);
-        let said = |error: Result<ClientConfig, _>| format!("{:?}", error.unwrap_err());
-        assert!(said(config("", None)).starts_with("Authorities"));
-        assert_eq!(said(config(good, Some((&own.certificate, &SecretKey::new("garbage"))))), "Key");
-        let other = said(config(good, Some((&own.certificate, authority.key()))));
+        let error = |error: Result<ClientConfig, _>| format!("{:?}", error.unwrap_err());
+        assert!(error(config("", None)).starts_with("Authorities"));
+        assert_eq!(error(config(good, Some((&issued.certificate, &SecretKey::new("garbage"))))), "Key");
+        let other = error(config(good, Some((&issued.certificate, authority.key()))));
         assert!(other.starts_with("Unusable") && !other.contains("BEGIN"), "{other}");
     }
 }

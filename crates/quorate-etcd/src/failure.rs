@@ -28,10 +28,10 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Classifies a failed call. `message` is used only if `answer` has no message from etcd.
-    pub fn new(call: Call, member: &str, answer: RawError<'_>, message: String) -> Self {
-        let row = classify(call, answer);
-        let (code, message) = match answer {
+    /// Classifies a failed call. `message` is used only if `response` has no message from etcd.
+    pub fn new(call: Call, member: &str, response: RawError<'_>, message: String) -> Self {
+        let row = classify(call, response);
+        let (code, message) = match response {
             RawError::Said { code, message } => (Some(code), strip_component(message).to_owned()),
             _ => (None, message),
         };
@@ -60,21 +60,21 @@ impl Failure {
     }
 
     /// Converts the error of an HTTP request.
-    pub(super) fn of_http(call: Call, url: &str, fault: &HttpError) -> Self {
-        let answer = match fault {
+    pub(super) fn of_http(call: Call, url: &str, error: &HttpError) -> Self {
+        let response = match error {
             HttpError::NotSent(_) => RawError::NotSent,
             HttpError::NoAnswer(_) => return Self::timed_out(call, url),
             HttpError::TooLarge | HttpError::Url(_) => RawError::Nonsense,
             HttpError::Lost(_) => RawError::Lost,
         };
-        Self::new(call, url, answer, fault.to_string())
+        Self::new(call, url, response, error.to_string())
     }
 
     /// Creates the failure for a request that was not sent because the URL is unusable.
     pub(super) fn bad_url(call: Call, member: &str, error: &dyn Error) -> Self {
-        let why = "the member URL is not usable";
+        let reason = "the member URL is not usable";
         let message = chain(error);
-        Self { call, member: member.to_owned(), class: Class::Broken, code: None, message, why }
+        Self { call, member: member.to_owned(), class: Class::Broken, code: None, message, why: reason }
     }
 
     /// Converts an error of etcd-client.
@@ -83,13 +83,13 @@ impl Failure {
             return Self::new(call, member, RawError::Lost, chain(error));
         };
         // A status from etcd has no source. A status synthesized by the transport has one.
-        let answer = match status.source() {
+        let response = match status.source() {
             None => RawError::Said { code: status.code(), message: status.message() },
             Some(source) if never_sent(source) => RawError::NotSent,
             Some(_) if status.code() == tonic::Code::Internal => RawError::Nonsense,
             Some(_) => RawError::Lost,
         };
-        Self::new(call, member, answer, status.source().map(chain).unwrap_or_default())
+        Self::new(call, member, response, status.source().map(chain).unwrap_or_default())
     }
 
     fn detail(&self) -> String {
@@ -118,9 +118,9 @@ mod tests {
 
     #[test]
     fn a_failure_says_which_call_failed_where_and_why() {
-        let answer =
+        let response =
             RawError::Said { code: tonic::Code::Unavailable, message: "etcdserver: unhealthy cluster" };
-        let text = Failure::new(Call::AddLearner, "http://a:1", answer, String::new()).to_string();
+        let text = Failure::new(Call::AddLearner, "http://a:1", response, String::new()).to_string();
         assert!(
             text.starts_with(
                 "cannot add a learner via http://a:1: unhealthy cluster (Unavailable): etcd rejects membership"

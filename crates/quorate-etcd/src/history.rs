@@ -72,9 +72,9 @@ impl MemberClient {
     /// Returns a classified [`Failure`].
     pub async fn revision(&self) -> Result<(ClusterId, i64)> {
         let options = GetOptions::new().with_count_only();
-        let answer =
+        let response =
             self.grpc(Call::Get, async move |mut etcd| etcd.kv.get("/", Some(options)).await).await?;
-        let header = answer.header().map(|header| (ClusterId(header.cluster_id()), header.revision()));
+        let header = response.header().map(|header| (ClusterId(header.cluster_id()), header.revision()));
         let member = &self.inner.endpoint.client_url;
         header.ok_or_else(|| {
             Failure::unexpected_response(Call::Get, member, "the response has no header".to_owned())
@@ -83,8 +83,8 @@ impl MemberClient {
 
     /// Returns the failure for a member that turns out to belong to the cluster `found` instead of the expected one.
     pub fn other_cluster(&self, found: ClusterId) -> Failure {
-        let why = format!("it now belongs to another cluster ({found})");
-        Failure::unexpected_response(Call::Status, &self.inner.endpoint.client_url, why)
+        let reason = format!("it now belongs to another cluster ({found})");
+        Failure::unexpected_response(Call::Status, &self.inner.endpoint.client_url, reason)
     }
 }
 
@@ -110,31 +110,31 @@ impl History {
     pub async fn next(&mut self) -> std::result::Result<WatchEvent, HistoryError> {
         loop {
             let silent = self.last_message + Call::Watch.deadline();
-            let answer = timeout_at(silent, self.stream.message()).await;
-            let answer = answer.map_err(|_| Failure::timed_out(Call::Watch, &self.member))?;
-            let answer = answer.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
+            let response = timeout_at(silent, self.stream.message()).await;
+            let response = response.map_err(|_| Failure::timed_out(Call::Watch, &self.member))?;
+            let response = response.map_err(|error| Failure::of_client(Call::Watch, &self.member, &error))?;
             self.last_message = Instant::now();
-            let header = answer.as_ref().and_then(WatchResponse::header);
+            let header = response.as_ref().and_then(WatchResponse::header);
             self.revision = header.map_or(self.revision, |header| header.revision());
-            let ended = |why: &str| {
-                Failure::unexpected_response(Call::Watch, &self.member, format!("the watch ended: {why}"))
+            let closed = |reason: &str| {
+                Failure::unexpected_response(Call::Watch, &self.member, format!("the watch ended: {reason}"))
             };
-            match answer {
-                None => return Err(ended("the member is stopping").into()),
-                Some(answer) if answer.compact_revision() > 0 => {
-                    return Err(HistoryError::Compacted(answer.compact_revision()));
+            match response {
+                None => return Err(closed("the member is stopping").into()),
+                Some(response) if response.compact_revision() > 0 => {
+                    return Err(HistoryError::Compacted(response.compact_revision()));
                 }
-                Some(answer) if answer.canceled() => return Err(ended(answer.cancel_reason()).into()),
-                Some(answer) if answer.created() => {}
-                Some(answer) if answer.events().is_empty() => return Ok(WatchEvent::UpToDate),
-                Some(answer) => return Ok(WatchEvent::Changes(changes(&answer))),
+                Some(response) if response.canceled() => return Err(closed(response.cancel_reason()).into()),
+                Some(response) if response.created() => {}
+                Some(response) if response.events().is_empty() => return Ok(WatchEvent::UpToDate),
+                Some(response) => return Ok(WatchEvent::Changes(changes(&response))),
             }
         }
     }
 }
 
-fn changes(answer: &WatchResponse) -> Vec<(i64, Change)> {
-    let events = answer.events().iter().filter_map(|event| Some((event.event_type(), event.kv()?)));
+fn changes(response: &WatchResponse) -> Vec<(i64, Change)> {
+    let events = response.events().iter().filter_map(|event| Some((event.event_type(), event.kv()?)));
     let change = |(kind, pair): (EventType, &etcd_client::KeyValue)| {
         let value = (kind == EventType::Put).then(|| pair.value().to_vec());
         (pair.mod_revision(), Change { key: pair.key().to_vec(), value, lease: pair.lease() })

@@ -99,9 +99,9 @@ impl Http {
 
     /// Creates a client without TLS that keeps one idle connection to each host for 90 seconds.
     pub fn keeping() -> Self {
-        let mut kept = Client::builder(TokioExecutor::new());
-        kept.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
-        Self { plain: kept.build(connector()), ..Self::new() }
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
+        Self { plain: builder.build(connector()), ..Self::new() }
     }
 
     /// Returns a client that verifies certificates against the host in the URL, as the source members of a

@@ -80,21 +80,21 @@ enum Source {
 impl OperatorCredentials {
     /// Returns the credentials for the members.
     ///
-    /// A certificate is reissued, with the lifetime `life`, when its source changes or it is due for renewal.
+    /// A certificate is reissued, with the lifetime `lifetime`, when its source changes or it is due for renewal.
     /// `names` are the server names that all member certificates share, if any.
     ///
     /// # Errors
     /// Fails if a certificate cannot be issued or used.
     pub fn credentials(
         &self,
-        own: &Sides<OperatorIdentity>,
+        identities: &Sides<OperatorIdentity>,
         names: &Sides<String>,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<Credentials, IdentityError> {
         let now = Timestamp::now();
         let mut cached = self.0.lock();
-        renew(&mut cached.peer, &own.peer, now, life)?;
-        renew(&mut cached.client, &own.client, now, life)?;
+        renew(&mut cached.peer, &identities.peer, now, lifetime)?;
+        renew(&mut cached.client, &identities.client, now, lifetime)?;
         let config = |cached: &Option<Cached>| cached.as_ref().map(|cached| Arc::clone(&cached.config));
         let name = |name: &String| ServerName::try_from(name.clone()).ok();
         Ok(Credentials {
@@ -108,36 +108,36 @@ impl OperatorCredentials {
 
 fn renew(
     cached: &mut Option<Cached>,
-    own: &OperatorIdentity,
+    identities: &OperatorIdentity,
     now: Timestamp,
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<(), IdentityError> {
     let known = |from: &Source| {
         cached
             .as_ref()
             .is_some_and(|cached| cached.from == *from && (cached.since..cached.until).contains(&now))
     };
-    let (from, config, until) = match own {
+    let (from, config, until) = match identities {
         OperatorIdentity::Nothing => return Ok(()),
         OperatorIdentity::Signed(authorities) => {
             let Some(issuer) = authorities.issuer() else { return Ok(()) };
-            let trusted = authorities.certificates().into_iter().map(|one| one.id).collect();
+            let trusted = authorities.certificates().into_iter().map(|certificate| certificate.id).collect();
             let from = Source::Signed(issuer.id().clone(), trusted);
             if known(&from) {
                 return Ok(());
             }
             let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
-            let own = issuer.issue(&request, now, life)?;
-            let until = renewal(now, Certificate::read(&own.certificate)?.until);
-            (from, tls_config(&authorities.bundle(), Some((&own.certificate, &own.key)))?, until)
+            let issued = issuer.issue(&request, now, lifetime)?;
+            let until = renewal(now, Certificate::read(&issued.certificate)?.until);
+            (from, tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key)))?, until)
         }
-        OperatorIdentity::Kept(kept) => {
-            let from = Source::Stored(kept.clone());
+        OperatorIdentity::Kept(stored) => {
+            let from = Source::Stored(stored.clone());
             if known(&from) {
                 return Ok(());
             }
             // No renewal time is needed: a renewed certificate differs from the cached source.
-            (from, kept.config()?, Timestamp::MAX)
+            (from, stored.config()?, Timestamp::MAX)
         }
     };
     *cached = Some(Cached { from, since: now, until, config: Arc::new(config) });

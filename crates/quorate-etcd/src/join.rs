@@ -14,10 +14,11 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails. It needs a quorum.
     pub async fn client_urls(&self) -> Result<Vec<(MemberId, String)>> {
-        let answer = self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
-        let members = answer.members().iter();
+        let response =
+            self.grpc(Call::Members, async move |mut etcd| etcd.cluster.member_list().await).await?;
+        let members = response.members().iter();
         Ok(members
-            .flat_map(|one| one.client_urls().iter().map(|url| (MemberId(one.id()), url.clone())))
+            .flat_map(|member| member.client_urls().iter().map(|url| (MemberId(member.id()), url.clone())))
             .collect())
     }
 
@@ -32,8 +33,8 @@ impl MemberClient {
                 GetOptions::new().with_from_key().with_serializable().with_keys_only().with_limit(1);
             let page =
                 self.grpc(Call::Scan, async move |mut etcd| etcd.kv.get(from, Some(options)).await).await?;
-            let Some(key) = page.kvs().first().map(|one| one.key()) else { break };
-            let part = key.iter().skip(1).position(|byte| *byte == b'/').and_then(|at| key.get(..=at));
+            let Some(key) = page.kvs().first().map(|item| item.key()) else { break };
+            let part = key.iter().skip(1).position(|byte| *byte == b'/').and_then(|index| key.get(..=index));
             found.extend(part.map(|part| format!("{}/", String::from_utf8_lossy(part))));
             // Skip the rest of this prefix: `0` is the byte after `/`.
             from = part.map_or([key, &[0]], |part| [part, b"0"]).concat();
@@ -48,22 +49,22 @@ impl MemberClient {
         Some(credentials.login.as_ref()?.token()?.to_str().ok()?.split('.').count() == 3)
     }
 
-    /// Writes `own` to the migration's claim key unless the key exists, and returns the owner of the claim.
+    /// Writes `owner` to the migration's claim key unless the key exists, and returns the owner of the claim.
     ///
     /// # Errors
     /// Returns a classified [`Failure`](crate::Failure).
-    pub async fn claim(&self, own: &str) -> Result<String> {
+    pub async fn claim(&self, owner: &str) -> Result<String> {
         let absent = Compare::version(CLAIM_KEY, CompareOp::Equal, 0);
         let txn = Txn::new()
             .when([absent])
-            .and_then([TxnOp::put(CLAIM_KEY, own, None)])
+            .and_then([TxnOp::put(CLAIM_KEY, owner, None)])
             .or_else([TxnOp::get(CLAIM_KEY, None)]);
-        let answer = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
-        Ok(match answer.op_responses().first() {
+        let response = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
+        Ok(match response.op_responses().first() {
             Some(TxnOpResponse::Get(found)) => {
-                found.kvs().iter().map(|one| String::from_utf8_lossy(one.value())).collect()
+                found.kvs().iter().map(|item| String::from_utf8_lossy(item.value())).collect()
             }
-            _ => own.to_owned(),
+            _ => owner.to_owned(),
         })
     }
 

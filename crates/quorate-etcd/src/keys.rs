@@ -20,8 +20,8 @@ impl MemberClient {
     /// # Errors
     /// Fails without a quorum, or if the member does not belong to `cluster`.
     pub async fn key(&self, cluster: ClusterId, key: &str) -> Result<Option<Key>> {
-        let answer = self.grpc(Call::Get, async move |mut etcd| etcd.kv.get(key, None).await).await?;
-        let (found, ..) = self.identity(Call::Get, answer.header())?;
+        let response = self.grpc(Call::Get, async move |mut etcd| etcd.kv.get(key, None).await).await?;
+        let (found, ..) = self.identity(Call::Get, response.header())?;
         if found != cluster {
             let member = &self.inner.endpoint.client_url;
             return Err(Failure::unexpected_response(
@@ -30,7 +30,7 @@ impl MemberClient {
                 format!("the member belongs to another cluster (ID {found})"),
             ));
         }
-        Ok(answer.kvs().first().map(|one| Key { value: one.value().to_vec(), lease: one.lease() }))
+        Ok(response.kvs().first().map(|kv| Key { value: kv.value().to_vec(), lease: kv.lease() }))
     }
 
     /// Writes a key if the key `guard` is attached to `lease`. Returns the new revision, or `None` if the
@@ -41,9 +41,9 @@ impl MemberClient {
     pub async fn put_if(&self, (guard, lease): (&str, i64), key: &str, new: Key) -> Result<Option<i64>> {
         let put = TxnOp::put(key, new.value, Some(PutOptions::new().with_lease(new.lease)));
         let txn = Txn::new().when([Compare::lease(guard, CompareOp::Equal, lease)]).and_then([put]);
-        let answer = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
-        let (.., revision) = self.identity(Call::Coordinate, answer.header())?;
-        Ok(answer.succeeded().then_some(revision))
+        let response = self.grpc(Call::Coordinate, async move |mut etcd| etcd.kv.txn(txn).await).await?;
+        let (.., revision) = self.identity(Call::Coordinate, response.header())?;
+        Ok(response.succeeded().then_some(revision))
     }
 
     /// Deletes a key if it is attached to `lease`.

@@ -93,8 +93,8 @@ impl Login {
         for password in std::iter::once(self.password()).chain(&self.0.former) {
             let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
             match tokio::time::timeout(TIMEOUT, request).await {
-                Ok(Ok(answer)) => {
-                    let mut token = HeaderValue::from_str(answer.token()).ok();
+                Ok(Ok(response)) => {
+                    let mut token = HeaderValue::from_str(response.token()).ok();
                     token.iter_mut().for_each(|token| token.set_sensitive(true));
                     *self.0.token.lock() = token;
                     return true;

@@ -17,7 +17,7 @@ impl MemberClient {
         let url = format!("{}/metrics", base_url.trim_end_matches('/'));
         self.observed(call, async {
             let result = self.inner.http.get_as(Side::Client, &url, call.deadline()).await;
-            let reply = result.map_err(|fault| Failure::of_http(call, &url, &fault))?;
+            let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
             Ok(Metrics::read(&reply.body).sends_snapshot())
         })
         .await

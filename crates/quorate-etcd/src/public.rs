@@ -170,9 +170,10 @@ impl MemberClient {
     /// Returns the cluster ID from the response to an empty transaction, which needs no permissions. A
     /// learner rejects transactions, so the fallback is a response header of the peer URL.
     async fn cluster_id(&self) -> Result<ClusterId> {
-        if let Ok(answer) = self.grpc(Call::Status, async move |mut etcd| etcd.kv.txn(Txn::new()).await).await
+        if let Ok(response) =
+            self.grpc(Call::Status, async move |mut etcd| etcd.kv.txn(Txn::new()).await).await
         {
-            return self.identity(Call::Status, answer.header()).map(|(id, ..)| id);
+            return self.identity(Call::Status, response.header()).map(|(id, ..)| id);
         }
         let read = |reply: &Reply| {
             let id = reply.cluster_id.as_ref().and_then(|id| u64::from_str_radix(id, 16).ok());
@@ -230,8 +231,8 @@ impl MemberClient {
         let url = format!("{}/{path}", base_url.trim_end_matches('/'));
         self.observed(call, async {
             let result = self.inner.http.get_as(side, &url, call.deadline()).await;
-            let reply = result.map_err(|fault| Failure::of_http(call, &url, &fault))?;
-            read(&reply).map_err(|why| Failure::unexpected_response(call, &url, why))
+            let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
+            read(&reply).map_err(|error| Failure::unexpected_response(call, &url, error))
         })
         .await
     }

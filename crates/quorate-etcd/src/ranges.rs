@@ -90,16 +90,16 @@ impl MemberClient {
         let call = async move |etcd: Connection| {
             etcd.kv.max_decoding_message_size(size).get(start, Some(options)).await
         };
-        let mut answer = self.grpc(Call::Scan, call).await?;
-        let (cluster, _, current) = self.identity(Call::Scan, answer.header())?;
+        let mut response = self.grpc(Call::Scan, call).await?;
+        let (cluster, _, current) = self.identity(Call::Scan, response.header())?;
         let entry = |pair: KeyValue| {
             let (lease, mod_revision) = (pair.lease(), pair.mod_revision());
             let (key, value) = pair.into_key_value();
             Entry { key, value, lease, mod_revision }
         };
-        let entries: Vec<_> = answer.take_kvs().into_iter().map(entry).collect();
-        let counted = answer.count().cast_unsigned().saturating_sub(entries.len() as u64);
-        let remaining = if answer.more() { counted.max(1) } else { 0 };
+        let entries: Vec<_> = response.take_kvs().into_iter().map(entry).collect();
+        let counted = response.count().cast_unsigned().saturating_sub(entries.len() as u64);
+        let remaining = if response.more() { counted.max(1) } else { 0 };
         Ok((cluster, current, Page { entries, remaining }))
     }
 
@@ -121,8 +121,8 @@ impl MemberClient {
         let txn = Txn::new()
             .when(changes.iter().map(guard).collect::<Vec<_>>())
             .and_then(changes.iter().map(operation).collect::<Vec<_>>());
-        let answer = self.grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(txn).await).await?;
-        Ok((self.identity(Call::Replay, answer.header())?.0, answer.succeeded()))
+        let response = self.grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(txn).await).await?;
+        Ok((self.identity(Call::Replay, response.header())?.0, response.succeeded()))
     }
 }
 

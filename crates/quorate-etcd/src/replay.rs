@@ -19,9 +19,9 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn lease_time(&self, id: i64) -> Result<Option<i64>> {
-        let answer =
+        let response =
             self.grpc(Call::LeaseTime, async move |mut etcd| etcd.lease.time_to_live(id, None).await).await?;
-        Ok((answer.ttl() >= 0).then(|| answer.granted_ttl()))
+        Ok((response.ttl() >= 0).then(|| response.granted_ttl()))
     }
 
     /// Returns the IDs of all leases.
@@ -29,8 +29,8 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn lease_ids(&self) -> Result<Vec<i64>> {
-        let answer = self.grpc(Call::Leases, async move |mut etcd| etcd.lease.leases().await).await?;
-        Ok(answer.leases().iter().map(etcd_client::LeaseStatus::id).collect())
+        let response = self.grpc(Call::Leases, async move |mut etcd| etcd.lease.leases().await).await?;
+        Ok(response.leases().iter().map(etcd_client::LeaseStatus::id).collect())
     }
 
     /// Grants a lease with this ID and a TTL of `time` seconds.
@@ -92,7 +92,7 @@ impl MemberClient {
         loop {
             let failure = match self.grpc(Call::Replay, call.clone()).await {
                 Err(failure) if failure.class == Class::Ambiguous => failure,
-                answer => return Ok(self.identity(Call::Replay, answer?.header())?.2),
+                response => return Ok(self.identity(Call::Replay, response?.header())?.2),
             };
             // etcd times out a request after seven seconds but continues to apply it.
             match timeout(Call::Replay.deadline(), self.reached(revision)).await {

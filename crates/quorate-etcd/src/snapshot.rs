@@ -255,18 +255,21 @@ mod tests {
     #[test]
     fn the_checksum_is_verified_for_any_chunk_size() {
         let data = b"what a member has";
-        let whole = [&data[..], ring::digest::digest(&SHA256, data).as_ref()].concat();
+        let with_checksum = [&data[..], ring::digest::digest(&SHA256, data).as_ref()].concat();
         let sum = |bytes: &[u8], size| {
             let mut sum = Checksum::default();
             bytes.chunks(size).for_each(|part| sum.add(part));
             sum
         };
         for size in [1, 7, 32, 33, 100] {
-            assert!(sum(&whole, size).fits(), "{size}");
-            assert!(!sum(&whole[1..], size).fits() && !sum(&whole[..whole.len() - 1], size).fits());
+            assert!(sum(&with_checksum, size).fits(), "{size}");
+            assert!(
+                !sum(&with_checksum[1..], size).fits()
+                    && !sum(&with_checksum[..with_checksum.len() - 1], size).fits()
+            );
         }
-        let all = sum(&whole, 9).of_all();
-        assert!(all.len() == 64 && all == sum(&whole, 100).of_all(), "{all}");
+        let all = sum(&with_checksum, 9).of_all();
+        assert!(all.len() == 64 && all == sum(&with_checksum, 100).of_all(), "{all}");
         assert!(!Checksum::default().fits(), "empty input is not a snapshot");
     }
 }

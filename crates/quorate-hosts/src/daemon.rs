@@ -67,11 +67,11 @@ pub async fn run(
     stop: impl Future<Output = ()>,
     show: &mut dyn FnMut(Update<'_>),
 ) -> Result<(), DaemonError> {
-    let (folder, recording, check) =
+    let (dir, recording, check) =
         (platform.dir().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
-    let published = files::read_yaml(&folder.status()).ok().flatten();
+    let published = files::read_yaml(&dir.status()).ok().flatten();
     let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
-    let backups = Backups::new(&folder, &folder, &recording, &check);
+    let backups = Backups::new(&dir, &dir, &recording, &check);
     let (serves, generation) = watch::channel(None);
     let members = async {
         // The driver is dropped only after the members have stopped, because that ends the change log.
@@ -84,7 +84,7 @@ pub async fn run(
         (driver.show)(Update::Stopping);
         // If the lock is lost, the directory may belong to another process. Write nothing to it, and stop only
         // the members that this process knows.
-        if let Err(error) = driver.lock.keep(&folder) {
+        if let Err(error) = driver.lock.keep(&dir) {
             drop(driver);
             engine.platform().members.stop_known().await?;
             return Err(DaemonError::Lock(error));
@@ -168,8 +168,8 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
 }
 
 /// Returns a shell `export` command with the variables that etcdctl needs to reach the cluster.
-pub fn etcdctl(status: &ClusterStatus, folder: &ClusterDir) -> String {
-    EtcdctlAccess::of(status, folder).export(folder)
+pub fn etcdctl(status: &ClusterStatus, dir: &ClusterDir) -> String {
+    EtcdctlAccess::of(status, dir).export(dir)
 }
 
 /// How etcdctl connects to a cluster.
@@ -185,8 +185,12 @@ pub struct EtcdctlAccess {
 impl EtcdctlAccess {
     /// Returns the access to the ready members.
     pub fn of(status: &ClusterStatus, dir: &ClusterDir) -> Self {
-        let urls: Vec<_> =
-            status.members.iter().filter(|one| one.ready).map(|one| one.client_url.as_str()).collect();
+        let urls: Vec<_> = status
+            .members
+            .iter()
+            .filter(|member| member.ready)
+            .map(|member| member.client_url.as_str())
+            .collect();
         let uses_tls = urls.iter().any(|url| Scheme::of(url) == Scheme::Https);
         let record = files::read_yaml::<RecordFile>(&dir.record()).ok().flatten();
         let server_only = record.is_some_and(|record| Tls::server_only(record.spec.tls.as_ref()));

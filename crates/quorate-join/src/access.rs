@@ -120,9 +120,9 @@ impl Access {
         let config = |side| {
             let authorities = Authorities::of(&self.authorities(side).ok()?);
             let request = Request { common_name: OPERATOR.to_owned(), names: Vec::new() };
-            let own =
+            let issued =
                 authorities.issuer()?.issue(&request, Timestamp::now(), Duration::from_secs(3600)).ok()?;
-            tls_config(&authorities.bundle(), Some((&own.certificate, &own.key))).ok().map(Arc::new)
+            tls_config(&authorities.bundle(), Some((&issued.certificate, &issued.key))).ok().map(Arc::new)
         };
         Credentials { client: config(Side::Client), peer: config(Side::Peer), ..Credentials::default() }
     }

@@ -95,7 +95,7 @@ impl Joiner<'_> {
         let size = old.reports().map(|report| report.db_size).max().unwrap_or_default();
         let quota = quota(&self.spec.etcd.clone().unwrap_or_default().0);
         let count = i64::try_from(old.members.len()).unwrap_or(i64::MAX);
-        let given = Sides::each(|side| {
+        let external = Sides::each(|side| {
             *old.tls.get(side) && Tls::external_source(self.spec.tls.as_ref(), side).is_some()
         });
         let checks = [
@@ -125,7 +125,7 @@ impl Joiner<'_> {
                 "the source peer URLs use a loopback address: change them with `etcdctl member update`".into(),
             ),
             (
-                given.peer || given.client,
+                external.peer || external.client,
                 "a migration takes over the CAs of the source cluster: remove the modes from spec.tls"
                     .into(),
             ),
@@ -141,7 +141,7 @@ impl Joiner<'_> {
         let claimed = old.claim.as_deref().filter(|claim| *claim != self.claim()).map(already_claimed);
         claimed
             .into_iter()
-            .chain(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, why)| why))
+            .chain(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason))
             .collect()
     }
 
@@ -156,7 +156,7 @@ impl Joiner<'_> {
     /// Returns an error if a check or a write fails. If creating the admin user fails, the writes are rolled
     /// back, provided that the source cluster is reachable.
     pub async fn begin(&self, old: &Inspection, access: &Access) -> Result<MigrationStart, JoinError> {
-        let begun = self.check(old, access)?;
+        let migration = self.check(old, access)?;
         if let Some(signed) = old.client.signs_tokens().await {
             self.check_tokens(signed)?;
         }
@@ -170,7 +170,7 @@ impl Joiner<'_> {
             let _ = old.client.release_claim().await;
             return Err(error);
         }
-        Ok(begun)
+        Ok(migration)
     }
 
     /// Creates the admin user in a cluster that is adopted on its own hosts, which needs no claim.
@@ -221,8 +221,8 @@ impl Joiner<'_> {
     /// The member that handles a login chooses the random part of a simple token. A member that issues JWTs
     /// chooses none, so simple tokens can be guessed in a cluster that mixes both types.
     fn check_tokens(&self, signed: bool) -> Result<(), JoinError> {
-        let own = self.spec.etcd.as_ref().and_then(|etcd| etcd.0.extra_args.get("auth-token"));
-        let (who, remedy) = match (signed, own.is_some_and(|kind| kind.starts_with("jwt"))) {
+        let extra_args = self.spec.etcd.as_ref().and_then(|etcd| etcd.0.extra_args.get("auth-token"));
+        let (who, remedy) = match (signed, extra_args.is_some_and(|kind| kind.starts_with("jwt"))) {
             (true, false) => ("source", "set the same auth-token and key for the new members in"),
             (false, true) => ("new", "until the migration is finished, remove auth-token from"),
             (true, true) | (false, false) => return Ok(()),

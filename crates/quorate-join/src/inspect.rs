@@ -51,14 +51,15 @@ impl Inspection {
     /// cluster has no quorum, or the provided user lacks the root role.
     pub async fn of(endpoints: &[String], access: &Access) -> Result<Self, JoinError> {
         let http = Http::with(access.credentials()?);
-        let given = join_all(endpoints.iter().map(|url| query_status(url, &http)))
+        let responses = join_all(endpoints.iter().map(|url| query_status(url, &http)))
             .await
             .into_iter()
             .collect::<Result<Vec<_>, _>>()?;
         let (client, first) =
-            given.first().cloned().ok_or_else(|| JoinError("no endpoints were provided".into()))?;
+            responses.first().cloned().ok_or_else(|| JoinError("no endpoints were provided".into()))?;
         let url = &client.endpoint().client_url;
-        if let Some((other, report)) = given.iter().find(|(_, report)| report.cluster_id != first.cluster_id)
+        if let Some((other, report)) =
+            responses.iter().find(|(_, report)| report.cluster_id != first.cluster_id)
         {
             let other = &other.endpoint().client_url;
             return Err(JoinError(format!(
@@ -73,9 +74,10 @@ impl Inspection {
         })?;
         let advertised = client.client_urls().await?;
         // With fewer endpoints than members, an endpoint may be a Service that routes to any member.
-        let given = if given.len() >= list.len() { given } else { Vec::new() };
+        let responses = if responses.len() >= list.len() { responses } else { Vec::new() };
         let members = join_all(
-            list.into_iter().map(|listed| find_member(listed, &advertised, &given, Scheme::of(url), &http)),
+            list.into_iter()
+                .map(|listed| find_member(listed, &advertised, &responses, Scheme::of(url), &http)),
         )
         .await;
         let secured = |url: &String| Scheme::of(url) == Scheme::Https;
@@ -144,27 +146,27 @@ async fn query_status(url: &str, http: &Http) -> Result<(MemberClient, Report), 
 async fn find_member(
     listed: Listed,
     advertised: &[(MemberId, String)],
-    given: &[(MemberClient, Report)],
+    responses: &[(MemberClient, Report)],
     scheme: Scheme,
     http: &Http,
 ) -> Inspected {
     let fits = |(client, report): &(MemberClient, Report)| {
         report.id == listed.id && Scheme::of(&client.endpoint().client_url) == scheme
     };
-    let mut answer = given.iter().find(|candidate| fits(candidate)).cloned();
+    let mut response = responses.iter().find(|candidate| fits(candidate)).cloned();
     for (_, url) in advertised {
-        if answer.is_none() && advertised.iter().all(|(id, other)| other != url || *id == listed.id) {
-            answer = query_status(url, http).await.ok().filter(fits);
+        if response.is_none() && advertised.iter().all(|(id, other)| other != url || *id == listed.id) {
+            response = query_status(url, http).await.ok().filter(fits);
         }
     }
-    Inspected { listed, answer }
+    Inspected { listed, answer: response }
 }
 
 fn obstacles(members: &[Inspected]) -> Vec<String> {
     let (mut found, mut minors) = (Vec::new(), BTreeSet::new());
-    for Inspected { listed: Listed { id, name, learner, .. }, answer } in members {
+    for Inspected { listed: Listed { id, name, learner, .. }, answer: response } in members {
         let mut add = |problem: String| found.push(format!("member {name:?} {problem}"));
-        let Some((_, report)) = answer else {
+        let Some((_, report)) = response else {
             add(format!(
                 "is unreachable: provide a URL for every member, start the member, or run \
                  `etcdctl member remove {id}`"
@@ -202,9 +204,12 @@ fn obstacles(members: &[Inspected]) -> Vec<String> {
 }
 
 /// Connects to a member's peer and client ports as a new member would. Returns a message if that fails.
-async fn check_connectivity(Inspected { listed, answer }: &Inspected, signed: &Http) -> Option<String> {
+async fn check_connectivity(
+    Inspected { listed, answer: response }: &Inspected,
+    signed: &Http,
+) -> Option<String> {
     let endpoint =
-        Endpoint { peer_url: listed.peer_urls.first()?.clone(), ..answer.as_ref()?.0.endpoint().clone() };
+        Endpoint { peer_url: listed.peer_urls.first()?.clone(), ..response.as_ref()?.0.endpoint().clone() };
     // A missing CA is reported once for the cluster, not again for each member.
     let peers = Scheme::of(&endpoint.peer_url) == Scheme::Http || signed.credentials().peer.is_some();
     let client = MemberClient::new(endpoint, signed.clone(), None);

@@ -58,8 +58,9 @@ async fn serve(
     uri: Uri,
     body: String,
 ) -> (StatusCode, String) {
-    let failure = |code: StatusCode, reason: &str, why: &str| {
-        let status = json!({ "status": "Failure", "reason": reason, "message": why, "code": code.as_u16() });
+    let failure = |code: StatusCode, reason: &str, cause: &str| {
+        let status =
+            json!({ "status": "Failure", "reason": reason, "message": cause, "code": code.as_u16() });
         (code, status.to_string())
     };
     if method == Method::GET {
@@ -224,8 +225,8 @@ async fn a_pvc_created_for_a_member_that_was_discarded_meanwhile_is_deleted() {
     let (server, shared) = operator(BTreeMap::new(), pod).await;
     assert!(server.discarding.set(Arc::clone(&shared.writer.stores)).is_ok());
     controller(shared).reconcile(&key("demo-a")).await.unwrap();
-    let claims = "/api/v1/namespaces/ns/persistentvolumeclaims";
-    assert_eq!(*server.writes.lock(), [format!("POST {claims}"), format!("DELETE {claims}/demo-a")]);
+    let pvcs = "/api/v1/namespaces/ns/persistentvolumeclaims";
+    assert_eq!(*server.writes.lock(), [format!("POST {pvcs}"), format!("DELETE {pvcs}/demo-a")]);
 }
 
 #[tokio::test]
@@ -283,7 +284,7 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
     };
 
     let from = json!({ "from": { "store": { "claimName": "backups" } } });
-    for (case, origin, claims, bootstrap, expected) in [
+    for (case, origin, pvcs, bootstrap, expected) in [
         ("its volumes", "ns", &["old", "old"][..], None, Ok(true)),
         ("a volume of another cluster", "ns", &["old", "other"], None, Ok(false)),
         ("no volumes", "ns", &[], None, Err("to restore a backup, set spec.bootstrap.from")),
@@ -300,7 +301,7 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
         });
         let stores = Arc::new(Stores::default());
         stores.clusters.learn(ClusterView::of(Ok(serde_json::from_value(restored).unwrap())));
-        for (serial, uid) in claims.iter().enumerate() {
+        for (serial, uid) in pvcs.iter().enumerate() {
             let (name, cluster) = (format!("demo-{serial}"), Some("demo".into()));
             let identity =
                 Identity { namespace: "ns".into(), uid: name.clone(), name, cluster, ..Identity::default() };

@@ -17,12 +17,12 @@ pub const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes that are read from a binary's output.
 const MAX_LINE: u64 = 4096;
 
-/// Runs `program` with one argument, and returns the first line of its output. Blocks until then.
+/// Runs `binary` with one argument, and returns the first line of its output. Blocks until then.
 ///
 /// # Errors
 /// Fails if the program cannot be executed, and with [`io::ErrorKind::TimedOut`] after [`VERSION_TIMEOUT`].
-pub fn version_line(program: &Path, argument: &str) -> io::Result<String> {
-    let mut command = subprocess::command(program, &[argument.to_owned()]);
+pub fn version_line(binary: &Path, argument: &str) -> io::Result<String> {
+    let mut command = subprocess::command(binary, &[argument.to_owned()]);
     let mut child = command.as_std_mut().stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
     let read = move || {

@@ -289,7 +289,7 @@ mod tests {
         ] {
             let flags = rendered(version, ClusterState::New, true, extra);
             let found: Vec<_> =
-                flags.iter().filter(|one| one.contains("orrupt") || one.contains("gates")).collect();
+                flags.iter().filter(|flag| flag.contains("orrupt") || flag.contains("gates")).collect();
             assert_eq!(found, expected.iter().collect::<Vec<_>>(), "{version} {extra:?}");
         }
     }

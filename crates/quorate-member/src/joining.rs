@@ -18,19 +18,19 @@ const CLIENT_PORT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Returns whether a joining member needs a restart, because it has caught up but does not respond at
 /// `client_url`. Returns `None` while that is not known yet.
 pub async fn is_unresponsive(
-    word: EtcdReadiness,
+    readiness: EtcdReadiness,
     http: impl FnOnce() -> Http,
     client_url: &str,
 ) -> Option<bool> {
-    if matches!(word, EtcdReadiness::No | EtcdReadiness::Silent) {
+    if matches!(readiness, EtcdReadiness::No | EtcdReadiness::Silent) {
         return None;
     }
-    let answer = http().get_as(Side::Client, &format!("{client_url}/version"), CLIENT_PORT_TIMEOUT).await;
+    let response = http().get_as(Side::Client, &format!("{client_url}/version"), CLIENT_PORT_TIMEOUT).await;
     // A bound port accepts connections before etcd serves it, so the symptom is a timeout.
-    let stalled = matches!(answer, Err(HttpError::NoAnswer(_)));
+    let stalled = matches!(response, Err(HttpError::NoAnswer(_)));
     // A member that has not applied its snapshot does not know that it is a learner, so it can report itself as
     // ready once. Only the next response tells it from a voter, which must not be restarted.
-    (!stalled || word == EtcdReadiness::Learns).then_some(stalled)
+    (!stalled || readiness == EtcdReadiness::Learns).then_some(stalled)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ mod tests {
     #[test]
     fn a_caught_up_learner_is_recognized() {
         let (learner, read) = ("[-]non_learner failed: not supported for learner\n", "linearizable_read");
-        for (status, body, word) in [
+        for (status, body, readiness) in [
             (200, "ok\n".to_owned(), EtcdReadiness::Serves),
             (503, format!("{learner}[+]{read} ok\n"), EtcdReadiness::Learns),
             (503, format!("[+]{read} ok\n{learner}"), EtcdReadiness::Learns),
@@ -52,7 +52,7 @@ mod tests {
             (503, format!("[+]non_learner ok\n[-]{read} failed: etcdserver: no leader\n"), EtcdReadiness::No),
             (404, "404 page not found\n".to_owned(), EtcdReadiness::No),
         ] {
-            assert_eq!(EtcdReadiness::of(status, &body), word, "{status} {body}");
+            assert_eq!(EtcdReadiness::of(status, &body), readiness, "{status} {body}");
         }
     }
 }

@@ -49,9 +49,9 @@ impl Snapshots {
         let this = Arc::clone(self);
         tokio::spawn(async move {
             if let Some(precheck) = precheck
-                && let Some(why) = precheck.obstacle(&this.dir.join(".v2-check")).await
+                && let Some(reason) = precheck.obstacle(&this.dir.join(".v2-check")).await
             {
-                return this.record_result(to, Err(why.to_owned()));
+                return this.record_result(to, Err(reason.to_owned()));
             }
             let saved = snapshot::save(&client_url, &credentials, &this.path(to)).await;
             this.record_result(to, saved.map_err(|error| error.to_string()));
@@ -66,9 +66,9 @@ impl Snapshots {
                 tracing::info!(path = %path.display(), bytes, "saved snapshot");
                 attempts.remove(&to);
             }
-            Err(why) => {
-                tracing::warn!(path = %path.display(), error = why, "failed to save snapshot");
-                attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), why });
+            Err(error) => {
+                tracing::warn!(path = %path.display(), error, "failed to save snapshot");
+                attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), why: error });
             }
         }
     }
@@ -76,13 +76,13 @@ impl Snapshots {
     /// Returns the running, failed and saved snapshots.
     pub fn seen(&self) -> Vec<Snapshot> {
         let attempts = self.attempts.lock();
-        let kept = |to: Minor| {
+        let saved = |to: Minor| {
             let modified = fs::metadata(self.path(to)).and_then(|meta| meta.modified()).ok()?;
             Some(SnapshotState::Taken { at: Timestamp::try_from(modified).ok()? })
         };
         Minor::ALL
             .into_iter()
-            .filter_map(|to| Some(Snapshot { to, state: attempts.get(&to).cloned().or_else(|| kept(to))? }))
+            .filter_map(|to| Some(Snapshot { to, state: attempts.get(&to).cloned().or_else(|| saved(to))? }))
             .collect()
     }
 }

@@ -23,18 +23,18 @@ const fn renamed(old_name: &'static str, new_name: &'static str) -> [VersionedFl
 }
 
 /// A flag of 3.5 and 3.6 that 3.7 removed.
-const fn old(flag: &'static str, instead: &'static str) -> VersionedFlag {
-    VersionedFlag { flag, from: V3_5, to: V3_6, replacement: instead }
+const fn old(flag: &'static str, replacement: &'static str) -> VersionedFlag {
+    VersionedFlag { flag, from: V3_5, to: V3_6, replacement }
 }
 
 /// A flag that 3.6 introduced.
-const fn new(flag: &'static str, instead: &'static str) -> VersionedFlag {
-    VersionedFlag { flag, from: V3_6, to: V3_7, replacement: instead }
+const fn new(flag: &'static str, replacement: &'static str) -> VersionedFlag {
+    VersionedFlag { flag, from: V3_6, to: V3_7, replacement }
 }
 
 /// A flag that only one version supports.
-const fn only(flag: &'static str, minor: Minor, instead: &'static str) -> VersionedFlag {
-    VersionedFlag { flag, from: minor, to: minor, replacement: instead }
+const fn only(flag: &'static str, minor: Minor, replacement: &'static str) -> VersionedFlag {
+    VersionedFlag { flag, from: minor, to: minor, replacement }
 }
 
 const TABLE: &[&[VersionedFlag]] = &[
@@ -91,8 +91,8 @@ pub fn unknown_flag(flag: &str, version: EtcdVersion) -> Option<String> {
     // This version may not support the replacement either.
     let other = find(spelling.replacement).is_none_or(|spelling| spelling.is_supported_by(minor));
     Some(match spelling.replacement {
-        instead if other && !instead.is_empty() => {
-            format!("etcd {minor} does not support --{flag}: use {instead}")
+        replacement if other && !replacement.is_empty() => {
+            format!("etcd {minor} does not support --{flag}: use {replacement}")
         }
         _ => format!("etcd {minor} does not support --{flag} and has no replacement: remove it"),
     })
@@ -102,8 +102,9 @@ pub fn unknown_flag(flag: &str, version: EtcdVersion) -> Option<String> {
 /// Each message starts with the name of the field.
 pub fn incompatibilities(options: &EtcdOptions, version: EtcdVersion) -> Vec<String> {
     let flags = options.extra_args.keys().filter_map(|flag| unknown_flag(flag, version));
-    let flags = flags.map(|why| format!("spec.etcd.extraArgs: {why}; etcd cannot start with this flag"));
-    let version = version.never_ready().map(|why| format!("spec.version: {why}"));
+    let flags =
+        flags.map(|reason| format!("spec.etcd.extraArgs: {reason}; etcd cannot start with this flag"));
+    let version = version.never_ready().map(|reason| format!("spec.version: {reason}"));
     version.into_iter().chain(flags).collect()
 }
 

@@ -51,7 +51,7 @@ impl Authorities {
         let appointed = entries.get(ISSUER).map(|text| text.trim().to_owned());
         match appointed.or_else(|| found.trusted.first().map(id)).map(|id| found.load(entries, &id)) {
             Some(Ok(authority)) => found.issuer = Some(authority),
-            Some(Err(why)) => problems.push(why),
+            Some(Err(error)) => problems.push(error),
             None => problems.push("no CA certificate found".to_owned()),
         }
         // The next CA must be able to sign before members are configured to trust it.
@@ -86,13 +86,13 @@ impl Authorities {
     }
 
     /// Prefixes the recorded problem, if any, with the storage location, such as the name of a Secret.
-    pub fn kept_in(self, place: &str) -> Self {
-        Self { problem: self.problem.map(|problem| format!("{place}: {problem}")), ..self }
+    pub fn kept_in(self, location: &str) -> Self {
+        Self { problem: self.problem.map(|problem| format!("{location}: {problem}")), ..self }
     }
 
-    /// Returns an empty set with `why` as its problem.
-    pub fn unusable(why: String) -> Self {
-        Self { problem: Some(why), ..Self::default() }
+    /// Returns an empty set with `reason` as its problem.
+    pub fn unusable(reason: String) -> Self {
+        Self { problem: Some(reason), ..Self::default() }
     }
 
     fn load(&self, entries: &BTreeMap<String, String>, id: &str) -> Result<Authority, String> {
@@ -147,12 +147,12 @@ impl Authorities {
     ///
     /// # Errors
     /// Returns an error if the key or the certificate cannot be generated.
-    pub fn with_another(&self, name: &str, now: Timestamp, life: Duration) -> Result<Entries, PkiError> {
+    pub fn with_another(&self, name: &str, now: Timestamp, lifetime: Duration) -> Result<Entries, PkiError> {
         let signs = self.issuer.as_ref().map(Authority::id);
         if self.trusted.last().is_some_and(|(newest, _)| Some(&newest.id) != signs) {
             return Ok(Entries::new());
         }
-        let generated = Authority::generate(name, now, life)?;
+        let generated = Authority::generate(name, now, lifetime)?;
         let id = &generated.id().0;
         // Always store the issuer: earlier releases omit the entry, and then the oldest CA signs implicitly.
         let signs = signs.map_or(id, |signs| &signs.0);
@@ -208,49 +208,49 @@ mod tests {
     use super::*;
     use crate::samples::{YEAR, now};
 
-    fn applied(kept: &mut BTreeMap<String, String>, changes: Entries) -> Authorities {
+    fn applied(stored: &mut BTreeMap<String, String>, changes: Entries) -> Authorities {
         for (name, value) in changes {
             match value {
-                Some(value) => kept.insert(name, value),
-                None => kept.remove(&name),
+                Some(value) => stored.insert(name, value),
+                None => stored.remove(&name),
             };
         }
-        Authorities::of(kept)
+        Authorities::of(stored)
     }
 
     #[test]
     fn a_new_ca_replaces_the_old_one() {
-        let mut kept = BTreeMap::new();
+        let mut stored = BTreeMap::new();
         let first = Authorities::default().with_another("demo", now(), YEAR).unwrap();
-        let known = applied(&mut kept, first);
+        let known = applied(&mut stored, first);
         let old = known.issuer().unwrap().id().clone();
         let later = now() + Duration::from_secs(60);
-        let known = applied(&mut kept, known.with_another("demo", later, YEAR).unwrap());
+        let known = applied(&mut stored, known.with_another("demo", later, YEAR).unwrap());
         assert_eq!((known.certificates().len(), known.issuer().unwrap().id()), (2, &old));
         assert!(known.with_another("demo", later, YEAR).unwrap().is_empty(), "one at a time");
         let new = known.observed().authorities.last().unwrap().id.clone();
         assert_ne!(new, old);
-        let known = applied(&mut kept, Authorities::appointing(&new));
+        let known = applied(&mut stored, Authorities::appointing(&new));
         assert_eq!(known.issuer().unwrap().id(), &new);
         assert!(known.certificate(&old).is_some());
-        let known = applied(&mut kept, Authorities::without(&old));
+        let known = applied(&mut stored, Authorities::without(&old));
         assert_eq!((known.certificates().len(), known.certificate(&old)), (1, None));
         assert_eq!(known.observed().problem, None);
-        assert_eq!(kept.len(), 4);
+        assert_eq!(stored.len(), 4);
     }
 
     #[test]
     fn ca_order_survives_a_clock_that_was_set_back() {
         for (back, has_markers) in [(1, true), (1, false), (30, true), (30, false)] {
-            let mut kept = BTreeMap::new();
-            applied(&mut kept, Authorities::default().with_another("demo", now(), YEAR).unwrap());
+            let mut stored = BTreeMap::new();
+            applied(&mut stored, Authorities::default().with_another("demo", now(), YEAR).unwrap());
             if !has_markers {
-                kept.retain(|name, _| !matches!(name.as_str(), ISSUER | NEWEST));
+                stored.retain(|name, _| !matches!(name.as_str(), ISSUER | NEWEST));
             }
-            let known = Authorities::of(&kept);
+            let known = Authorities::of(&stored);
             let old = known.issuer().unwrap().id().clone();
             let earlier = now() - Duration::from_secs(back * 3600);
-            let known = applied(&mut kept, known.with_another("demo", earlier, YEAR).unwrap());
+            let known = applied(&mut stored, known.with_another("demo", earlier, YEAR).unwrap());
             let order: Vec<_> = known.observed().authorities.into_iter().map(|ca| ca.id).collect();
             assert_eq!((order.len(), &order[0]), (2, &old), "{back} h, {has_markers}");
             assert_eq!(known.issuer().unwrap().id(), &old, "no member trusts the new CA yet");
@@ -259,8 +259,8 @@ mod tests {
 
     #[test]
     fn lost_entries_are_reported_without_leaking_keys() {
-        let mut kept = BTreeMap::new();
-        let known = applied(&mut kept, Authorities::default().with_another("demo", now(), YEAR).unwrap());
+        let mut stored = BTreeMap::new();
+        let known = applied(&mut stored, Authorities::default().with_another("demo", now(), YEAR).unwrap());
         let id = known.issuer().unwrap().id().clone();
         for (name, value, expected) in [
             (key(&id.0), None, "is missing"),
@@ -268,7 +268,7 @@ mod tests {
             (certificate(&id.0), None, "is missing"),
             (certificate(&id.0), Some("garbage"), "no valid PEM certificate"),
         ] {
-            let mut damaged = kept.clone();
+            let mut damaged = stored.clone();
             let change = Entries::from([(name, value.map(str::to_owned))]);
             let observed = applied(&mut damaged, change).observed();
             let problem = observed.problem.unwrap();
@@ -281,12 +281,12 @@ mod tests {
 
     #[test]
     fn a_new_ca_that_cannot_sign_blocks_the_rotation() {
-        let mut kept = BTreeMap::new();
-        let known = applied(&mut kept, Authorities::default().with_another("demo", now(), YEAR).unwrap());
+        let mut stored = BTreeMap::new();
+        let known = applied(&mut stored, Authorities::default().with_another("demo", now(), YEAR).unwrap());
         let old = known.issuer().unwrap().id().clone();
-        let known = applied(&mut kept, known.with_another("demo", now(), YEAR).unwrap());
+        let known = applied(&mut stored, known.with_another("demo", now(), YEAR).unwrap());
         let next = known.observed().authorities.last().unwrap().id.clone();
-        let observed = applied(&mut kept, Entries::from([(key(&next.0), None)])).observed();
+        let observed = applied(&mut stored, Entries::from([(key(&next.0), None)])).observed();
         let problem = observed.problem.unwrap();
         assert!(problem.contains(&key(&next.0)) && problem.contains("CA rotation is blocked"), "{problem}");
         assert_eq!(observed.issuer, Some(old), "the old CA keeps signing");

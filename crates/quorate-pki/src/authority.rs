@@ -42,9 +42,9 @@ impl Authority {
     ///
     /// # Errors
     /// Returns an error if the key or the certificate cannot be generated.
-    pub fn generate(common_name: &str, now: Timestamp, life: Duration) -> Result<Self, PkiError> {
+    pub fn generate(common_name: &str, now: Timestamp, lifetime: Duration) -> Result<Self, PkiError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_error)?;
-        let mut params = params(common_name, now, life);
+        let mut params = params(common_name, now, lifetime);
         // A path length of 0 allows end-entity certificates but no intermediate CAs.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -100,10 +100,10 @@ impl Authority {
     ///
     /// # Errors
     /// Returns an error if a name is neither a DNS name nor an IP address, or if signing fails.
-    pub fn issue(&self, request: &Request, now: Timestamp, life: Duration) -> Result<Issued, PkiError> {
+    pub fn issue(&self, request: &Request, now: Timestamp, lifetime: Duration) -> Result<Issued, PkiError> {
         let pair = Signer::of(&self.key).ok_or(PkiError::NoKey)?;
         let left = Duration::try_from(self.facts.until.duration_since(now)).unwrap_or_default();
-        let mut params = params(&request.common_name, now, life.min(left));
+        let mut params = params(&request.common_name, now, lifetime.min(left));
         params.subject_alt_names =
             request.names.iter().map(|name| subject_alt_name(name)).collect::<Result<_, _>>()?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -118,12 +118,12 @@ impl Authority {
     }
 }
 
-fn params(common_name: &str, now: Timestamp, life: Duration) -> CertificateParams {
+fn params(common_name: &str, now: Timestamp, lifetime: Duration) -> CertificateParams {
     let epoch = date_time_ymd(1970, 1, 1);
     let now = Duration::from_secs(now.as_second().try_into().unwrap_or_default());
     let mut params = CertificateParams::default();
     params.not_before = epoch + now.saturating_sub(BACKDATED);
-    params.not_after = epoch + now.saturating_add(life);
+    params.not_after = epoch + now.saturating_add(lifetime);
     params.distinguished_name = DistinguishedName::new();
     match common_name {
         // A subject must not be empty.

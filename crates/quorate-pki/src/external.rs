@@ -41,8 +41,8 @@ impl ExternalCertificate {
             Ok(trusted) => trusted,
             // A signing CA is trusted implicitly, so ca.crt is optional in that case.
             Err(_) if authority.is_some() && !entries.contains_key("ca.crt") => Vec::new(),
-            Err(why) => {
-                report(why);
+            Err(error) => {
+                report(error);
                 Vec::new()
             }
         };
@@ -126,7 +126,9 @@ fn valid(since: Timestamp, until: Timestamp, now: Timestamp) -> Result<(), Strin
 fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(LeafFacts, Issued), String> {
     let facts = match stored_certificate(Some((&pair.certificate, &pair.key)), trusted) {
         StoredCertificate::Leaf(facts) => facts,
-        StoredCertificate::Unreadable { why } => return Err(format!("tls.crt is unusable: {why}")),
+        StoredCertificate::Unreadable { why: reason } => {
+            return Err(format!("tls.crt is unusable: {reason}"));
+        }
         StoredCertificate::Missing => return Err("tls.crt is missing".into()),
     };
     if !trusted.iter().any(|ca| ca.id == facts.issuer) {
@@ -167,18 +169,18 @@ mod tests {
     #[test]
     fn a_certificate_is_taken_as_it_is() {
         let [old, new] = ["old", "new"].map(authority);
-        let own = leaf(&new);
+        let issued = leaf(&new);
         let both = format!("{}{}", old.certificate(), new.certificate());
-        let given = ExternalCertificate::of(&entries(&both, &own.certificate, &own.key), now());
-        assert_eq!(given.authorities.observed().problem, None);
+        let external = ExternalCertificate::of(&entries(&both, &issued.certificate, &issued.key), now());
+        assert_eq!(external.authorities.observed().problem, None);
         assert_eq!(
-            (given.authorities.certificates().len(), given.authorities.issuer().is_some()),
+            (external.authorities.certificates().len(), external.authorities.issuer().is_some()),
             (2, false)
         );
-        assert_eq!(given.leaf.as_ref().unwrap().0.issuer, *new.id());
+        assert_eq!(external.leaf.as_ref().unwrap().0.issuer, *new.id());
         let names = ["demo-a.demo-peers.ns.svc.cluster.local", "127.0.0.1"].map(str::to_owned);
-        assert_eq!(given.lacks(&names, true, true), None);
-        let message = given.lacks(&["demo-peers.ns.svc.cluster.local".to_owned()], true, true).unwrap();
+        assert_eq!(external.lacks(&names, true, true), None);
+        let message = external.lacks(&["demo-peers.ns.svc.cluster.local".to_owned()], true, true).unwrap();
         assert!(message.contains("is not valid for demo-peers.ns.svc.cluster.local:"), "{message}");
     }
 
@@ -186,21 +188,23 @@ mod tests {
     fn a_client_certificate_is_not_valid_for_servers() {
         let authority = authority("one");
         let request = Request { common_name: "client".into(), names: Vec::new() };
-        let own = authority.issue(&request, now(), YEAR).unwrap();
-        let given =
-            ExternalCertificate::of(&entries(authority.certificate(), &own.certificate, &own.key), now());
-        assert_eq!(given.lacks(&[], false, true), None);
-        assert!(given.lacks(&[], true, false).unwrap().contains("serverAuth"));
+        let issued = authority.issue(&request, now(), YEAR).unwrap();
+        let external = ExternalCertificate::of(
+            &entries(authority.certificate(), &issued.certificate, &issued.key),
+            now(),
+        );
+        assert_eq!(external.lacks(&[], false, true), None);
+        assert!(external.lacks(&[], true, false).unwrap().contains("serverAuth"));
     }
 
     #[test]
     fn an_authority_signs_and_is_trusted() {
         let [root, own] = ["root", "own"].map(authority);
-        let given =
+        let external =
             ExternalCertificate::of(&entries(root.certificate(), own.certificate(), own.key()), now());
-        assert_eq!(given.authorities.observed().problem, None);
-        assert_eq!(given.authorities.issuer().map(Authority::id), Some(own.id()));
-        assert_eq!((given.authorities.certificates().len(), given.leaf.is_some()), (2, false));
+        assert_eq!(external.authorities.observed().problem, None);
+        assert_eq!(external.authorities.issuer().map(Authority::id), Some(own.id()));
+        assert_eq!((external.authorities.certificates().len(), external.leaf.is_some()), (2, false));
         let alone = ExternalCertificate::of(&entries(own.certificate(), own.certificate(), own.key()), now());
         assert_eq!(alone.authorities.certificates().len(), 1, "a CA listed twice is trusted once");
         let mut unnamed = entries(own.certificate(), own.certificate(), own.key());
@@ -216,9 +220,9 @@ mod tests {
     fn unusable_data_is_reported_without_leaking_keys() {
         let [one, other] = ["one", "other"].map(authority);
         let (own, foreign) = (leaf(&one), leaf(&other));
-        let whole = entries(one.certificate(), &own.certificate, &own.key);
+        let complete = entries(one.certificate(), &own.certificate, &own.key);
         let with = |name: &str, text: Option<&str>| {
-            let mut changed = whole.clone();
+            let mut changed = complete.clone();
             changed.remove(name);
             changed.extend(text.map(|text| (name.to_owned(), text.to_owned())));
             changed
@@ -232,8 +236,8 @@ mod tests {
             (with("tls.key", None), now(), "tls.key is missing"),
             (with("tls.key", Some("garbage")), now(), "private key"),
             (with("ca.crt", Some(other.certificate())), now(), "not signed by any CA in ca.crt"),
-            (whole.clone(), now() + YEAR, "tls.crt expired at 2027"),
-            (whole.clone(), now() - YEAR, "not valid before"),
+            (complete.clone(), now() + YEAR, "tls.crt expired at 2027"),
+            (complete.clone(), now() - YEAR, "not valid before"),
             (entries(one.certificate(), one.certificate(), other.key()), now(), "does not match"),
             (
                 entries(one.certificate(), one.certificate(), one.key()),
@@ -241,11 +245,11 @@ mod tests {
                 "tls.crt expired at 2027",
             ),
         ] {
-            let given = ExternalCertificate::of(&case, now);
-            let message = given.authorities.observed().problem.expect(expected);
+            let external = ExternalCertificate::of(&case, now);
+            let message = external.authorities.observed().problem.expect(expected);
             assert!(message.contains(expected) && message.contains("fix the Secret"), "{message}");
-            assert!(!message.contains("PRIVATE KEY") && given.leaf.is_none(), "{message}");
-            assert!(given.authorities.issuer().is_none(), "{message}");
+            assert!(!message.contains("PRIVATE KEY") && external.leaf.is_none(), "{message}");
+            assert!(external.authorities.issuer().is_none(), "{message}");
         }
     }
 }

@@ -62,7 +62,7 @@ impl Certificate {
     /// and its clients verify signatures themselves.
     pub fn is_signed_by(&self, authority: &Certificate) -> bool {
         let keys = match (&self.issuer_key_id, &authority.key_id) {
-            (Some(named), Some(own)) => named == own,
+            (Some(named), Some(own_key_id)) => named == own_key_id,
             _ => true,
         };
         self.issuer == authority.subject && keys
@@ -82,7 +82,7 @@ impl Certificate {
 /// # Errors
 /// Returns an error if the bundle has no certificate or a malformed one.
 pub fn bundle(pem: &str) -> Result<Vec<Certificate>, PkiError> {
-    let broken = |why: &dyn std::fmt::Display| PkiError::NoCertificate(why.to_string());
+    let broken = |reason: &dyn std::fmt::Display| PkiError::NoCertificate(reason.to_string());
     let mut found = Vec::new();
     for block in Pem::iter_from_buffer(pem.as_bytes()) {
         let block = block.map_err(|error| broken(&error))?;

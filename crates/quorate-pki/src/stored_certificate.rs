@@ -34,8 +34,8 @@ pub fn stored_certificate(
 }
 
 /// Returns the planner's view of a stored certificate that `holder` uses, or `None` if it is unusable.
-pub fn in_use(kept: &StoredCertificate, holder: &str) -> Option<Leaf> {
-    match kept {
+pub fn in_use(stored: &StoredCertificate, holder: &str) -> Option<Leaf> {
+    match stored {
         StoredCertificate::Leaf(facts) => Some(facts.leaf(holder)),
         StoredCertificate::Missing | StoredCertificate::Unreadable { .. } => None,
     }
@@ -43,9 +43,9 @@ pub fn in_use(kept: &StoredCertificate, holder: &str) -> Option<Leaf> {
 
 impl Authority {
     /// Returns the reason why this CA must reissue the stored certificate, or `None` if no renewal is due.
-    pub fn renews(&self, kept: &StoredCertificate, request: &Request, now: Timestamp) -> Option<String> {
+    pub fn renews(&self, stored: &StoredCertificate, request: &Request, now: Timestamp) -> Option<String> {
         let names = request.names.iter().cloned().collect();
-        certificates::leaf_due(kept, &DesiredLeaf { issuer: self.id().clone(), names }, now)
+        certificates::leaf_due(stored, &DesiredLeaf { issuer: self.id().clone(), names }, now)
     }
 }
 

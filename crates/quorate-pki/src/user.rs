@@ -43,20 +43,20 @@ impl Authorities {
         user: &str,
         endpoints: &str,
         admin: Option<&Password>,
-        held: &BTreeMap<String, String>,
+        data: &BTreeMap<String, String>,
         now: Timestamp,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
         let (password, renamed) = (admin.map(|admin| admin.of_user(user)), &BTreeMap::new());
         self.files_of(
             &UserCredentials { name: user, endpoints, password, logs_in: false, renamed },
-            held,
+            data,
             now,
-            life,
+            lifetime,
         )
     }
 
-    /// Returns a user's connection files. The certificate in the existing files, `held`, is reused until it is due
+    /// Returns a user's connection files. The certificate in the existing files, `data`, is reused until it is due
     /// for renewal. Files that a change of TLS made unnecessary are kept, because clients may still refer to them.
     ///
     /// # Errors
@@ -64,18 +64,18 @@ impl Authorities {
     pub fn files_of(
         &self,
         user: &UserCredentials<'_>,
-        held: &BTreeMap<String, String>,
+        data: &BTreeMap<String, String>,
         now: Timestamp,
-        life: Duration,
+        lifetime: Duration,
     ) -> Result<BTreeMap<String, String>, PkiError> {
-        let held = |file: &str| held.get(user.name_of(file)).map(String::as_str);
+        let data = |file: &str| data.get(user.name_of(file)).map(String::as_str);
         let mut files: BTreeMap<_, _> =
-            USER_FILES.into_iter().filter_map(|file| Some((file, held(file)?.to_owned()))).collect();
+            USER_FILES.into_iter().filter_map(|file| Some((file, data(file)?.to_owned()))).collect();
         let hosts = user.endpoints.split(',').map(|url| url.split_once("://").map_or(url, |(_, host)| host));
         files.insert("hosts", Vec::from_iter(hosts).join(","));
         files.insert("endpoints", user.endpoints.to_owned());
         files.insert("username", user.name.to_owned());
-        let [certificate, key] = ["tls.crt", "tls.key"].map(|file| held(file).unwrap_or_default());
+        let [certificate, key] = ["tls.crt", "tls.key"].map(|file| data(file).unwrap_or_default());
         let held_name = Certificate::read(certificate).ok().map(|certificate| certificate.common_name);
         match &user.password {
             Some(password) => _ = files.insert("password", password.reveal().to_owned()),
@@ -86,13 +86,13 @@ impl Authorities {
         files
             .extend(Some(self.bundle()).filter(|bundle| !bundle.is_empty()).map(|bundle| ("ca.crt", bundle)));
         if let Some(issuer) = self.issuer() {
-            let kept = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.certificates());
+            let stored = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.certificates());
             let request =
                 Request { common_name: if user.logs_in { "" } else { user.name }.into(), names: Vec::new() };
-            if issuer.renews(&kept, &request, now).is_some()
+            if issuer.renews(&stored, &request, now).is_some()
                 || held_name.as_ref() != Some(&request.common_name)
             {
-                let issued = issuer.issue(&request, now, life)?;
+                let issued = issuer.issue(&request, now, lifetime)?;
                 files.extend([("tls.key", issued.key.reveal().to_owned()), ("tls.crt", issued.certificate)]);
             }
         } else if user.password.is_none() {

@@ -68,9 +68,10 @@ fn replacement_helps(view: &View<'_>) -> bool {
 /// Returns a member that has been out of service for too long.
 fn overdue<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     let out = |member: &Incarnation| view.world.findings.defragmenting.as_ref() != Some(&member.name);
-    let voters = view.voters.iter().filter_map(|seat| {
-        seat.incarnation
-            .filter(|member| out(member) && (!seat.healthy(view.world) || member.closed.is_some()))
+    let voters = view.voters.iter().filter_map(|entry| {
+        entry
+            .incarnation
+            .filter(|member| out(member) && (!entry.healthy(view.world) || member.closed.is_some()))
     });
     let reserved = view.unlisted().filter(|member| member.admission.is_none());
     let overdue = voters.chain(reserved).filter(|member| is_overdue(view, member));

@@ -173,15 +173,15 @@ pub(super) fn password_marks(permissions: &[Permission]) -> Vec<&Permission> {
 }
 
 impl AuthStore {
-    /// Returns the state of a user that should have the permissions `wanted`.
-    pub fn state(&self, user: &str, wanted: &[Permission]) -> UserState {
+    /// Returns the state of a user that should have the permissions `desired`.
+    pub fn state(&self, user: &str, desired: &[Permission]) -> UserState {
         let role = role_of(user);
-        let same = |held| BTreeSet::from_iter(held) == BTreeSet::from_iter(wanted);
+        let same = |granted| BTreeSet::from_iter(granted) == BTreeSet::from_iter(desired);
         match (self.users.get(user), self.roles.get(&role)) {
             _ if user == self.operator => UserState::Taken,
             (Some(_), None) => UserState::Taken,
-            (Some(roles), Some(held))
-                if roles.contains(&role) && same(held) && !self.lacks_password(user) =>
+            (Some(roles), Some(granted))
+                if roles.contains(&role) && same(granted) && !self.lacks_password(user) =>
             {
                 UserState::Ready
             }
@@ -208,9 +208,9 @@ impl AuthStore {
         match change.clone() {
             AuthChange::RoleAdd(role) => _ = self.roles.entry(role).or_default(),
             AuthChange::RoleGrant(role, permission) => {
-                let held = self.roles.entry(role).or_default();
-                held.retain(|existing| !existing.has_range_of(&permission));
-                held.push(permission);
+                let granted = self.roles.entry(role).or_default();
+                granted.retain(|existing| !existing.has_range_of(&permission));
+                granted.push(permission);
             }
             AuthChange::RoleRevoke(role, permission) => {
                 self.roles.entry(role).or_default().retain(|existing| !existing.has_range_of(&permission));

@@ -31,16 +31,16 @@ impl Source {
     /// Returns the source to use for peer or client TLS. `members` is how the existing members listen, and
     /// `left` is how the members listened whose volumes a previous cluster left behind.
     ///
-    /// The spec (`asked`) decides. If it names no source, a new cluster gets a managed CA, and an existing
+    /// The spec (`requested`) decides. If it names no source, a new cluster gets a managed CA, and an existing
     /// cluster keeps its mode.
     ///
     /// Leftover volumes that used TLS override the spec until the cluster has formed on them. Their member
     /// list has `https` URLs, and the members must listen there before the URLs can be changed.
-    pub fn of(asked: Option<Self>, formed: bool, members: &[Listen], left: &[Listen]) -> Self {
+    pub fn of(requested: Option<Self>, formed: bool, members: &[Listen], left: &[Listen]) -> Self {
         let under_tls = |all: &[Listen]| all.iter().any(|listen| *listen != Listen::Plain);
-        match asked {
+        match requested {
             Some(Self::None) | None if !formed && under_tls(left) => Self::Managed,
-            Some(asked) => asked,
+            Some(requested) => requested,
             None if !formed && members.is_empty() && left.is_empty() => Self::Managed,
             None if under_tls(members) || under_tls(left) => Self::Managed,
             None => Self::None,
@@ -123,10 +123,10 @@ pub struct Leaf {
     pub until: Timestamp,
 }
 
-/// Returns when a certificate that was issued at `made` becomes valid, if that time is still in the future.
+/// Returns when a certificate that was issued at `created_at` becomes valid, if that time is still in the future.
 /// This happens when the issuer's clock was ahead.
-pub fn awaited(made: Timestamp, now: Timestamp) -> Option<Timestamp> {
-    made.checked_sub(BACKDATED).ok().filter(|valid| *valid > now)
+pub fn awaited(created_at: Timestamp, now: Timestamp) -> Option<Timestamp> {
+    created_at.checked_sub(BACKDATED).ok().filter(|valid| *valid > now)
 }
 
 /// The contents of the location where a leaf certificate is stored.
@@ -186,19 +186,19 @@ pub struct DesiredLeaf {
 /// Returns why a new certificate must be issued, or `None` if the stored certificate is still suitable.
 ///
 /// Extra names are accepted. Otherwise a name that comes and goes would cause a new certificate each time.
-pub fn leaf_due(kept: &StoredCertificate, wanted: &DesiredLeaf, now: Timestamp) -> Option<String> {
-    let leaf = match kept {
+pub fn leaf_due(stored: &StoredCertificate, desired: &DesiredLeaf, now: Timestamp) -> Option<String> {
+    let leaf = match stored {
         StoredCertificate::Missing => return Some("no certificate exists".into()),
-        StoredCertificate::Unreadable { why } => {
-            return Some(format!("the certificate cannot be used: {why}"));
+        StoredCertificate::Unreadable { why: reason } => {
+            return Some(format!("the certificate cannot be used: {reason}"));
         }
         StoredCertificate::Leaf(leaf) => leaf,
     };
-    let missing: Vec<_> = wanted.names.difference(&leaf.names).map(String::as_str).collect();
-    if leaf.issuer != wanted.issuer {
+    let missing: Vec<_> = desired.names.difference(&leaf.names).map(String::as_str).collect();
+    if leaf.issuer != desired.issuer {
         Some(format!(
             "the certificate was issued by CA {}, but the current CA is {}",
-            leaf.issuer, wanted.issuer
+            leaf.issuer, desired.issuer
         ))
     } else if !missing.is_empty() {
         Some(format!("the certificate is not valid for {}", missing.join(", ")))
@@ -250,19 +250,19 @@ mod tests {
             not_before: second(1000),
             not_after: second(38_200),
         };
-        let wanted = DesiredLeaf { issuer: id("1a2b"), names: names(&["localhost", "127.0.0.1"]) };
-        let kept = StoredCertificate::Leaf(leaf.clone());
+        let desired = DesiredLeaf { issuer: id("1a2b"), names: names(&["localhost", "127.0.0.1"]) };
+        let stored = StoredCertificate::Leaf(leaf.clone());
         let other = |change: &dyn Fn(&mut LeafFacts)| {
             let mut other = leaf.clone();
             change(&mut other);
             StoredCertificate::Leaf(other)
         };
         let table = [
-            ("fits", kept.clone(), 1000, None),
-            ("just before two thirds", kept.clone(), 28_199, None),
-            ("two thirds", kept.clone(), 28_200, Some("two thirds")),
-            ("over", kept.clone(), 38_200, Some("expired")),
-            ("a clock behind", kept, 999, Some("not valid before 1970-01-01T00:16:40Z")),
+            ("fits", stored.clone(), 1000, None),
+            ("just before two thirds", stored.clone(), 28_199, None),
+            ("two thirds", stored.clone(), 28_200, Some("two thirds")),
+            ("over", stored.clone(), 38_200, Some("expired")),
+            ("a clock behind", stored, 999, Some("not valid before 1970-01-01T00:16:40Z")),
             ("none", StoredCertificate::Missing, 1000, Some("no certificate exists")),
             ("garbage", StoredCertificate::Unreadable { why: "no PEM".into() }, 1000, Some("no PEM")),
             (
@@ -273,8 +273,8 @@ mod tests {
             ),
             ("moved", other(&|leaf| leaf.names = names(&["a.b"])), 1000, Some("127.0.0.1, localhost")),
         ];
-        for (case, kept, now, expected) in table {
-            let due = leaf_due(&kept, &wanted, second(now));
+        for (case, stored, now, expected) in table {
+            let due = leaf_due(&stored, &desired, second(now));
             match expected {
                 Some(text) => {
                     assert!(due.as_ref().is_some_and(|due| due.contains(text)), "{case}: {due:?}");
@@ -283,10 +283,10 @@ mod tests {
             }
         }
         assert_eq!(leaf.renewal(), second(28_200));
-        let shown = leaf.leaf("client");
-        assert_eq!(shown.since, second(1000) + BACKDATED);
+        let presented = leaf.leaf("client");
+        assert_eq!(presented.since, second(1000) + BACKDATED);
         assert_eq!(
-            (awaited(shown.since, second(999)), awaited(shown.since, second(1000))),
+            (awaited(presented.since, second(999)), awaited(presented.since, second(1000))),
             (Some(second(1000)), None)
         );
     }
@@ -294,15 +294,15 @@ mod tests {
     #[test]
     fn only_a_new_cluster_defaults_to_managed_tls() {
         use Listen::{Both, Plain, Tls};
-        let unsaid = |formed, members: &[Listen]| Source::of(None, formed, members, &[]);
-        assert_eq!(unsaid(false, &[]), Source::Managed);
-        assert_eq!(unsaid(true, &[]), Source::None, "its members are lost, not new");
+        let unset = |formed, members: &[Listen]| Source::of(None, formed, members, &[]);
+        assert_eq!(unset(false, &[]), Source::Managed);
+        assert_eq!(unset(true, &[]), Source::None, "its members are lost, not new");
         for formed in [false, true] {
-            assert_eq!(unsaid(formed, &[Plain, Plain]), Source::None);
-            assert_eq!(unsaid(formed, &[Plain, Both]), Source::Managed, "switching to TLS");
-            assert_eq!(unsaid(formed, &[Tls]), Source::Managed);
-            for asked in [Source::None, Source::Managed, Source::Given] {
-                assert_eq!(Source::of(Some(asked), formed, &[Plain, Tls], &[Plain]), asked);
+            assert_eq!(unset(formed, &[Plain, Plain]), Source::None);
+            assert_eq!(unset(formed, &[Plain, Both]), Source::Managed, "switching to TLS");
+            assert_eq!(unset(formed, &[Tls]), Source::Managed);
+            for requested in [Source::None, Source::Managed, Source::Given] {
+                assert_eq!(Source::of(Some(requested), formed, &[Plain, Tls], &[Plain]), requested);
             }
         }
     }
@@ -310,14 +310,14 @@ mod tests {
     #[test]
     fn volumes_of_a_cluster_under_tls_come_back_under_tls() {
         use Listen::{Plain, Tls};
-        for (asked, first, then) in [
+        for (requested, first, then) in [
             (None, Source::Managed, Source::Managed),
             (Some(Source::None), Source::Managed, Source::None),
             (Some(Source::Managed), Source::Managed, Source::Managed),
             (Some(Source::Given), Source::Given, Source::Given),
         ] {
-            assert_eq!(Source::of(asked, false, &[], &[Tls, Plain]), first, "{asked:?}");
-            assert_eq!(Source::of(asked, true, &[Tls], &[]), then, "{asked:?}");
+            assert_eq!(Source::of(requested, false, &[], &[Tls, Plain]), first, "{requested:?}");
+            assert_eq!(Source::of(requested, true, &[Tls], &[]), then, "{requested:?}");
         }
         assert_eq!(Source::of(None, false, &[], &[Plain]), Source::None, "as it was");
     }

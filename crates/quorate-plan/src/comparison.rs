@@ -19,8 +19,11 @@ use super::{
 pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let Membership::Known(list) = &world.membership else { return None };
     let view = View::new(world, list, now);
-    let voters: BTreeSet<_> =
-        view.managed_voters().filter(|seat| !seat.awaits_verdict(world)).map(|seat| seat.listed.id).collect();
+    let voters: BTreeSet<_> = view
+        .managed_voters()
+        .filter(|entry| !entry.awaits_verdict(world))
+        .map(|entry| entry.listed.id)
+        .collect();
     let last = world.divergence.as_ref();
     // A migration changes the voters several times in a row, and hashing a large database would delay each
     // change by seconds.
@@ -32,14 +35,14 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     }
     let reports =
         world.incarnations.iter().filter_map(|member| Some((&member.name, member.report.as_ref()?)));
-    let mut asked: Vec<_> = reports.filter(|(_, report)| voters.contains(&report.id)).collect();
-    if asked.len() < voters.len() && last.is_some() {
+    let mut queried: Vec<_> = reports.filter(|(_, report)| voters.contains(&report.id)).collect();
+    if queried.len() < voters.len() && last.is_some() {
         return None;
     }
-    asked.sort_by_key(|(_, report)| report.leader == Some(report.id));
+    queried.sort_by_key(|(_, report)| report.leader == Some(report.id));
     Some(Comparison {
-        revision: asked.iter().map(|(_, report)| report.revision).min()?,
-        members: asked.into_iter().map(|(name, report)| (name.clone(), report.id)).collect(),
+        revision: queried.iter().map(|(_, report)| report.revision).min()?,
+        members: queried.into_iter().map(|(name, report)| (name.clone(), report.id)).collect(),
         voters: voters.len(),
     })
 }
@@ -49,7 +52,7 @@ pub fn last_match(world: &World) -> Option<Timestamp> {
     let Membership::Known(list) = &world.membership else { return None };
     let last = world.divergence.as_ref().filter(|last| last.outcome == Outcome::Agree)?;
     let all =
-        View::new(world, list, last.at).managed_voters().all(|seat| last.voters.contains(&seat.listed.id));
+        View::new(world, list, last.at).managed_voters().all(|entry| last.voters.contains(&entry.listed.id));
     all.then_some(last.at)
 }
 

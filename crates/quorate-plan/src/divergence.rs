@@ -81,8 +81,8 @@ pub struct Comparison {
 impl Comparison {
     /// Returns the result of this comparison. Unresponsive voters are not recorded as compared, so another
     /// comparison is due as soon as they respond.
-    pub fn answered(&self, at: Timestamp, took: Duration, outcome: Outcome) -> Divergence {
-        Divergence { at, took, voters: self.members.iter().map(|(_, id)| *id).collect(), outcome }
+    pub fn answered(&self, at: Timestamp, elapsed: Duration, outcome: Outcome) -> Divergence {
+        Divergence { at, took: elapsed, voters: self.members.iter().map(|(_, id)| *id).collect(), outcome }
     }
 }
 

@@ -71,10 +71,10 @@ fn last_relevant_line(log: &str) -> Option<&str> {
 
 /// Returns up to two log lines before the [`exit_cause`], as context.
 pub fn lines_before(log: &str) -> Vec<&str> {
-    let Some(telling) = last_relevant_line(log) else { return Vec::new() };
+    let Some(cause) = last_relevant_line(log) else { return Vec::new() };
     let lines: Vec<_> = log.lines().filter(|line| !line.trim().is_empty()).collect();
-    let at = lines.iter().rposition(|line| *line == telling).unwrap_or_default();
-    lines.into_iter().take(at).skip(at.saturating_sub(2)).collect()
+    let index = lines.iter().rposition(|line| *line == cause).unwrap_or_default();
+    lines.into_iter().take(index).skip(index.saturating_sub(2)).collect()
 }
 
 /// Truncates a line to 200 characters, to keep the status readable.
@@ -96,8 +96,11 @@ mod tests {
     #[test]
     fn an_emptied_data_directory_is_evidence() {
         let log = "info\npanic: tocommit(41) is out of range [lastIndex(0)]. Was the raft log corrupted, truncated, or lost?\n";
-        let fault = of_corruption(log).unwrap();
-        assert!(fault.starts_with("its raft log lost entries") && fault.contains("tocommit(41)"), "{fault}");
+        let evidence = of_corruption(log).unwrap();
+        assert!(
+            evidence.starts_with("its raft log lost entries") && evidence.contains("tocommit(41)"),
+            "{evidence}"
+        );
     }
 
     #[test]

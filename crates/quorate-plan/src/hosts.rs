@@ -27,9 +27,9 @@ pub fn choose(hosts: &[Host]) -> Result<&Host, String> {
     let chosen =
         spares().filter(|host| host.trouble.is_none()).min_by_key(|host| members_in(hosts, &host.zone));
     chosen.ok_or_else(|| {
-        let troubles: String =
+        let problems: String =
             spares().filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?))).collect();
-        format!("no spare host is available{troubles}; add a host with `quorate host add NAME=ADDRESS`")
+        format!("no spare host is available{problems}; add a host with `quorate host add NAME=ADDRESS`")
     })
 }
 

@@ -93,8 +93,8 @@ impl Findings {
 
     /// Returns since when a snapshot has postponed the defragmentation of a member.
     pub(crate) fn postponed(&self, member: &MemberName) -> Option<Timestamp> {
-        let (since, why) = self.defragmented.get(member)?;
-        (why.as_deref() == Some(SENDS_SNAPSHOT)).then_some(*since)
+        let (since, reason) = self.defragmented.get(member)?;
+        (reason.as_deref() == Some(SENDS_SNAPSHOT)).then_some(*since)
     }
 
     /// Returns the newest revision that the auto-compaction retention is known to allow compacting to.
@@ -108,14 +108,14 @@ impl Findings {
         let retention = options.auto_compaction_retention.as_deref()?;
         let number = retention.parse::<i64>().ok();
         if options.auto_compaction_mode.as_deref() == Some("revision") {
-            return number.filter(|kept| *kept > 0).map(|kept| revision - kept);
+            return number.filter(|retained| *retained > 0).map(|retained| revision - retained);
         }
         let hours = number.map(|hours| SignedDuration::from_secs(hours.saturating_mul(3600)));
-        let kept = hours.or_else(|| retention.parse().ok()).filter(SignedDuration::is_positive)?;
+        let retained = hours.or_else(|| retention.parse().ok()).filter(SignedDuration::is_positive)?;
         self.samples
             .iter()
             .rev()
-            .find(|sample| now.duration_since(sample.at) >= kept)
+            .find(|sample| now.duration_since(sample.at) >= retained)
             .map(|sample| sample.revision)
     }
 

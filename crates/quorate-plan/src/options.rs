@@ -205,12 +205,12 @@ etcd_options! {
 
 /// Describes the first difference between a member's options and the desired options, or returns `None` if
 /// they are equal.
-pub fn difference(running: &EtcdOptions, wanted: &EtcdOptions) -> Option<String> {
-    let changed = OPTIONS.iter().find(|option| (option.value)(running) != (option.value)(wanted));
+pub fn difference(running: &EtcdOptions, desired: &EtcdOptions) -> Option<String> {
+    let changed = OPTIONS.iter().find(|option| (option.value)(running) != (option.value)(desired));
     changed
-        .map(|option| format!("{}: {} → {}", option.field, option.said(running), option.said(wanted)))
-        .or_else(|| changed_key("extraArgs", &running.extra_args, &wanted.extra_args))
-        .or_else(|| changed_key("extraEnv", &running.extra_env, &wanted.extra_env))
+        .map(|option| format!("{}: {} → {}", option.field, option.said(running), option.said(desired)))
+        .or_else(|| changed_key("extraArgs", &running.extra_args, &desired.extra_args))
+        .or_else(|| changed_key("extraEnv", &running.extra_env, &desired.extra_env))
 }
 
 /// Returns the path of the first key that was added, removed or changed between two maps.

@@ -51,14 +51,17 @@ pub(crate) fn gateway_hazard(world: &World, store: &AuthStore) -> Option<String>
 pub(crate) fn feasible<'u>(world: &World, store: &AuthStore, users: &'u Users) -> Cow<'u, Users> {
     let mut feasible = Cow::Borrowed(users);
     let unusable = [Permission::unknown_password(), Permission::overlong_password()];
-    let is_unusable = |wanted: &[Permission]| unusable.iter().any(|mark| wanted.contains(mark));
-    let mut with_password = users.iter().filter(|(_, wanted)| !password_marks(wanted).is_empty()).peekable();
+    let is_unusable = |desired: &[Permission]| unusable.iter().any(|mark| desired.contains(mark));
+    let mut with_password =
+        users.iter().filter(|(_, desired)| !password_marks(desired).is_empty()).peekable();
     let is_hazardous = with_password.peek().is_some() && gateway_hazard(world, store).is_some();
-    for (user, wanted) in with_password.filter(|(_, wanted)| is_hazardous || is_unusable(wanted)) {
+    for (user, desired) in with_password.filter(|(_, desired)| is_hazardous || is_unusable(desired)) {
         match store.roles.get(&role_of(user)).filter(|_| store.users.contains_key(user)) {
-            Some(held) => {
-                let access = wanted.iter().filter(|permission| !permission.is_password_mark());
-                feasible.to_mut().insert(user.clone(), access.chain(password_marks(held)).cloned().collect())
+            Some(granted) => {
+                let access = desired.iter().filter(|permission| !permission.is_password_mark());
+                feasible
+                    .to_mut()
+                    .insert(user.clone(), access.chain(password_marks(granted)).cloned().collect())
             }
             None => feasible.to_mut().remove(user),
         };

@@ -56,7 +56,7 @@ impl World {
     /// Describes why a member cannot be observed, or returns `None` if it can.
     pub(crate) fn unobserved(&self, member: &Incarnation) -> Option<String> {
         (self.presence(member) == Presence::Unobserved).then(|| match self.silence(member) {
-            Some(why) => why.to_owned(),
+            Some(reason) => reason.to_owned(),
             None if member.node.is_empty() => "it cannot be reached".to_owned(),
             None => format!("it cannot be reached on {}", member.node),
         })

@@ -32,24 +32,24 @@ impl ClusterSize {
     /// Validates a cluster size.
     ///
     /// # Errors
-    /// Returns an error that suggests valid sizes if `given` is even or outside 3 to 9.
-    pub fn new(given: i64) -> Result<Self, SizeError> {
-        let refuse = |why: String| Err(SizeError { given, why });
-        if given < Self::MIN {
+    /// Returns an error that suggests valid sizes if `specified` is even or outside 3 to 9.
+    pub fn new(specified: i64) -> Result<Self, SizeError> {
+        let refuse = |reason: String| Err(SizeError { given: specified, why: reason });
+        if specified < Self::MIN {
             return refuse("fewer than 3 members cannot tolerate a failure; use 3, 5, 7 or 9".into());
         }
-        if given > Self::MAX {
+        if specified > Self::MAX {
             return refuse("more than 9 members make writes too slow; use 3, 5, 7 or 9".into());
         }
-        if given % 2 == 0 {
+        if specified % 2 == 0 {
             return refuse(format!(
                 "it needs a larger quorum than {} members and tolerates no more failures; use {} or {}",
-                given - 1,
-                given - 1,
-                given + 1
+                specified - 1,
+                specified - 1,
+                specified + 1
             ));
         }
-        u8::try_from(given).map(Self).or_else(|_| refuse("use 3, 5, 7 or 9".into()))
+        u8::try_from(specified).map(Self).or_else(|_| refuse("use 3, 5, 7 or 9".into()))
     }
 
     /// Returns the number of members.
@@ -78,9 +78,9 @@ mod tests {
 
     #[test]
     fn only_odd_sizes_from_three_to_nine() {
-        for given in -5..20 {
-            let accepted = ClusterSize::new(given).is_ok();
-            assert_eq!(accepted, [3, 5, 7, 9].contains(&given), "{given}");
+        for specified in -5..20 {
+            let accepted = ClusterSize::new(specified).is_ok();
+            assert_eq!(accepted, [3, 5, 7, 9].contains(&specified), "{specified}");
         }
     }
 

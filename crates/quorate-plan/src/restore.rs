@@ -81,7 +81,7 @@ pub fn refusal(world: &World) -> Option<Refusal> {
 /// Returns an error if a recovery is unnecessary, impossible or unsafe.
 pub fn losses(world: &World) -> Result<Losses, Refusal> {
     let cluster = world.cluster.clone();
-    let Membership::Unknown { hearsay, .. } = &world.membership else {
+    let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership else {
         return Err(Refusal::Serving(cluster));
     };
     // A single failed read of the member list does not prove an outage.
@@ -92,20 +92,24 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     if world.record.open_join().is_some() {
         return Err(Refusal::Migrating);
     }
-    let Voters { count, lost, intact, .. } = voters(world, hearsay);
-    let mut lost: Vec<_> = lost.iter().map(|(member, fault)| format!("{} ({fault})", member.name)).collect();
+    let Voters { count, lost, intact, .. } = voters(world, unconfirmed_members);
+    let mut lost: Vec<_> =
+        lost.iter().map(|(member, evidence)| format!("{} ({evidence})", member.name)).collect();
     let mut survivors = Vec::new();
     for member in intact {
         match unreachable_host(world, member).or_else(|| (!member.data.present).then(|| "no data".into())) {
-            Some(why) => lost.push(format!("{} ({why})", member.name)),
+            Some(reason) => lost.push(format!("{} ({reason})", member.name)),
             None => survivors.push(member.name.clone()),
         }
     }
     // In local mode, a member whose whole directory was deleted leaves no trace unless a running member lists it.
     let local = world.platform == PlatformKind::Local;
     let created = usize::try_from(world.record.serial).unwrap_or(usize::MAX);
-    let voters =
-        if local && hearsay.is_empty() { count.max(world.desired.size.get().min(created)) } else { count };
+    let voters = if local && unconfirmed_members.is_empty() {
+        count.max(world.desired.size.get().min(created))
+    } else {
+        count
+    };
     if survivors.is_empty() {
         return Err(Refusal::NoData(cluster));
     }

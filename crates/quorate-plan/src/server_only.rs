@@ -37,14 +37,14 @@ pub fn restrict(world: &mut World) {
     match verdict(world) {
         Verdict::Allow => {}
         Verdict::Defer => world.desired.server_only = false,
-        Verdict::Refuse(why) => {
+        Verdict::Refuse(reason) => {
             world.desired.server_only = false;
-            world.desired.not_applied.push(format!("{why}, so members require client certificates"));
+            world.desired.not_applied.push(format!("{reason}, so members require client certificates"));
         }
-        Verdict::KeepVersion(why) => {
-            let why = format!("spec.version is not applied: {why}");
-            world.desired.unfit.push(why.clone());
-            world.desired.not_applied.push(why);
+        Verdict::KeepVersion(reason) => {
+            let reason = format!("spec.version is not applied: {reason}");
+            world.desired.unfit.push(reason.clone());
+            world.desired.not_applied.push(reason);
         }
     }
 }
@@ -77,13 +77,13 @@ fn verdict(world: &World) -> Verdict {
         // A new image reveals its version only when the first member has started from it.
         let is_new_image = members().any(|member| member.drift.is_some() && is_safe(member));
         return match (found, refusal(desired.version)) {
-            (Some(why), _) if is_new_image => Verdict::Refuse(why),
-            (_, Some(why)) if is_downgrade => Verdict::KeepVersion(why),
+            (Some(reason), _) if is_new_image => Verdict::Refuse(reason),
+            (_, Some(reason)) if is_downgrade => Verdict::KeepVersion(reason),
             _ => Verdict::Allow,
         };
     }
-    if let Some(why) = refusal(desired.version).or(found) {
-        return Verdict::Refuse(why);
+    if let Some(reason) = refusal(desired.version).or(found) {
+        return Verdict::Refuse(reason);
     }
     // Once the rolling update has begun, one member after the other is down.
     let is_safe = |member: &Incarnation| {

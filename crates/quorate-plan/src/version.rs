@@ -188,13 +188,13 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
 
 /// Returns whether to query a member's cluster version. To save requests, that happens only during a minor
 /// version change.
-pub fn should_query_cluster_version(running: EtcdVersion, wanted: EtcdVersion) -> bool {
-    running.minor() != wanted.minor()
+pub fn should_query_cluster_version(running: EtcdVersion, desired: EtcdVersion) -> bool {
+    running.minor() != desired.minor()
 }
 
 /// Returns whether to query how many raft snapshots a member has taken.
-pub fn should_query_raft_snapshots(running: EtcdVersion, wanted: EtcdVersion) -> bool {
-    (running.minor(), wanted.minor()) == (Minor::V3_6, Minor::V3_7)
+pub fn should_query_raft_snapshots(running: EtcdVersion, desired: EtcdVersion) -> bool {
+    (running.minor(), desired.minor()) == (Minor::V3_6, Minor::V3_7)
 }
 
 #[cfg(test)]
@@ -228,8 +228,8 @@ mod tests {
     #[test]
     fn the_lowest_version_that_works_is_named() {
         assert_eq!(LOWEST_VERSION.never_ready(), None);
-        let said = version("3.5.10").never_ready().unwrap();
-        assert_eq!(said, "etcd 3.5.10 has no readiness endpoint (/readyz): use 3.5.11 or later");
+        let output = version("3.5.10").never_ready().unwrap();
+        assert_eq!(output, "etcd 3.5.10 has no readiness endpoint (/readyz): use 3.5.11 or later");
     }
 
     #[test]
@@ -251,12 +251,14 @@ mod tests {
             ("3.6.16", "3.5.19", Some("choose 3.5.32 or later")),
         ];
         for (from, to, refusal) in table {
-            let said = transition(version(from), version(to)).err().map(|error| error.to_string());
-            let fits = match (&said, refusal) {
-                (Some(said), Some(text)) => said.contains(text) && said.contains(from) && said.contains(to),
-                (said, refusal) => said.is_none() && refusal.is_none(),
+            let output = transition(version(from), version(to)).err().map(|error| error.to_string());
+            let fits = match (&output, refusal) {
+                (Some(output), Some(text)) => {
+                    output.contains(text) && output.contains(from) && output.contains(to)
+                }
+                (output, refusal) => output.is_none() && refusal.is_none(),
             };
-            assert!(fits, "{from} → {to}: {said:?}");
+            assert!(fits, "{from} → {to}: {output:?}");
         }
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct ListedMember<'a> {
 
 impl<'a> View<'a> {
     pub(super) fn new(world: &'a World, list: &'a [Listed], now: Timestamp) -> Self {
-        let seats = list.iter().map(|listed| {
+        let entries = list.iter().map(|listed| {
             let incarnation = member_for(world, listed);
             let unmanaged = is_unmanaged(world, listed);
             let old = world.old.iter().find(|member| {
@@ -41,7 +41,7 @@ impl<'a> View<'a> {
             });
             ListedMember { listed, incarnation, unmanaged, old }
         });
-        let (learners, voters) = seats.partition(|seat| seat.listed.learner);
+        let (learners, voters) = entries.partition(|entry| entry.listed.learner);
         Self { world, now, voters, learners }
     }
 
@@ -50,7 +50,7 @@ impl<'a> View<'a> {
         self.world
             .incarnations
             .iter()
-            .filter(|member| !self.listed_members().any(|seat| seat.is(&member.name)))
+            .filter(|member| !self.listed_members().any(|entry| entry.is(&member.name)))
     }
 
     pub(super) fn listed_members(&self) -> impl Iterator<Item = &ListedMember<'a>> {
@@ -59,12 +59,12 @@ impl<'a> View<'a> {
 
     /// Returns the voters that Quorate manages. Unmanaged voters count toward the quorum too.
     pub(super) fn managed_voters(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.voters.iter().filter(|seat| !seat.unmanaged)
+        self.voters.iter().filter(|entry| !entry.unmanaged)
     }
 
     /// Returns the members that were added outside Quorate.
     pub(super) fn unmanaged(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.listed_members().filter(|seat| seat.unmanaged)
+        self.listed_members().filter(|entry| entry.unmanaged)
     }
 
     /// Returns the source members of a migration in progress.
@@ -74,14 +74,14 @@ impl<'a> View<'a> {
 
     /// Returns the voters that are serving and have their data.
     pub(super) fn healthy(&self) -> impl Iterator<Item = &ListedMember<'a>> {
-        self.voters.iter().filter(|seat| seat.healthy(self.world))
+        self.voters.iter().filter(|entry| entry.healthy(self.world))
     }
 
     /// The quorum check that guards every disruption. Succeeds if the other healthy voters form a quorum of
     /// both the current and the resulting membership. The error names the unhealthy voters.
     pub(super) fn may_lose(&self, leaving: &ListedMember<'_>) -> Result<(), String> {
         let stays =
-            |seat: &&ListedMember<'_>| seat.listed.id != leaving.listed.id && seat.dependable(self.world);
+            |entry: &&ListedMember<'_>| entry.listed.id != leaving.listed.id && entry.dependable(self.world);
         let left = self.voters.iter().filter(stays).count();
         // The smaller membership never has a larger quorum, so checking the current membership is enough.
         let needed = quorum(self.voters.len());
@@ -100,7 +100,7 @@ impl<'a> View<'a> {
 
     /// Returns whether too few voters have their data to form a quorum.
     pub(super) fn majority_data_lost(&self) -> bool {
-        let intact = self.voters.iter().filter(|seat| seat.data_loss_evidence().is_none()).count();
+        let intact = self.voters.iter().filter(|entry| entry.data_loss_evidence().is_none()).count();
         intact < quorum(self.voters.len())
     }
 
@@ -113,8 +113,8 @@ impl<'a> View<'a> {
         let names: Vec<_> = self
             .voters
             .iter()
-            .filter(|seat| seat.listed.id != except && !seat.dependable(self.world))
-            .map(|seat| seat.label())
+            .filter(|entry| entry.listed.id != except && !entry.dependable(self.world))
+            .map(|entry| entry.label())
             .collect();
         if names.is_empty() { String::new() } else { format!("; unhealthy: {}", names.join(", ")) }
     }

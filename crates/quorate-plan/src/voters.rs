@@ -21,27 +21,30 @@ pub struct Voters<'a> {
     pub intact: Vec<&'a Incarnation>,
 }
 
-pub fn voters<'a>(world: &'a World, hearsay: &[Listed]) -> Voters<'a> {
+pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a> {
     // A removed member that still exists is not a voter. Counting it could hide that the others are not a
     // quorum.
     let voting = |member: &&Incarnation| {
-        let heard =
-            hearsay.iter().find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
+        let unconfirmed = unconfirmed_members
+            .iter()
+            .find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
         // A member that is only reserved is not a voter either. A member with data counts even if its
         // admission cannot be read.
         (member.admission.is_some() || member.data.present)
-            && heard.map_or(hearsay.is_empty(), |listed| !listed.learner)
+            && unconfirmed.map_or(unconfirmed_members.is_empty(), |listed| !listed.learner)
     };
     let here: Vec<_> = world.incarnations.iter().filter(voting).collect();
-    let heard = hearsay.iter().filter(|listed| !listed.learner).count();
-    let lost: Vec<_> =
-        here.iter().filter_map(|member| member.data_loss_evidence().map(|fault| (*member, fault))).collect();
+    let unconfirmed = unconfirmed_members.iter().filter(|listed| !listed.learner).count();
+    let lost: Vec<_> = here
+        .iter()
+        .filter_map(|member| member.data_loss_evidence().map(|evidence| (*member, evidence)))
+        .collect();
     let intact: Vec<_> =
         here.iter().filter(|member| member.data_loss_evidence().is_none()).copied().collect();
     let those = |presence| intact.iter().copied().filter(move |member| world.presence(member) == presence);
     Voters {
-        count: if heard > 0 { heard } else { here.len() },
-        listed: heard > 0,
+        count: if unconfirmed > 0 { unconfirmed } else { here.len() },
+        listed: unconfirmed > 0,
         lost,
         running: those(Presence::Running).count(),
         unobserved: those(Presence::Unobserved).collect(),

@@ -63,11 +63,11 @@ pub(super) fn reach(
         (Some(_), Owner::Known(owner)) => owner,
         (Some(name), _) => {
             let (port, name) = (&port.number, short(name));
-            let why = format!("port {port}: cannot inspect the container {name}, whose network it shares");
-            return Err(Ignored::warning(why));
+            let reason = format!("port {port}: cannot inspect the container {name}, whose network it shares");
+            return Err(Ignored::warning(reason));
         }
     };
-    let at = |place| Ok(ReachablePort { location: place, port: port.number.clone(), is_only_routed: false });
+    let at = |location| Ok(ReachablePort { location, port: port.number.clone(), is_only_routed: false });
     if container.has_isolated_host_network() {
         return at(Location::Rootless);
     }
@@ -86,16 +86,12 @@ pub(super) fn reach(
         is_labelled || address.is_ok_and(|ip| rules.forced_ip().is_some() || !is_loopback(ip))
     };
     if let Some(binding) = mapped.filter(|binding| routed.is_none() || serves(binding)) {
-        let place = Location::Host(binding.ip.clone());
-        return Ok(ReachablePort { location: place, port: binding.port.clone(), is_only_routed: false });
+        let location = Location::Host(binding.ip.clone());
+        return Ok(ReachablePort { location, port: binding.port.clone(), is_only_routed: false });
     }
     if let Some(ip) = routed {
-        let place = Location::Container(ip.to_owned());
-        return Ok(ReachablePort {
-            location: place,
-            port: port.number.clone(),
-            is_only_routed: mapped.is_none(),
-        });
+        let location = Location::Container(ip.to_owned());
+        return Ok(ReachablePort { location, port: port.number.clone(), is_only_routed: mapped.is_none() });
     }
     if bindings.iter().any(|binding| !binding.is_routed()) {
         let message = "is published only on a loopback address, so it is not reachable at the -ip address";
@@ -107,9 +103,9 @@ pub(super) fn reach(
         ));
     }
     if !bindings.is_empty() {
-        let why = "is routed, but the container's address is unknown or excluded by -ip-family; if a socket \
+        let reason = "is routed, but the container's address is unknown or excluded by -ip-family; if a socket \
                    proxy is in use, allow /networks/ID";
-        return Err(Ignored::warning(format!("port {} {why}", port.number)));
+        return Err(Ignored::warning(format!("port {} {reason}", port.number)));
     }
     let hint = match container.networks.contains_key(SWARM_NETWORKS[0]) {
         true => ": to register a Swarm service, publish its ports with mode=host",
@@ -187,10 +183,10 @@ pub(super) fn at(
 ) -> Result<String, String> {
     if let Some((label, value)) = label(container, rules) {
         // A value such as 10.50.0.7/24 is cut at its last slash.
-        let place = value.rsplit_once('/').map_or(value.as_str(), |(place, _)| place);
+        let location = value.rsplit_once('/').map_or(value.as_str(), |(location, _)| location);
         // Reject anything else, because clients could not parse or use the registered value.
-        return match is_ip_or_host_name(place) && !is_unspecified(place) {
-            true => Ok(place.to_owned()),
+        return match is_ip_or_host_name(location) && !is_unspecified(location) {
+            true => Ok(location.to_owned()),
             false => Err(format!("the label {label} is not an IP address or host name: {}", quoted(value))),
         };
     }
@@ -227,12 +223,12 @@ fn missing_address(rules: &Rules) -> String {
 /// Returns the address at which clients reach a port that is bound to the host address `bound`.
 fn host_address<'a>(bound: &'a str, rules: &'a Rules, host: &'a Host) -> Result<&'a str, String> {
     let family = Family::of(bound);
-    if let (Some(family), Some(wanted)) = (family, rules.family())
-        && family != wanted
+    if let (Some(family), Some(desired)) = (family, rules.family())
+        && family != desired
     {
         let flag = if rules.forced_ip().is_some() { "-ip" } else { "-ip-family" };
         return Err(format!(
-            "published on {family}, but {flag} selects {wanted}; publish it on {wanted} too"
+            "published on {family}, but {flag} selects {desired}; publish it on {desired} too"
         ));
     }
     let is_specific = !bound.is_empty() && !is_unspecified(bound);

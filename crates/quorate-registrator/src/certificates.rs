@@ -15,16 +15,20 @@ pub(super) enum FileError {
     Unusable { what: &'static str, path: String, source: CredentialsError },
 }
 
-/// Reads a file. `what` names the kind of file in the error message.
-pub(super) fn read(what: &'static str, path: &str) -> Result<String, FileError> {
-    fs::read_to_string(path).map_err(|source| FileError::Unreadable { what, path: path.to_owned(), source })
+/// Reads a file. `description` names the kind of file in the error message.
+pub(super) fn read(description: &'static str, path: &str) -> Result<String, FileError> {
+    fs::read_to_string(path).map_err(|source| FileError::Unreadable {
+        what: description,
+        path: path.to_owned(),
+        source,
+    })
 }
 
-/// Builds a TLS configuration that trusts the CAs in the file `ca`. `own` holds the paths of an optional
+/// Builds a TLS configuration that trusts the CAs in the file `ca`. `key_pair` holds the paths of an optional
 /// client certificate and its key.
-pub(super) fn tls(ca: &str, own: Option<(&str, &str)>) -> Result<ClientConfig, FileError> {
+pub(super) fn tls(ca: &str, key_pair: Option<(&str, &str)>) -> Result<ClientConfig, FileError> {
     let ca_bundle = read("CA file", ca)?;
-    let texts = match own {
+    let texts = match key_pair {
         Some((certificate, key)) => {
             Some((read("certificate file", certificate)?, SecretKey::new(read("key file", key)?)))
         }
@@ -32,14 +36,14 @@ pub(super) fn tls(ca: &str, own: Option<(&str, &str)>) -> Result<ClientConfig, F
     };
     let client_identity = texts.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
     tls_config(&ca_bundle, client_identity).map_err(|source| {
-        let (certificate, key) = own.unwrap_or((ca, ca));
-        let (what, path) = match source {
+        let (certificate, key) = key_pair.unwrap_or((ca, ca));
+        let (description, path) = match source {
             CredentialsError::Authorities(_) => ("CA file", ca),
             CredentialsError::Key => ("key file", key),
             CredentialsError::Certificate(_) | CredentialsError::Unusable(_) => {
                 ("certificate file", certificate)
             }
         };
-        FileError::Unusable { what, path: path.to_owned(), source }
+        FileError::Unusable { what: description, path: path.to_owned(), source }
     })
 }

@@ -23,9 +23,9 @@ const INITIAL_ATTEMPTS: u32 = 3;
 
 impl FailedInspections {
     /// Records a failed inspection. Returns whether the error is new for this container.
-    pub(super) fn insert(&mut self, id: String, why: String) -> bool {
-        let last = self.errors.insert(id, why.clone());
-        last != Some(why)
+    pub(super) fn insert(&mut self, id: String, reason: String) -> bool {
+        let last = self.errors.insert(id, reason.clone());
+        last != Some(reason)
     }
 
     /// Records a successful inspection.
@@ -123,11 +123,11 @@ mod tests {
     #[test]
     fn each_error_is_reported_once() {
         let mut unread = FailedInspections::default();
-        let mut news = |id: &str, why: &str| unread.insert(id.into(), why.into());
-        assert!(news("a", "it hangs"));
-        assert!(news("b", "it hangs"));
-        assert!(!news("a", "it hangs"));
-        assert!(news("a", "it refuses"));
-        assert!(!news("b", "it hangs"));
+        let mut is_new = |id: &str, reason: &str| unread.insert(id.into(), reason.into());
+        assert!(is_new("a", "it hangs"));
+        assert!(is_new("b", "it hangs"));
+        assert!(!is_new("a", "it hangs"));
+        assert!(is_new("a", "it refuses"));
+        assert!(!is_new("b", "it hangs"));
     }
 }

@@ -11,11 +11,11 @@ pub struct Ignored {
 }
 
 impl Ignored {
-    pub(super) fn info(what: impl Into<String>) -> Self {
-        Self { what: what.into(), warn: false }
+    pub(super) fn info(description: impl Into<String>) -> Self {
+        Self { what: description.into(), warn: false }
     }
 
-    pub(super) fn warning(what: impl Into<String>) -> Self {
-        Self { what: what.into(), warn: true }
+    pub(super) fn warning(description: impl Into<String>) -> Self {
+        Self { what: description.into(), warn: true }
     }
 }

@@ -29,20 +29,20 @@ pub(super) async fn listen(
     metrics: Metrics,
 ) -> EngineError {
     let mut pause = Duration::from_millis(100);
-    let mut complaint = LastError::default();
+    let mut last_error = LastError::default();
     loop {
-        let began = Instant::now();
+        let start = Instant::now();
         let mut events = engine.events();
         metrics.listening(true);
         // The receiver is only dropped together with this future, so a failed send needs no handling.
         let _ = sender.send(Event::Subscribed);
-        let mut heard_any = false;
-        let why = loop {
+        let mut received_any = false;
+        let reason = loop {
             match events.next().await {
-                Ok(Some(heard)) => {
-                    heard_any = true;
+                Ok(Some(event)) => {
+                    received_any = true;
                     metrics.heard();
-                    let _ = sender.send(Event::Container(heard));
+                    let _ = sender.send(Event::Container(event));
                 }
                 Ok(None) => break "the server closed the stream".to_owned(),
                 Err(error @ EngineError::OldSocket(_)) => return error,
@@ -53,12 +53,12 @@ pub(super) async fn listen(
             }
         };
         metrics.listening(false);
-        if began.elapsed() > Duration::from_secs(10) {
+        if start.elapsed() > Duration::from_secs(10) {
             pause = Duration::from_millis(100);
         }
         // During a long Docker outage, log each distinct error once instead of on every retry.
-        if complaint.is_new(&why) || heard_any {
-            tracing::warn!(error = %why, "lost the Docker event stream; reconnecting");
+        if last_error.is_new(&reason) || received_any {
+            tracing::warn!(error = %reason, "lost the Docker event stream; reconnecting");
         }
         sleep(pause).await;
         pause = (pause * 2).min(Duration::from_secs(5));

@@ -104,8 +104,8 @@ impl Metadata {
     /// Returns all entries that are not reserved. As in gliderlabs/registrator, this includes an `ignore`
     /// entry that does not exclude the port.
     pub(super) fn attributes(&self) -> BTreeMap<String, String> {
-        let own = self.values.iter().filter(|(key, _)| !RESERVED.contains(&key.as_str()));
-        own.map(|(key, value)| (key.clone(), value.text.clone())).collect()
+        let owned = self.values.iter().filter(|(key, _)| !RESERVED.contains(&key.as_str()));
+        owned.map(|(key, value)| (key.clone(), value.text.clone())).collect()
     }
 }
 

@@ -114,8 +114,8 @@ impl Metrics {
     /// Records the end of a sync. `full` is whether it listed all containers.
     pub fn passed(&self, full: bool) {
         let mut health = self.health.lock();
-        if let Some(began) = health.pass_began.take() {
-            self.pass_times.observe(began.elapsed().as_secs_f64());
+        if let Some(start) = health.pass_began.take() {
+            self.pass_times.observe(start.elapsed().as_secs_f64());
         }
         let kind = if full { "full" } else { "events" };
         self.passes.get_or_create(&[("kind", kind)]).inc();
@@ -189,8 +189,8 @@ impl Monitored for Metrics {
 
     fn healthy(&self) -> Result<(), String> {
         match self.health.lock().pass_began {
-            Some(began) if began.elapsed() > SYNC_TIMEOUT => {
-                Err(format!("the current sync has been stuck for {} s", began.elapsed().as_secs()))
+            Some(start) if start.elapsed() > SYNC_TIMEOUT => {
+                Err(format!("the current sync has been stuck for {} s", start.elapsed().as_secs()))
             }
             _ => Ok(()),
         }

@@ -59,6 +59,6 @@ impl Host {
     /// Returns whether `ip` is one of the host's addresses.
     pub(super) fn has(&self, ip: &str) -> bool {
         let ip = family::ip(ip);
-        ip.is_some() && self.ip4.iter().chain(&self.ip6).any(|own| family::ip(own) == ip)
+        ip.is_some() && self.ip4.iter().chain(&self.ip6).any(|current| family::ip(current) == ip)
     }
 }

@@ -122,11 +122,16 @@ async fn begin(settings: &Settings, metrics: &Metrics) -> Result<Started, RunErr
              recreated; run with --net=host, or set -host-name"
         );
     }
-    let corpses = settings.on_success.then(|| {
+    let failed_container_ttl = settings.on_success.then(|| {
         // Without a lease, keep the keys of failed containers forever, as gliderlabs/registrator does.
         settings.lease_ttl.map_or(u64::MAX, |ttl| ttl.unsigned_abs().saturating_mul(1000))
     });
-    let frame = Frame { rules: settings.rules.clone(), host, outputs: settings.outputs_of(&name), corpses };
+    let frame = Frame {
+        rules: settings.rules.clone(),
+        host,
+        outputs: settings.outputs_of(&name),
+        corpses: failed_container_ttl,
+    };
     Ok(Started { engine, writer, frame })
 }
 
@@ -153,15 +158,15 @@ async fn dry_run(engine: &Engine, frame: Frame) -> Result<(), RunError> {
             Ok(None) => {}
             Ok(Some(container)) => {
                 let id = container.id.clone();
-                let news = known.put(container, 0);
-                log_problems(&known, &id, &news);
+                let update = known.put(container, 0);
+                log_problems(&known, &id, &update);
             }
             // The container's keys are missing from the output, as they would be from etcd.
             Err(error) => tracing::warn!("{error}"),
         }
     }
-    for (key, wanted) in known.desired_keys().entries {
-        println!("{key} = {}", wanted.value);
+    for (key, desired) in known.desired_keys().entries {
+        println!("{key} = {}", desired.value);
     }
     Ok(())
 }

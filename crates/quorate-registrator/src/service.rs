@@ -55,7 +55,7 @@ pub struct Services {
 /// Returns the services of a container.
 pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &Host) -> Services {
     let mut found = Services::default();
-    let why = match &container.state {
+    let reason = match &container.state {
         // An exited container serves nothing, whatever ports its image declares.
         state if !state.running => Some("container is not running"),
         state if rules.unless_paused && state.paused => Some("container is paused"),
@@ -65,8 +65,8 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
         _ if container.is_pod_infra() => Some("infra container of a pod"),
         _ => None,
     };
-    if let Some(why) = why {
-        found.ignored.push(Ignored::info(why));
+    if let Some(reason) = reason {
+        found.ignored.push(Ignored::info(reason));
         return found;
     }
     let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
@@ -75,7 +75,7 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
     for port in ports {
         match address::reach(container, port, owner, rules, host) {
             Ok(reach) => reached.push((port, reach)),
-            Err(why) => found.ignored.push(why),
+            Err(error) => found.ignored.push(error),
         }
     }
     // With several ports, names need a suffix. gliderlabs/registrator does not see a port that is only
@@ -85,7 +85,7 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
         let group = if reach.is_only_routed { reached.len() > 1 } else { others > 1 };
         match service(container, port, reach, group, rules, host) {
             Ok(service) => found.services.push(service),
-            Err(why) => found.ignored.push(why),
+            Err(error) => found.ignored.push(error),
         }
     }
     deduplicate_ids(&mut found);
@@ -135,16 +135,16 @@ fn service(
     if metadata.ignores() {
         return Err(Ignored::info(format!("service on port {}", port.number)));
     }
-    let given = metadata.get("name");
-    if given.is_none() && rules.explicit {
+    let specified = metadata.get("name");
+    if specified.is_none() && rules.explicit {
         return Err(Ignored::info(format!("service on port {}: -explicit requires a name", port.number)));
     }
-    let mut name = given.map_or_else(|| default_name(container), str::to_owned);
+    let mut name = specified.map_or_else(|| default_name(container), str::to_owned);
     if group && !metadata.has_port_specific_name() {
         name = format!("{name}-{}", port.number);
     }
     let ip = address::at(container, reach, rules, host)
-        .map_err(|why| Ignored::warning(format!("port {}: {why}", port.number)))?;
+        .map_err(|error| Ignored::warning(format!("port {}: {error}", port.number)))?;
     let number = |text: &str| text.parse().ok().filter(|number| *number > 0_u16);
     let (Some(exposed_port), Some(public)) = (number(&port.number), number(&reach.port)) else {
         return Err(Ignored::warning(format!("port {}: invalid port number {:?}", port.number, reach.port)));

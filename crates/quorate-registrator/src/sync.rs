@@ -274,11 +274,11 @@ impl SyncLoop {
         let again = before == Some(&container.state.started_at);
         let running = container.state.running;
         let id = container.id.clone();
-        let news = self.containers.put(container, self.now());
-        if running && (news.changed || !again) {
-            log_problems(&self.containers, &id, &news);
+        let update = self.containers.put(container, self.now());
+        if running && (update.changed || !again) {
+            log_problems(&self.containers, &id, &update);
         }
-        news.changed
+        update.changed
     }
 
     /// Sends the desired keys to the writer, once the initial sync is complete.
@@ -286,16 +286,16 @@ impl SyncLoop {
         if !self.complete {
             return;
         }
-        let wish = self.containers.desired_keys();
-        for duplicate in wish.duplicates.iter().filter(|duplicate| !self.duplicates.contains(duplicate)) {
+        let desired = self.containers.desired_keys();
+        for duplicate in desired.duplicates.iter().filter(|duplicate| !self.duplicates.contains(duplicate)) {
             tracing::warn!(
                 "two services on this host have the same key, and only the first is registered: {duplicate}"
             );
         }
         let (containers, refused) = self.containers.counts();
-        self.metrics.decided(containers, wish.duplicates.len(), refused);
-        self.duplicates = wish.duplicates;
-        let entries = Arc::new(wish.entries);
+        self.metrics.decided(containers, desired.duplicates.len(), refused);
+        self.duplicates = desired.duplicates;
+        let entries = Arc::new(desired.entries);
         self.desired.send_if_modified(|last| {
             let differs = last.as_deref() != Some(&*entries);
             if differs {
@@ -324,7 +324,7 @@ pub(super) async fn inspect(
 
 /// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
 /// and the services that other hosts cannot reach.
-pub(super) fn log_problems(known: &TrackedContainers, id: &str, news: &ContainerUpdate) {
+pub(super) fn log_problems(known: &TrackedContainers, id: &str, update: &ContainerUpdate) {
     for service in known.on_loopback(id) {
         tracing::warn!(
             service,
@@ -333,13 +333,13 @@ pub(super) fn log_problems(known: &TrackedContainers, id: &str, news: &Container
         );
     }
     let id = short(id);
-    for ignored in &news.ignored {
+    for ignored in &update.ignored {
         match ignored.warn {
             true => tracing::warn!("ignored: {id} {}", ignored.what),
             false => tracing::info!("ignored: {id} {}", ignored.what),
         }
     }
-    for refused in &news.refused {
+    for refused in &update.refused {
         tracing::warn!("refused: {id} {refused}");
     }
 }

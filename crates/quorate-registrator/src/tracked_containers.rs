@@ -96,9 +96,9 @@ impl TrackedContainers {
                 }
             };
         }
-        let mut news = self.track(container);
-        news.changed |= self.track_dependents(&id);
-        news
+        let mut update = self.track(container);
+        update.changed |= self.track_dependents(&id);
+        update
     }
 
     fn track(&mut self, container: Container) -> ContainerUpdate {
@@ -107,7 +107,7 @@ impl TrackedContainers {
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
         let found = service::services(&container, owner, &self.frame.rules, &self.frame.host);
-        let mut news = ContainerUpdate { ignored: found.ignored, ..ContainerUpdate::default() };
+        let mut update = ContainerUpdate { ignored: found.ignored, ..ContainerUpdate::default() };
         let mut entries = Vec::new();
         for service in &found.services {
             let label: Arc<str> = format!("{} {}", container.short_id(), service.id).into();
@@ -118,17 +118,17 @@ impl TrackedContainers {
                         entries
                             .push((key.into(), DesiredKey { value: value.into(), service: label.clone() }));
                     }
-                    Err(error) => news.refused.push(error.to_string()),
+                    Err(error) => update.refused.push(error.to_string()),
                 }
             }
         }
-        news.changed = match self.tracked.get(&container.id) {
+        update.changed = match self.tracked.get(&container.id) {
             Some(before) => before.until.is_some() || before.entries != entries,
             None => !entries.is_empty(),
         };
-        let refused = news.refused.len();
+        let refused = update.refused.len();
         self.tracked.insert(container.id.clone(), Tracked { container, entries, refused, until: None });
-        news
+        update
     }
 
     /// Removes a container. Returns whether keys may have changed.
@@ -218,9 +218,9 @@ impl TrackedContainers {
     /// ask for that.
     pub(super) fn on_loopback(&self, id: &str) -> BTreeSet<&str> {
         let tracked = self.tracked.get(id).filter(|_| self.frame.rules.forced_ip().is_none());
-        let all = tracked.into_iter().flat_map(|tracked| &tracked.entries).map(|(_, wanted)| wanted);
-        let local = all.filter(|wanted| address_in(&wanted.value).is_some_and(|ip| is_loopback(&ip)));
-        local.map(|wanted| &*wanted.service).collect()
+        let all = tracked.into_iter().flat_map(|tracked| &tracked.entries).map(|(_, desired)| desired);
+        let local = all.filter(|desired| address_in(&desired.value).is_some_and(|ip| is_loopback(&ip)));
+        local.map(|desired| &*desired.service).collect()
     }
 
     /// Returns the number of tracked containers and the number of rejected entries.
@@ -231,20 +231,20 @@ impl TrackedContainers {
     /// Returns the desired keys. If two containers map to the same key, the container that started first
     /// wins.
     pub fn desired_keys(&self) -> DesiredKeys {
-        let mut wish = DesiredKeys::default();
+        let mut desired = DesiredKeys::default();
         let serves = |tracked: &&Tracked| !self.stopping.contains_key(&tracked.container.id);
         let mut order: Vec<&Tracked> = self.tracked.values().filter(serves).collect();
         order.sort_by_key(|tracked| &tracked.container.state.started_at);
-        for (key, wanted) in order.into_iter().flat_map(|tracked| &tracked.entries) {
-            match wish.entries.entry(key.clone()) {
-                Entry::Vacant(free) => _ = free.insert(wanted.clone()),
+        for (key, target) in order.into_iter().flat_map(|tracked| &tracked.entries) {
+            match desired.entries.entry(key.clone()) {
+                Entry::Vacant(free) => _ = free.insert(target.clone()),
                 Entry::Occupied(taken) => {
                     let first = &taken.get().service;
-                    wish.duplicates.push(format!("{key}: {first} and {}", wanted.service));
+                    desired.duplicates.push(format!("{key}: {first} and {}", target.service));
                 }
             }
         }
-        wish
+        desired
     }
 
     /// Finds a container by ID or name.

@@ -77,8 +77,8 @@ impl Clusters {
     fn all(&self) -> BTreeMap<ClusterName, Arc<Cluster>> {
         let mut known = self.0.lock();
         known.retain(|cluster| cluster.strong_count() > 0);
-        let living = known.iter().filter_map(Weak::upgrade);
-        living.map(|cluster| (cluster.name.clone(), cluster)).collect()
+        let alive = known.iter().filter_map(Weak::upgrade);
+        alive.map(|cluster| (cluster.name.clone(), cluster)).collect()
     }
 }
 

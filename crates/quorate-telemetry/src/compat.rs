@@ -8,7 +8,7 @@ use crate::metrics::Metrics;
 
 impl Metrics {
     /// Records a reconcile pass.
-    pub fn pass(&self, took: Duration, desired: &Desired, status: &ClusterStatus) {
-        self.record_pass(took, &desired.into(), status);
+    pub fn pass(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
+        self.record_pass(elapsed, &desired.into(), status);
     }
 }

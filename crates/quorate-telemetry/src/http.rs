@@ -67,13 +67,13 @@ type ServerState = State<Arc<dyn Monitored>>;
 ///
 /// # Errors
 /// Returns an error if the listener fails.
-pub async fn serve(listener: TcpListener, program: impl Monitored) -> io::Result<()> {
-    let program: Arc<dyn Monitored> = Arc::new(program);
+pub async fn serve(listener: TcpListener, source: impl Monitored) -> io::Result<()> {
+    let source: Arc<dyn Monitored> = Arc::new(source);
     let app = Router::new()
-        .route("/metrics", get(async |State(program): ServerState| page(program.metrics())))
-        .route("/healthz", get(async |State(program): ServerState| verdict(program.healthy())))
-        .route("/readyz", get(async |State(program): ServerState| verdict(program.ready())))
-        .with_state(program);
+        .route("/metrics", get(async |State(source): ServerState| page(source.metrics())))
+        .route("/healthz", get(async |State(source): ServerState| verdict(source.healthy())))
+        .route("/readyz", get(async |State(source): ServerState| verdict(source.ready())))
+        .with_state(source);
     axum::serve(listener, app).await
 }
 
@@ -88,7 +88,7 @@ fn page(metrics: Result<String, fmt::Error>) -> Response {
 fn verdict(result: Result<(), String>) -> (StatusCode, String) {
     match result {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
-        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
     }
 }
 

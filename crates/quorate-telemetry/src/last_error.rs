@@ -27,9 +27,9 @@ mod tests {
 
     #[test]
     fn an_error_is_reported_again_only_after_a_change_or_a_success() {
-        let mut complaint = LastError::default();
-        assert_eq!(["a", "a", "b", "a"].map(|message| complaint.is_new(message)), [true, false, true, true]);
-        assert_eq!((complaint.settle().as_deref(), complaint.settle()), (Some("a"), None));
-        assert!(complaint.is_new("a"));
+        let mut last_error = LastError::default();
+        assert_eq!(["a", "a", "b", "a"].map(|message| last_error.is_new(message)), [true, false, true, true]);
+        assert_eq!((last_error.settle().as_deref(), last_error.settle()), (Some("a"), None));
+        assert!(last_error.is_new("a"));
     }
 }

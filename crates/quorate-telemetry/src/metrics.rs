@@ -164,8 +164,8 @@ impl Metrics {
     }
 
     /// Records a successful reconcile pass with its duration, the desired state and the resulting status.
-    pub fn record_pass(&self, took: Duration, desired: &Desired, status: &ClusterStatus) {
-        self.counted.passes.observe(took.as_secs_f64());
+    pub fn record_pass(&self, elapsed: Duration, desired: &Desired, status: &ClusterStatus) {
+        self.counted.passes.observe(elapsed.as_secs_f64());
         let mut seen = self.seen.lock();
         for role in [Role::Leader, Role::Voter, Role::Learner, Role::Unstarted] {
             let count = status.members.iter().filter(|member| member.role() == Some(role)).count();
@@ -221,9 +221,9 @@ impl Metrics {
 
     /// Returns the callback that an etcd client invokes after each request.
     pub fn call_observer(self: Arc<Self>) -> Observer {
-        Arc::new(move |call: Call, took, class| {
+        Arc::new(move |call: Call, elapsed, class| {
             let call = call.name();
-            self.counted.calls.get_or_create(&[("call", call)]).observe(took.as_secs_f64());
+            self.counted.calls.get_or_create(&[("call", call)]).observe(elapsed.as_secs_f64());
             if let Some(class) = class {
                 self.counted.errors.get_or_create(&[("call", call), ("class", class.name())]).inc();
             }

@@ -69,9 +69,9 @@ impl OperatorMetrics {
     }
 
     /// Records a request to the API server. `code` is the HTTP status, or a word if there was no response.
-    pub fn called(&self, verb: &'static str, kind: String, code: String, took: Duration) {
+    pub fn called(&self, verb: &'static str, kind: String, code: String, elapsed: Duration) {
         self.calls.get_or_create(&[("verb", verb.to_owned()), ("kind", kind), ("code", code)]).inc();
-        self.call_times.get_or_create(&[("verb", verb)]).observe(took.as_secs_f64());
+        self.call_times.get_or_create(&[("verb", verb)]).observe(elapsed.as_secs_f64());
     }
 
     /// Counts a Kubernetes Event. `result` is `sent`, `failed` or `dropped`.

@@ -55,9 +55,9 @@ fn hint(error: &io::Error) -> &'static str {
 }
 
 impl FileError {
-    /// Wraps an I/O error. `doing` is the operation as a gerund, such as `reading`.
-    pub fn io(doing: &'static str, path: &Path, source: io::Error) -> Self {
-        Self::Io { doing, path: path.to_owned(), source }
+    /// Wraps an I/O error. `action` is the operation as a gerund, such as `reading`.
+    pub fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
+        Self::Io { doing: action, path: path.to_owned(), source }
     }
 }
 

@@ -10,19 +10,19 @@ const INHERITED: [&str; 4] = ["PATH", "HOME", "TZ", "GOMAXPROCS"];
 /// The variables that make etcd dial its peers through a proxy. Go also reads them in lowercase.
 const PROXIES: [&str; 2] = ["HTTP_PROXY", "HTTPS_PROXY"];
 
-/// Returns a command that runs `program` in its own process group, without stdin and with a clean environment.
+/// Returns a command that runs `binary` in its own process group, without stdin and with a clean environment.
 ///
 /// This process's environment has the credentials and the proxy of the backup store, which etcd must not use.
-pub fn command(program: &Path, flags: &[String]) -> Command {
-    inheriting(program, flags, |name| INHERITED.contains(&name))
+pub fn command(binary: &Path, flags: &[String]) -> Command {
+    inheriting(binary, flags, |name| INHERITED.contains(&name))
 }
 
 /// Like [`command`], for the etcd of a container, whose environment is meant for etcd. Proxy variables are left out,
 /// because admission webhooks add them to every Pod.
-pub fn command_in_container(program: &Path, flags: &[String]) -> Command {
+pub fn command_in_container(binary: &Path, flags: &[String]) -> Command {
     // etcd exits with an error if a variable and a flag set the same option, and Kubernetes injects ETCD_*
     // variables for a Service named etcd.
-    inheriting(program, flags, |name| !name.starts_with("ETCD_") && !is_proxy(name))
+    inheriting(binary, flags, |name| !name.starts_with("ETCD_") && !is_proxy(name))
 }
 
 /// Returns whether an environment variable selects a proxy for etcd.
@@ -30,8 +30,8 @@ pub fn is_proxy(variable: &str) -> bool {
     PROXIES.iter().any(|proxy| proxy.eq_ignore_ascii_case(variable))
 }
 
-fn inheriting(program: &Path, flags: &[String], is_inherited: impl Fn(&str) -> bool) -> Command {
-    let mut command = Command::new(program);
+fn inheriting(binary: &Path, flags: &[String], is_inherited: impl Fn(&str) -> bool) -> Command {
+    let mut command = Command::new(binary);
     // With a separate process group, Ctrl-C reaches only the parent, which then stops etcd gracefully.
     command.args(flags).stdin(Stdio::null()).process_group(0);
     command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(&name.to_string_lossy())));

@@ -56,7 +56,7 @@ impl FromStr for RestorePoint {
         } else {
             relative(text).map(Self::Ago)
         };
-        point.map_err(|why| format!("{text:?} {why}"))
+        point.map_err(|error| format!("{text:?} {error}"))
     }
 }
 
@@ -76,16 +76,16 @@ fn absolute(text: &str) -> Result<Timestamp, String> {
     if name.starts_with(['+', '-']) {
         return format!("{time}{name}").parse().map_err(|_| invalid());
     }
-    let instead = format!(
+    let replacement = format!(
         "use a time with a time zone such as \"{written} UTC\", \"{written} +08:00\" or \"{written} Asia/Shanghai\""
     );
     let found = if ["UTC", "GMT", "Z"].iter().any(|utc| name.eq_ignore_ascii_case(utc)) {
         TimeZone::UTC
     } else if name.contains('/') {
-        zone(name).ok_or_else(|| format!("has the unknown time zone {name}: {instead}"))?
+        zone(name).ok_or_else(|| format!("has the unknown time zone {name}: {replacement}"))?
     } else {
         // The database has a few abbreviations, but people also use them for other zones and for summer time.
-        return Err(format!("is ambiguous, because {name} does not identify one time zone: {instead}"));
+        return Err(format!("is ambiguous, because {name} does not identify one time zone: {replacement}"));
     };
     let time = found.to_ambiguous_timestamp(time);
     match time.offset() {

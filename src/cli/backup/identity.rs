@@ -51,7 +51,7 @@ pub fn load(identity: Option<&BackupIdentity>) -> Result<Identities, CommandErro
 
 /// Refuses keys that a Pod cannot read. A private key is never copied into the Kubernetes cluster unasked.
 pub fn check_for_pod(identity: Option<&BackupIdentity>) -> Result<(), CommandError> {
-    let why = match identity {
+    let reason = match identity {
         Some(identity) if !identity.files.is_empty() => {
             "a Pod cannot read the file of --identity; store it with `kubectl create secret generic NAME \
              --from-file=FILE`, and pass --identity-secret NAME"
@@ -61,7 +61,7 @@ pub fn check_for_pod(identity: Option<&BackupIdentity>) -> Result<(), CommandErr
         }
         _ => return Ok(()),
     };
-    Err(CommandError::refused(&[why]))
+    Err(CommandError::refused(&[reason]))
 }
 
 /// Converts an error of the store. A missing or wrong key is a refusal.

@@ -67,13 +67,14 @@ pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(),
     let store = Store::open(url, &pod::settings()?)?;
     let clusters = clusters_in(&store, url, of).await?;
     let (mut backups, mut ranges) = (Vec::new(), Vec::new());
-    for (owner, timeline) in clusters.iter().flat_map(|(owner, all)| all.iter().map(move |one| (owner, one)))
+    for (owner, timeline) in
+        clusters.iter().flat_map(|(owner, all)| all.iter().map(move |item| (owner, item)))
     {
         timeline
             .backups
             .iter()
             .filter_map(|backup| backup.manifest.as_ref().err())
-            .for_each(|why| exit::note(why));
+            .for_each(|reason| exit::note(reason));
         backups.extend(timeline.backups.iter().map(|backup| ListedBackup::new(&store, timeline, backup)));
         ranges.extend(ListedRange::all(owner, timeline));
     }
@@ -97,8 +98,8 @@ pub(super) async fn clusters_in(
     let clusters = inventory(store, of.map(Owner::named).as_ref()).await?;
     if clusters.is_empty() {
         let of = of.map(|of| format!(" of cluster {of}")).unwrap_or_default();
-        let why = if store.is_missing() { ", because the path does not exist" } else { "" };
-        return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{why}")));
+        let reason = if store.is_missing() { ", because the path does not exist" } else { "" };
+        return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{reason}")));
     }
     Ok(clusters)
 }
@@ -128,11 +129,15 @@ enum BackupState {
 }
 
 impl ListedBackup {
-    fn new(store: &Store, timeline: &Timeline, Backup { place, manifest, encoding, .. }: &Backup) -> Self {
+    fn new(
+        store: &Store,
+        timeline: &Timeline,
+        Backup { place: location, manifest, encoding, .. }: &Backup,
+    ) -> Self {
         let manifest = manifest.as_ref().ok();
         Self {
-            cluster: place.owner.to_string(),
-            time: format!("{:.3}", place.time),
+            cluster: location.owner.to_string(),
+            time: format!("{:.3}", location.time),
             revision: manifest.map(|manifest| manifest.revision),
             bytes: manifest.map(|manifest| manifest.size),
             etcd_version: manifest.map(|manifest| manifest.etcd_version.clone()),
@@ -144,7 +149,7 @@ impl ListedBackup {
             },
             timeline: timeline.id.to_string(),
             encoding: encoding.clone(),
-            location: store.address(place),
+            location: store.address(location),
         }
     }
 

@@ -48,12 +48,12 @@ pub(in crate::commands) struct LocalRestorer<'a> {
 
 impl<'a> LocalRestorer<'a> {
     pub fn new(
-        folder: ClusterDir,
-        wanted: (String, Manifest),
+        dir: ClusterDir,
+        desired: (String, Manifest),
         file: Option<&'a Path>,
-        place: &'a PlaceArgs,
+        args: &'a PlaceArgs,
     ) -> Self {
-        Self { dir: folder, desired: wanted, file, args: place, recovery: None }
+        Self { dir, desired, file, args, recovery: None }
     }
 }
 
@@ -90,7 +90,7 @@ impl Restorer for LocalRestorer<'_> {
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
         let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None)?;
         let (work, progress) = (WorkDir::begin(self.dir.verifying())?, Progress::new());
-        let on_progress = |what, done, total| progress.show(what, done, total);
+        let on_progress = |stage, done, total| progress.show(stage, done, total);
         let cluster = cluster(&self.dir, &record, self.args);
         let survivors =
             stoppable(async { Ok(cluster.survivors(named, &work, &on_progress, &note_unusable).await?) })
@@ -100,25 +100,25 @@ impl Restorer for LocalRestorer<'_> {
     }
 
     async fn replace(self, data: Data, deadline: Deadline) -> Result<(), CommandError> {
-        let Self { dir: folder, desired: wanted, file, args: place, recovery } = self;
+        let Self { dir, desired, file, args: location, recovery } = self;
         // The snapshots of the survivors are kept until the data is replaced.
         let (_lock, record, mut work) = match (recovery, &data) {
             (Some((lock, record, work)), _) => (lock, record, Some(work)),
-            (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&folder) => {
-                return replace_while_running(&folder, origin, place, deadline).await;
+            (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&dir) => {
+                return replace_while_running(&dir, origin, location, deadline).await;
             }
             (None, _) => {
-                cluster_dir::open(&folder, &wanted, file).map(|(lock, record)| (lock, record, None))?
+                cluster_dir::open(&dir, &desired, file).map(|(lock, record)| (lock, record, None))?
             }
         };
-        let cluster = cluster(&folder, &record, place);
+        let cluster = cluster(&dir, &record, location);
         let port = cluster.first_port();
         let origin = match data {
             Data::Ready(origin) => origin,
             Data::Running(name) => {
-                let held = work.take().map_or_else(|| WorkDir::begin(folder.verifying()), Ok)?;
+                let held = work.take().map_or_else(|| WorkDir::begin(dir.verifying()), Ok)?;
                 let (work, progress) = (work.insert(held), Progress::new());
-                let on_progress = |what, done, total| progress.show(what, done, total);
+                let on_progress = |stage, done, total| progress.show(stage, done, total);
                 stoppable_until(deadline, async {
                     Ok(cluster.stop_survivor(name, work, &on_progress).await?)
                 })
@@ -127,12 +127,12 @@ impl Restorer for LocalRestorer<'_> {
         };
         replace_data(cluster, &origin, deadline).await?;
         let port = if port == DEFAULT_PORT { String::new() } else { format!(" --port {port}") };
-        exit::print(&format!("next      quorate up --dir {}{port}\n", folder.root().display()))
+        exit::print(&format!("next      quorate up --dir {}{port}\n", dir.root().display()))
     }
 }
 
-fn cluster<'a>(dir: &'a ClusterDir, record: &'a RecordFile, place: &'a PlaceArgs) -> Cluster<'a> {
-    Cluster { dir, record, etcd: &place.etcd, port: place.port }
+fn cluster<'a>(dir: &'a ClusterDir, record: &'a RecordFile, args: &'a PlaceArgs) -> Cluster<'a> {
+    Cluster { dir, record, etcd: &args.etcd, port: args.port }
 }
 
 /// Replaces a cluster's data with `origin` and prints a summary. The caller must hold the directory lock.
@@ -147,21 +147,21 @@ pub(in crate::commands) async fn replace_data(
 
 /// Hands the loaded data to the running `up`, and waits until the restored cluster is available.
 async fn replace_while_running(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     origin: &Origin,
-    place: &PlaceArgs,
+    args: &PlaceArgs,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
-    let missing = || ProcessError::RecordMissing(folder.record().display().to_string());
-    let record = files::read_yaml(&folder.record())?.ok_or_else(missing)?;
+    let missing = || ProcessError::RecordMissing(dir.record().display().to_string());
+    let record = files::read_yaml(&dir.record())?.ok_or_else(missing)?;
     let (restored, handover) =
-        load(cluster(folder, &record, place), origin, deadline).await?.transfer_lease(folder)?;
+        load(cluster(dir, &record, args), origin, deadline).await?.transfer_lease(dir)?;
     let poll = async || match handover.is_complete() {
         true => Ok(ControlFlow::Break(())),
-        false => check_running(folder).map(|()| ControlFlow::Continue(String::new())),
+        false => check_running(dir).map(|()| ControlFlow::Continue(String::new())),
     };
     let switched = async {
-        let result = poll_until(Deadline::after(SWITCH_TIMEOUT), folder.actor().poll_interval, poll).await;
+        let result = poll_until(Deadline::after(SWITCH_TIMEOUT), dir.actor().poll_interval, poll).await;
         result.map_err(|error| match error.code {
             ExitCode::TimedOut => CommandError::failed(
                 "`quorate up` did not switch to the restored data; run `quorate down` and try again",
@@ -176,10 +176,10 @@ async fn replace_while_running(
     }
     let cluster_id = Some(restored.cluster_id.to_string());
     print_summary(restored, handover.former_data()?.as_deref())?;
-    detachable(wait::follow(&folder.actor(), deadline.or(AVAILABLE_TIMEOUT), async || {
-        check_running(folder)?;
+    detachable(wait::follow(&dir.actor(), deadline.or(AVAILABLE_TIMEOUT), async || {
+        check_running(dir)?;
         // The switch deletes the status of the previous cluster.
-        let status = status::read(folder).unwrap_or_default();
+        let status = status::read(dir).unwrap_or_default();
         let done = status.cluster_id == cluster_id
             && (status.holds(ConditionType::Available) || status.holds(ConditionType::Asleep));
         Ok((status, done))
@@ -189,7 +189,7 @@ async fn replace_while_running(
 
 async fn load(cluster: Cluster<'_>, origin: &Origin, deadline: Deadline) -> Result<Loaded, CommandError> {
     let progress = Progress::new();
-    let on_progress = |what, done, total| progress.show(what, done, total);
+    let on_progress = |stage, done, total| progress.show(stage, done, total);
     stoppable_until(deadline, async { Ok(cluster.load(origin, &on_progress).await?) }).await
 }
 

@@ -99,7 +99,7 @@ pub struct PodArgs {
 /// Takes a backup and writes the outcome to the container's termination message.
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let (work, progress) = (args.of.work().inspect_err(report)?, Progress::new());
-    let on_progress = |what, done, total| progress.show(what, done, total);
+    let on_progress = |stage, done, total| progress.show(stage, done, total);
     let backup = work.back_up(!args.skip_verification, args.keep.as_deref(), &on_progress);
     let outcome = stoppable(async { Ok(backup.await?) }).await;
     write_termination_message(&match &outcome {
@@ -113,7 +113,7 @@ pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
 pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, LogWriter(None));
     let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
-    let on_progress = |what, done, total| progress.show(what, done, total);
+    let on_progress = |stage, done, total| progress.show(stage, done, total);
     Ok(work.record(signals.received(), &on_progress).await?)
 }
 

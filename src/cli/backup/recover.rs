@@ -79,10 +79,10 @@ fn alternative(backup: &VerifiedBackup, own_revision: Option<i64>) -> String {
         .as_ref()
         .map_or((backup.revision, &backup.time), |range| (range.until_revision, &range.until));
     let advice = match own_revision {
-        Some(own) if own < revision => {
+        Some(survivor_revision) if survivor_revision < revision => {
             format!(
                 "this is {} revisions AHEAD of the member, so run `quorate restore` instead",
-                revision - own
+                revision - survivor_revision
             )
         }
         _ => "to use it, run `quorate restore`".to_owned(),

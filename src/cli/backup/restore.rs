@@ -89,10 +89,14 @@ impl RestoreArgs {
         self.store.store(self.url.as_deref(), policy)
     }
 
-    /// Returns the backup source for the cluster `own`. Another cluster's backup is used only if `--of` is
+    /// Returns the backup source for the cluster `cluster_name`. Another cluster's backup is used only if `--of` is
     /// given.
-    pub fn source(&self, own: &str, policy: Option<&BackupPolicy>) -> Result<BackupSource, CommandError> {
-        let of = self.of.as_deref().unwrap_or(own);
+    pub fn source(
+        &self,
+        cluster_name: &str,
+        policy: Option<&BackupPolicy>,
+    ) -> Result<BackupSource, CommandError> {
+        let of = self.of.as_deref().unwrap_or(cluster_name);
         Ok(BackupSource {
             store: self.store(policy)?,
             cluster: Some(if of.contains('/') { of.to_owned() } else { format!("_/{of}") }),
@@ -215,18 +219,19 @@ pub async fn find(from: &BackupSource, cluster: Receiver<'_>) -> Result<(Origin,
     Ok((origin, description))
 }
 
-/// Prints `what`, which may have several lines, and asks for confirmation unless `yes` is set.
+/// Prints `description`, which may have several lines, and asks for confirmation unless `yes` is set.
 ///
 /// Fails without asking if standard input is not a terminal.
-pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
+pub fn confirm(description: &str, yes: bool) -> Result<(), CommandError> {
     if yes {
         return Ok(());
     }
     if !stdin().is_terminal() {
-        let message = format!("{what}\nconfirmation required: run the command again with --yes to continue");
+        let message =
+            format!("{description}\nconfirmation required: run the command again with --yes to continue");
         return Err(CommandError::new(ExitCode::Refused, message));
     }
-    what.lines().for_each(exit::note);
+    description.lines().for_each(exit::note);
     exit::note("continue? [y/N]");
     let mut answer = String::new();
     stdin().read_line(&mut answer)?;
@@ -238,10 +243,10 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), CommandError> {
 
 /// Like [`confirm`], but on another thread, so that this one still handles signals. A blocking task of the runtime
 /// would keep the process from exiting.
-pub async fn confirm_async(what: String, yes: bool) -> Result<(), CommandError> {
-    let (sender, answer) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new().spawn(move || sender.send(confirm(&what, yes)))?;
-    answer.await?
+pub async fn confirm_async(description: String, yes: bool) -> Result<(), CommandError> {
+    let (sender, response) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || sender.send(confirm(&description, yes)))?;
+    response.await?
 }
 
 /// Prints the summary of a restore, one labeled line for each note.

@@ -35,11 +35,11 @@ impl StoreArgs {
             };
             return policy.map(|policy| policy.store.clone()).ok_or_else(none);
         }
-        let mut claim = self.claim.iter().flat_map(|claim| claim.splitn(2, '/')).map(str::to_owned);
+        let mut pvc = self.claim.iter().flat_map(|pvc| pvc.splitn(2, '/')).map(str::to_owned);
         let (url, secret_name) = (url.map(str::to_owned), self.secret.clone());
-        let store = BackupStore { url, claim_name: claim.next(), path: claim.next(), secret_name };
-        let own = policy.map(|policy| &policy.store).filter(|own| same_location(own, &store));
-        Ok(BackupStore { secret_name: self.secret.clone().or_else(|| own?.secret_name.clone()), ..store })
+        let store = BackupStore { url, claim_name: pvc.next(), path: pvc.next(), secret_name };
+        let owned = policy.map(|policy| &policy.store).filter(|configured| same_location(configured, &store));
+        Ok(BackupStore { secret_name: self.secret.clone().or_else(|| owned?.secret_name.clone()), ..store })
     }
 
     pub(super) fn has_secret(&self) -> bool {

@@ -144,13 +144,13 @@ pub async fn run(cluster: &impl BackupAccess, args: &BackupArgs) -> Result<(), C
     let record = cluster.read_record().await?;
     let spec = args.spec(record.name, record.spec.backup.as_ref())?;
     let progress = Progress::new();
-    let on_progress = |what, done, total| progress.show(what, done, total);
-    let Outcome { place, manifest, older, .. } =
+    let on_progress = |stage, done, total| progress.show(stage, done, total);
+    let Outcome { place: location, manifest, older, .. } =
         stoppable_until(deadline, async { Ok(back_up(cluster, &spec, &on_progress, &exit::warn).await?) })
             .await?;
     drop(progress);
     let summary = Summary {
-        location: place,
+        location,
         revision: manifest.revision,
         bytes: manifest.size.cast_signed(),
         time: format!("{:.3}", manifest.time),

@@ -90,14 +90,14 @@ impl VerifyArgs {
         self.store.store(self.url.as_deref(), policy)
     }
 
-    /// Returns the command line with which a Pod of the cluster `own` makes this check. It uses the older flag
+    /// Returns the command line with which a Pod of the cluster `cluster_name` makes this check. It uses the older flag
     /// `--from`, because the Pod has the operator's binary.
-    pub fn in_pod(&self, store: &BackupStore, own: &str) -> Vec<String> {
+    pub fn in_pod(&self, store: &BackupStore, cluster_name: &str) -> Vec<String> {
         let mut arguments = vec![
             "backup".to_owned(),
             "verify".to_owned(),
             format!("--from={}", store.address(pod::VOLUME)),
-            format!("--of={}", self.of.as_deref().unwrap_or(own)),
+            format!("--of={}", self.of.as_deref().unwrap_or(cluster_name)),
         ];
         arguments.extend(self.timeline.map(|timeline| format!("--timeline={timeline}")));
         arguments.extend(self.latest.then(|| "--latest".to_owned()));
@@ -137,16 +137,18 @@ pub async fn of_store(
             format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
         return Err(CommandError::new(ExitCode::NotFound, message));
     }
-    let programs = &etcd_binaries(&args.etcd, etcd).await?;
+    let binaries = &etcd_binaries(&args.etcd, etcd).await?;
     let (progress, current) = (Progress::new(), Mutex::new(String::new()));
-    let on_backup =
-        |place: &BackupLocation| *current.lock() = format!("backup {:.3} of {}", place.time, place.owner);
-    let on_progress = |what, done, total| {
-        progress.set_message(format!("{}: {}", current.lock(), progress_text(what, done, total)))
+    let on_backup = |location: &BackupLocation| {
+        *current.lock() = format!("backup {:.3} of {}", location.time, location.owner)
+    };
+    let on_progress = |stage, done, total| {
+        progress.set_message(format!("{}: {}", current.lock(), progress_text(stage, done, total)))
     };
     let checked = stoppable_until(deadline, async {
         let work = scratch::temporary()?;
-        let audit = Audit { store, programs, scratch: &work.path().join("backup"), latest: args.latest };
+        let audit =
+            Audit { store, programs: binaries, scratch: &work.path().join("backup"), latest: args.latest };
         let mut all = Vec::new();
         for (owner, timeline) in &timelines {
             let findings = audit.timeline(timeline, &on_backup, &on_progress).await;
@@ -160,8 +162,9 @@ pub async fn of_store(
     drop(progress);
     report(&checked, args.output)?;
     let backups = timelines.iter().flat_map(|(_, timeline)| &timeline.backups);
-    let was_checked =
-        |place: &BackupLocation| checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(place));
+    let was_checked = |location: &BackupLocation| {
+        checked.iter().any(|(_, finding)| finding.backup.as_ref() == Some(location))
+    };
     let mut backups = backups.filter(|backup| was_checked(&backup.place));
     if has_keys && !backups.any(Backup::is_encrypted) {
         let message = "the key was not tested, because no checked backup is encrypted; check spec.backup.encryption, \
@@ -171,8 +174,11 @@ pub async fn of_store(
     Ok(())
 }
 
-async fn etcd_binaries(named: &[PathBuf], own: Option<PathBuf>) -> Result<EtcdBinaries, CommandError> {
-    if let Some(etcd) = own.filter(|_| named.is_empty()) {
+async fn etcd_binaries(
+    named: &[PathBuf],
+    member_etcd: Option<PathBuf>,
+) -> Result<EtcdBinaries, CommandError> {
+    if let Some(etcd) = member_etcd.filter(|_| named.is_empty()) {
         return Ok(EtcdBinaries::locate(&etcd)?);
     }
     let binaries = Binaries::find(named).await?;
@@ -186,20 +192,21 @@ async fn etcd_binaries(named: &[PathBuf], own: Option<PathBuf>) -> Result<EtcdBi
 fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), CommandError> {
     let (mut rows, mut problems, mut code) = (Vec::new(), String::new(), None);
     for ([owner, timeline], Finding { backup, revisions, verdict }) in checked {
-        let part =
-            backup.as_ref().map_or("change log".to_owned(), |place| format!("backup {:.3}", place.time));
+        let part = backup
+            .as_ref()
+            .map_or("change log".to_owned(), |location| format!("backup {:.3}", location.time));
         let span = revisions.map(revision_span);
         let (result, problem) = match verdict {
             Verdict::Matches => ("ok", None),
             Verdict::Restores if backup.is_none() => ("ok", None),
             Verdict::Restores => ("ok (no hash to compare)", None),
             Verdict::Rejected => ("skipped (failed verification)", None),
-            Verdict::NeedsKey(why) => ("NO KEY", Some((ExitCode::Refused, why))),
-            Verdict::Fails(why) => ("FAILED", Some((ExitCode::Failed, why))),
+            Verdict::NeedsKey(reason) => ("NO KEY", Some((ExitCode::Refused, reason))),
+            Verdict::Fails(reason) => ("FAILED", Some((ExitCode::Failed, reason))),
         };
-        if let Some((cause, why)) = problem {
+        if let Some((cause, reason)) = problem {
             let span = span.as_ref().filter(|_| backup.is_none()).map(|span| format!(", revisions {span}"));
-            problems += &format!("\n{part} of {owner}{}: {why}", span.unwrap_or_default());
+            problems += &format!("\n{part} of {owner}{}: {reason}", span.unwrap_or_default());
             code = code.filter(|code| *code == ExitCode::Failed).or(Some(cause));
         }
         rows.push(vec![
@@ -217,19 +224,19 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
         Format::Table => exit::print(&format!("{table}{problems}\n"))?,
     }
     let Some(code) = code else { return Ok(()) };
-    let why = match code {
+    let reason = match code {
         ExitCode::Refused => "a restore would fail, because a private key is missing or wrong",
         _ => "a restore would fail; take a new backup with `quorate backup`",
     };
-    Err(CommandError::new(code, why))
+    Err(CommandError::new(code, reason))
 }
 
 fn as_json(([owner, timeline], Finding { backup, revisions, verdict }): &([String; 2], Finding)) -> Value {
     let (result, problem) = match verdict {
         Verdict::Matches | Verdict::Restores => ("ok", None),
         Verdict::Rejected => ("skipped", None),
-        Verdict::NeedsKey(why) => ("noKey", Some(why)),
-        Verdict::Fails(why) => ("failed", Some(why)),
+        Verdict::NeedsKey(reason) => ("noKey", Some(reason)),
+        Verdict::Fails(reason) => ("failed", Some(reason)),
     };
     json!({
         "cluster": owner,

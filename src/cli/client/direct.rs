@@ -26,8 +26,8 @@ pub(in crate::commands) trait Direct: ClusterAccess {
 impl Direct for ClusterDir {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         // An unreadable status is treated as a missing status.
-        let shown = files::read_yaml(&self.status()).ok().flatten();
-        Ok((self.observed().await?, shown))
+        let reported = files::read_yaml(&self.status()).ok().flatten();
+        Ok((self.observed().await?, reported))
     }
 
     async fn missing_reconciler(&self) -> Option<String> {

@@ -33,8 +33,8 @@ impl Client for Admin {
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
         let survey = self.survey().await?;
-        if let Err(why) = &survey.engine {
-            exit::note(&format!("{why}; showing the status as observed from this machine"));
+        if let Err(error) = &survey.engine {
+            exit::note(&format!("{error}; showing the status as observed from this machine"));
         }
         let status = Admin::status(self, &survey).await?;
         // During a CA rotation, `quorate up` would return only after the old CA is gone.
@@ -49,8 +49,8 @@ impl Client for Admin {
 
     async fn resolve(&mut self, mut request: Request) -> Result<Request, CommandError> {
         if let Request::Replace(name) | Request::Restart(Some(name)) = &mut request {
-            let register = self.survey().await?.replica.register;
-            if let Some(member) = member_on_host(&register, name) {
+            let state = self.survey().await?.replica.register;
+            if let Some(member) = member_on_host(&state, name) {
                 *name = member;
             }
         }
@@ -59,15 +59,15 @@ impl Client for Admin {
 
     async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
         let survey = self.survey().await?;
-        let (mut status, register) = (Admin::status(self, &survey).await?, &survey.replica.register);
+        let (mut status, state) = (Admin::status(self, &survey).await?, &survey.replica.register);
         if let Request::RotateCertificates = request {
             // The status can lag behind the loss of a host.
             let members = self.observe(&survey.replica).await?.incarnations;
             let reports = members.iter().filter_map(|member| member.report.as_ref());
             status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
         }
-        let is_adopting = register.members.iter().any(|member| member.by_hand.is_some());
-        Ok(Situation { is_adopting, ..Situation::new(register.cluster.spec.clone(), status) })
+        let is_adopting = state.members.iter().any(|member| member.by_hand.is_some());
+        Ok(Situation { is_adopting, ..Situation::new(state.cluster.spec.clone(), status) })
     }
 
     async fn submit(&mut self, request: &Request, _: &WaitArgs) -> Result<Receipt, CommandError> {
@@ -75,7 +75,7 @@ impl Client for Admin {
         let StoredState { cluster, members, .. } = &survey.replica.register;
         let mut receipt =
             Receipt { resized: (cluster.name.clone(), cluster.spec.size), ..Receipt::default() };
-        let wish = match request {
+        let change = match request {
             Request::Scale(size) => {
                 let size = spec_size(*size);
                 receipt.note = (size != cluster.spec.size).then(|| {
@@ -99,7 +99,7 @@ impl Client for Admin {
             }
             Request::Join(request) => ChangeRequest::Join(*request),
         };
-        self.request_change(wish).await?;
+        self.request_change(change).await?;
         Ok(receipt)
     }
 
@@ -117,19 +117,19 @@ impl Client for Admin {
 
 /// Fails if no agent responds, and warns if none leads. A request then waits for an election before it fails.
 pub(in crate::commands) async fn check_leader(admin: &Admin) -> Result<(), CommandError> {
-    if let Err(why) = admin.survey().await?.engine {
-        exit::warn(&format!("{why}, so nothing changes the cluster until one is elected"));
+    if let Err(error) = admin.survey().await?.engine {
+        exit::warn(&format!("{error}, so nothing changes the cluster until one is elected"));
     }
     Ok(())
 }
 
 /// Returns the member on the host called `name`, unless a member has that name too.
-fn member_on_host(register: &StoredState, name: &MemberName) -> Option<MemberName> {
-    let member = register.member_on(register.host(&name.0).ok()?)?;
-    register.members.iter().all(|other| other.name != *name).then(|| member.name.clone())
+fn member_on_host(state: &StoredState, name: &MemberName) -> Option<MemberName> {
+    let member = state.member_on(state.host(&name.0).ok()?)?;
+    state.members.iter().all(|other| other.name != *name).then(|| member.name.clone())
 }
 
-fn describe_rotation(admin: &Admin, register: &StoredState) -> Option<String> {
+fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
     let mut files = format!("{AGENT}/tls and {AGENT}/users on each host");
     if !admin.folder.is_of_agent() {
         files += &format!(
@@ -137,10 +137,10 @@ fn describe_rotation(admin: &Admin, register: &StoredState) -> Option<String> {
             admin.folder.root().display()
         );
     }
-    let own_ca = Side::ALL.into_iter().any(|side| register.trusts_own_ca(side)).then(|| {
+    let own_ca = Side::ALL.into_iter().any(|side| state.trusts_own_ca(side)).then(|| {
         "warning: CAs that Quorate manages replace your own CA, whose certificates stop working".to_owned()
     });
-    let lines = rotation_note(&register.cluster.spec, Policy::hosts(), &files).into_iter().chain(own_ca);
+    let lines = rotation_note(&state.cluster.spec, Policy::hosts(), &files).into_iter().chain(own_ca);
     lines.reduce(|text, line| format!("{text}\n{line}"))
 }
 
@@ -174,9 +174,9 @@ pub(in crate::commands) async fn until_observed(
     wait::show_progress(&admin.actor(), deadline, poll).await.map(drop)
 }
 
-/// Reads the status, after waiting up to `patience` for an agent to lead.
-async fn read(admin: &Admin, patience: Duration) -> Result<(Survey, Poll), CommandError> {
-    let survey = admin.await_leader(patience).await?;
+/// Reads the status, after waiting up to `timeout` for an agent to lead.
+async fn read(admin: &Admin, timeout: Duration) -> Result<(Survey, Poll), CommandError> {
+    let survey = admin.await_leader(timeout).await?;
     let status = admin.status(&survey).await?;
     let cluster = &survey.replica.register.cluster;
     let current = status.observed_generation == Some(cluster.generation)

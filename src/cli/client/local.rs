@@ -82,8 +82,10 @@ impl Client for ClusterDir {
             Request::Join(request) => files::write_yaml(&self.join_request(), request)?,
         }
         if !Lock::is_held(self) {
-            let what = if matches!(request, Request::Scale(_)) { "the new size" } else { "the request" };
-            receipt.note = Some(format!("`quorate up` is not running; {what} takes effect when it starts"));
+            let description =
+                if matches!(request, Request::Scale(_)) { "the new size" } else { "the request" };
+            receipt.note =
+                Some(format!("`quorate up` is not running; {description} takes effect when it starts"));
         }
         Ok(receipt)
     }
@@ -111,10 +113,10 @@ pub(in crate::commands) fn check_running(dir: &ClusterDir) -> Result<(), Command
 }
 
 /// Sets `spec.size` in the manifest. Returns the name of the cluster and its previous size.
-fn resize(folder: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
-    let path = folder.manifest();
+fn resize(dir: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
+    let path = dir.manifest();
     if !path.exists() {
-        return Err(CommandError::no_cluster(folder));
+        return Err(CommandError::no_cluster(dir));
     }
     let text = manifest_file::text(&path)?;
     let edited = manifest::with_size(&text, size)
@@ -123,23 +125,23 @@ fn resize(folder: &ClusterDir, size: i64) -> Result<(String, i64), CommandError>
     let before = manifest::read(&text).map_or(size, |before| before.spec.size);
     // Validate the whole file: if it contains another edit that is rejected, the new size would not apply
     // either.
-    let asked = manifest_file::parse(&edited, &path)?;
-    if let Some(record) = files::read_yaml::<RecordFile>(&folder.record())? {
-        follow(&record, &asked).map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
+    let requested = manifest_file::parse(&edited, &path)?;
+    if let Some(record) = files::read_yaml::<RecordFile>(&dir.record())? {
+        follow(&record, &requested).map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
     }
     files::write(&path, &edited)?;
-    Ok((asked.name, before))
+    Ok((requested.name, before))
 }
 
 /// Returns the member called `named`, which must exist, or else all members.
-fn members(folder: &ClusterDir, named: Option<&MemberName>) -> Result<Vec<MemberName>, CommandError> {
-    let all: Vec<_> = status::read(folder)?.members.into_iter().map(|member| member.name).collect();
+fn members(dir: &ClusterDir, named: Option<&MemberName>) -> Result<Vec<MemberName>, CommandError> {
+    let all: Vec<_> = status::read(dir)?.members.into_iter().map(|member| member.name).collect();
     match named {
         None => Ok(all.into_iter().map(MemberName).collect()),
         // Check the directory, because a member whose state file is lost can still be replaced.
-        Some(name) if folder.member(name).root().is_dir() => Ok(vec![name.clone()]),
+        Some(name) if dir.member(name).root().is_dir() => Ok(vec![name.clone()]),
         Some(name) => {
-            let root = folder.root().display();
+            let root = dir.root().display();
             let message = format!("member {name} not found in {root}; the members are {}", all.join(", "));
             Err(CommandError::new(ExitCode::NotFound, message))
         }

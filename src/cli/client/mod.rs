@@ -159,7 +159,7 @@ pub(super) fn spec_size(size: ClusterSize) -> i64 {
 }
 
 fn has_finished(status: &ClusterStatus, request: JoinRequest) -> Result<bool, CommandError> {
-    let refused = |why: String| CommandError::new(ExitCode::Refused, why);
+    let refused = |reason: String| CommandError::new(ExitCode::Refused, reason);
     let joined = status
         .get(ConditionType::Joined)
         .ok_or_else(|| refused("no migration has been started for this cluster".into()))?;

@@ -163,8 +163,8 @@ mod tests {
             (situation("", ("Joined", "Abandoned")), "no longer manages"),
             (Situation { is_adopting: true, ..situation("", READY) }, "manually started"),
         ] {
-            let why = situation.check(&Request::RotateCertificates).unwrap_err();
-            assert!(why.contains(words), "{words}: {why}");
+            let reason = situation.check(&Request::RotateCertificates).unwrap_err();
+            assert!(reason.contains(words), "{words}: {reason}");
         }
     }
 

@@ -39,7 +39,7 @@ pub(in crate::commands) async fn follow(
     poll: impl AsyncFnMut() -> Result<(ClusterStatus, bool), CommandError>,
 ) -> Result<(), CommandError> {
     let status = show_progress(actor, deadline, poll).await?;
-    let grows = status.operation.as_ref().is_some_and(|one| one.kind() == Some(OperationKind::ScaleOut));
+    let grows = status.operation.as_ref().is_some_and(|item| item.kind() == Some(OperationKind::ScaleOut));
     // A restore or a migration is done before all members are ready, and a count would look like a failure.
     if status.holds(ConditionType::Available) && (grows || status.ready_members < status.size) {
         return exit::print(

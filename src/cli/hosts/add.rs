@@ -49,8 +49,8 @@ pub struct AddArgs {
 
 impl AddArgs {
     /// Returns the host to add. A host that is already in the cluster keeps the settings that are not given.
-    fn host(&self, register: &StoredState) -> Result<HostSpec, String> {
-        let cluster: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
+    fn host(&self, state: &StoredState) -> Result<HostSpec, String> {
+        let cluster: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
         let known = cluster.iter().find(|known| known.name == self.host.name);
         let same_ssh = known.filter(|known| known.host() == self.host.host()).unwrap_or(&self.host);
         let host = HostSpec {
@@ -63,19 +63,19 @@ impl AddArgs {
             host.with_port(self.port.or_else(|| known.or(cluster.first())?.port)).completed(&cluster)?;
         let others = cluster.into_iter().filter(|other| other.name != host.name);
         hosts::check(&others.chain([host.clone()]).collect::<Vec<_>>())?;
-        changes::check_hosts(register, std::slice::from_ref(&host), true)?;
+        changes::check_hosts(state, std::slice::from_ref(&host), true)?;
         Ok(host)
     }
 }
 
 pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandError> {
-    let register = admin.survey().await?.replica.register;
-    let host = args.host(&register).map_err(refused)?;
+    let state = admin.survey().await?.replica.register;
+    let host = args.host(&state).map_err(refused)?;
     let enter = async |entries: Vec<HostEntry>| {
-        admin.check_ports(&register, &entries).await?;
+        admin.check_ports(&state, &entries).await?;
         admin.request_change(ChangeRequest::Apply(None, entries)).await.map(drop)
     };
-    let known = register.host(&host.name).ok();
+    let known = state.host(&host.name).ok();
     let listens_alike = |known: &&HostEntry| {
         Side::ALL.into_iter().all(|side| known.spec.listens_on(side) == host.listens_on(side))
     };
@@ -92,11 +92,11 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
             // The host must be reachable over SSH, even if it is already part of the cluster.
             setup::check(&installation, None)?;
             installation.check_listen(hosts).await?;
-            let (cluster, etcd) = (&register.cluster, &args.etcd);
+            let (cluster, etcd) = (&state.cluster, &args.etcd);
             let install = Install {
                 hosts,
                 cluster,
-                state: Some(&register),
+                state: Some(&state),
                 credential_groups: None,
                 from_manifest: false,
                 etcd,
@@ -108,7 +108,7 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
         }
     }
     let (name, address) = (&host.name, host.host());
-    exit::print(&format!("host {name} ({address}) is part of cluster {}\n", register.cluster.name))?;
+    exit::print(&format!("host {name} ({address}) is part of cluster {}\n", state.cluster.name))?;
     match known {
         Some(known) if known.spec == host => Ok(()),
         Some(_) => exit::print(&format!(

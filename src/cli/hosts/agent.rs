@@ -58,26 +58,26 @@ pub struct RunArgs {
 
 pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandError> {
     logs::init(format, LogWriter(None));
-    let folder = HostDir(ClusterDir::new(&args.dir));
+    let dir = HostDir(ClusterDir::new(&args.dir));
     if args.shutdown {
-        Members::new(folder.0, Binaries::default()).stop_all().await?;
+        Members::new(dir.0, Binaries::default()).stop_all().await?;
         info!("etcd is stopped");
         return Ok(());
     }
     let mut signals = StopSignals::listen()?;
-    let agent = Agent::open(folder.clone(), ETCD_BINARY_DIR.into())?;
-    let ended = async {
+    let agent = Agent::open(dir.clone(), ETCD_BINARY_DIR.into())?;
+    let stopped = async {
         signals.received().await;
         if args.stop_member
-            && !matches!(timeout(SAFE_STOP_TIMEOUT, stop_safely(&agent, &folder)).await, Ok(Ok(())))
+            && !matches!(timeout(SAFE_STOP_TIMEOUT, stop_safely(&agent, &dir)).await, Ok(Ok(())))
         {
             warn!("cannot stop the member safely, stopping it anyway");
         }
     };
     tokio::select! {
         Err(error) = agent.run_with_backups() => return Err(error.into()),
-        never = serve_pages(args.http.as_deref(), &agent, &folder) => match never {},
-        () = Box::pin(ended) => {}
+        never = serve_pages(args.http.as_deref(), &agent, &dir) => match never {},
+        () = Box::pin(stopped) => {}
     }
     // If resigning fails, the lease expires on its own.
     let _ = timeout(RESIGN_TIMEOUT, agent.resign()).await;
@@ -88,12 +88,12 @@ pub(super) async fn run(args: RunArgs, format: LogFormat) -> Result<(), CommandE
 }
 
 /// Serves the HTTP endpoints whenever their address is usable.
-async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostDir) -> Infallible {
+async fn serve_pages(address: Option<&OsStr>, agent: &Agent, dir: &HostDir) -> Infallible {
     let Some(address) = address.filter(|address| !address.is_empty()) else { return pending().await };
     let address = address.to_string_lossy();
     let listen = async || -> Result<TcpListener, Box<dyn std::error::Error>> {
         let address: SocketAddr = address.parse()?;
-        if folder.ports()?.contains(&address.port()) {
+        if dir.ports()?.contains(&address.port()) {
             return Err("etcd or the agent needs this port".into());
         }
         Ok(TcpListener::bind(address).await?)
@@ -106,9 +106,9 @@ async fn serve_pages(address: Option<&OsStr>, agent: &Agent, folder: &HostDir) -
 
 /// Stops the member by requesting a restart, so that the reconciler first checks the quorum, drains clients
 /// and transfers leadership.
-async fn stop_safely(agent: &Agent, folder: &HostDir) -> Result<(), HostsError> {
+async fn stop_safely(agent: &Agent, dir: &HostDir) -> Result<(), HostsError> {
     let Some(member) = agent.member() else { return Ok(()) };
-    let admin = Admin::open(folder.clone())?;
+    let admin = Admin::open(dir.clone())?;
     tokio::select! {
         biased;
         () = agent.wait_for_member_exit() => Ok(()),

@@ -96,9 +96,9 @@ impl Creation<'_> {
     async fn adopt(&self, access: &Access) -> Result<(), CommandError> {
         let Inspected { installation, hosts, .. } = self.inspected;
         let running = adopt_with(self.manifest, hosts, access).await?;
-        let (given, hosts) = (hosts, running.keep_listen_addresses(hosts).await?);
+        let (specified, hosts) = (hosts, running.keep_listen_addresses(hosts).await?);
         hosts::check(&hosts).map_err(refused)?;
-        for warning in running.compare_urls(given, &hosts).await? {
+        for warning in running.compare_urls(specified, &hosts).await? {
             exit::note(&format!("warning: {warning}"));
         }
         if running.has_optional_client_certificates() {
@@ -132,10 +132,10 @@ impl Creation<'_> {
     }
 
     /// Checks the listen addresses, and prints what is about to happen. Returns whether to go ahead.
-    async fn announce(&self, doing: &str, hosts: &[HostSpec]) -> Result<bool, CommandError> {
+    async fn announce(&self, action: &str, hosts: &[HostSpec]) -> Result<bool, CommandError> {
         self.inspected.installation.check_listen(hosts).await?;
         let Manifest { name, spec, .. } = self.manifest;
-        let mut text = format!("{doing} cluster {name} with {} members on these hosts:\n", spec.size);
+        let mut text = format!("{action} cluster {name} with {} members on these hosts:\n", spec.size);
         for host in hosts {
             let listen = Vec::from_iter(host.listens_on(Side::Client).iter().map(ToString::to_string));
             let listen = if listen.is_empty() { "all addresses".to_owned() } else { listen.join(", ") };
@@ -152,11 +152,11 @@ impl Creation<'_> {
     }
 
     /// Completes the initial cluster state, and tests the ports between its hosts.
-    async fn prepare(&self, Replica { register, .. }: &mut Replica) -> Result<(), CommandError> {
-        register.apply_settings(&self.settings())?;
-        register.set_added_fields(self.added.clone());
-        register.set_logins(self.logins.sealed(Some(&ensure_password(&self.admin().folder)?)));
-        Ok(self.admin().check_ports(register, &register.hosts).await?)
+    async fn prepare(&self, Replica { register: state, .. }: &mut Replica) -> Result<(), CommandError> {
+        state.apply_settings(&self.settings())?;
+        state.set_added_fields(self.added.clone());
+        state.set_logins(self.logins.sealed(Some(&ensure_password(&self.admin().folder)?)));
+        Ok(self.admin().check_ports(state, &state.hosts).await?)
     }
 
     async fn found(&self, replica: &Replica) -> Result<(), CommandError> {

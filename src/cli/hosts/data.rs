@@ -68,7 +68,7 @@ impl Restorer for HostsRestorer<'_> {
 
     async fn replace(self, data: Data, deadline: Deadline) -> Result<(), CommandError> {
         let (Self(cluster), progress) = (self, Progress::new());
-        let on_progress = |what, done, total| progress.show(what, done, total);
+        let on_progress = |stage, done, total| progress.show(stage, done, total);
         let loaded = stoppable_until(deadline, async { Ok(cluster.load(&data, &on_progress).await?) }).await;
         drop(progress);
         if loaded.is_err() {

@@ -12,20 +12,20 @@ use crate::commands::{
 /// Stops the members on all hosts. Always asks for confirmation, because on a host the command could be
 /// mistaken for one that affects only that host.
 pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandError> {
-    let mut register = admin.survey().await?.replica.register;
-    let what = if wipe { "stopped, and their data will be DELETED" } else { "stopped" };
+    let mut state = admin.survey().await?.replica.register;
+    let description = if wipe { "stopped, and their data will be DELETED" } else { "stopped" };
     let mut question =
-        format!("the members of cluster {} on ALL hosts will be {what}", register.cluster.name);
-    if register.cluster.record.open_join().is_some() {
+        format!("the members of cluster {} on ALL hosts will be {description}", state.cluster.name);
+    if state.cluster.record.open_join().is_some() {
         question += &format!("\n{DURING_MIGRATION}");
     }
     confirm(&question, yes)?;
     if wipe {
-        skip_unreachable_hosts(admin, &mut register).await?;
+        skip_unreachable_hosts(admin, &mut state).await?;
     }
-    admin.down(&register, true).await?;
+    admin.down(&state, true).await?;
     if wipe {
-        admin.wipe(&register).await?;
+        admin.wipe(&state).await?;
         return exit::print(
             "stopped all members and deleted their data; the agents are ready for a new cluster\n",
         );
@@ -37,21 +37,21 @@ pub async fn down(admin: &Admin, wipe: bool, yes: bool) -> Result<(), CommandErr
 ///
 /// A host that misses the wipe would keep its data. Before the cluster forms, a host has no data and cannot
 /// be forgotten, so it is skipped.
-async fn skip_unreachable_hosts(admin: &Admin, register: &mut StoredState) -> Result<(), CommandError> {
+async fn skip_unreachable_hosts(admin: &Admin, state: &mut StoredState) -> Result<(), CommandError> {
     let silent = join_all(
-        register.hosts.iter().map(async |host| (!admin.responds(host).await).then(|| host.spec.name.clone())),
+        state.hosts.iter().map(async |host| (!admin.responds(host).await).then(|| host.spec.name.clone())),
     );
     let silent: Vec<_> = silent.await.into_iter().flatten().collect();
     for name in &silent {
-        if register.cluster.record.cluster_id.is_some() {
-            let why = format!(
+        if state.cluster.record.cluster_id.is_some() {
+            let reason = format!(
                 "cannot wipe the cluster: host {name} is unreachable, so no member was stopped; wait for the host \
                  to return, or run `quorate host forget {name}`"
             );
-            return Err(CommandError::new(ExitCode::Refused, why));
+            return Err(CommandError::new(ExitCode::Refused, reason));
         }
         exit::note(&format!("host {name} is unreachable; delete {AGENT} on it before you reuse it"));
     }
-    register.hosts.retain(|host| !silent.contains(&host.spec.name));
+    state.hosts.retain(|host| !silent.contains(&host.spec.name));
     Ok(())
 }

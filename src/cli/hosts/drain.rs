@@ -32,9 +32,9 @@ pub(super) async fn drain(
     admin: &Admin,
     DrainArgs { name, timeout, .. }: &DrainArgs,
 ) -> Result<(), CommandError> {
-    let register = admin.survey().await?.replica.register;
-    let host = register.host(name)?;
-    admin.drain(&register, host).await?;
+    let state = admin.survey().await?.replica.register;
+    let host = state.host(name)?;
+    admin.drain(&state, host).await?;
     until_observed(admin, *timeout, async |survey| {
         let handed_over = survey.engine.as_ref().is_ok_and(|(leader, _)| leader.name != *name);
         handed_over && admin.has_stopped(host).await

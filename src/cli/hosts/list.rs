@@ -51,23 +51,23 @@ enum State {
 
 pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
-    let register = &survey.replica.register;
+    let stored_state = &survey.replica.register;
     let (observed, status) = tokio::try_join!(admin.probe(&survey.replica), admin.status(&survey))?;
-    if let Err(why) = &survey.engine {
-        exit::warn(why);
+    if let Err(error) = &survey.engine {
+        exit::warn(error);
     }
     let (mut hosts, mut rows) = (Vec::new(), Vec::new());
-    for (host, seen) in register.hosts.iter().zip(&observed.hosts) {
+    for (host, seen) in stored_state.hosts.iter().zip(&observed.hosts) {
         let member = status.members.iter().find(|member| member.node == seen.name);
         // The agent's report is newer than the status.
         let runs = observed.incarnations.iter().any(|member| member.node == seen.name && member.running());
-        let (state, message) = state(seen, member, runs, register.is_drained(&seen.name));
+        let (state, message) = state(seen, member, runs, stored_state.is_drained(&seen.name));
         let listed = ListedHost {
             name: seen.name.clone(),
             address: host.spec.host(),
             port: host.spec.client_port(),
             zone: host.spec.zone.clone(),
-            member: register.member_on(host).map(|member| member.name.0.clone()),
+            member: stored_state.member_on(host).map(|member| member.name.0.clone()),
             leading: survey.engine.as_ref().is_ok_and(|(engine, _)| engine.name == seen.name),
             state,
             message,
@@ -104,12 +104,12 @@ fn state(host: &Host, member: Option<&MemberStatus>, runs: bool, drained: bool) 
 fn describe(ListedHost { state, message, .. }: &ListedHost) -> String {
     match (state, message) {
         (State::Healthy, _) => "healthy".into(),
-        (State::NotReady, Some(why)) => format!("not ready: {why}"),
+        (State::NotReady, Some(reason)) => format!("not ready: {reason}"),
         (State::NotReady, None) => "not ready".into(),
         (State::Spare, _) => "spare".into(),
         (State::Draining, _) => "draining".into(),
         (State::Drained, _) => "drained".into(),
         (State::Leaving, _) => "leaving".into(),
-        (State::Unusable, why) => table::or_dash(why.as_ref()),
+        (State::Unusable, reason) => table::or_dash(reason.as_ref()),
     }
 }

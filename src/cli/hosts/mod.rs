@@ -129,7 +129,7 @@ pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), C
 }
 
 fn open(dir: &Dir) -> Result<Admin, CommandError> {
-    let Location::Hosts(folder) = dir.location() else {
+    let Location::Hosts(directory) = dir.location() else {
         let message = format!(
             "{} is not the directory of a cluster on hosts; specify the directory with --dir, run this command as \
              root on a host, or create the directory with `quorate up -f FILE`",
@@ -137,7 +137,7 @@ fn open(dir: &Dir) -> Result<Admin, CommandError> {
         );
         return Err(CommandError::new(ExitCode::NotFound, message));
     };
-    Ok(Admin::open(folder)?)
+    Ok(Admin::open(directory)?)
 }
 
 /// Like [`open`], for a command that needs a leading agent.
@@ -147,8 +147,8 @@ async fn open_for_request(dir: &Dir) -> Result<Admin, CommandError> {
     Ok(admin)
 }
 
-fn refused(why: impl Into<String>) -> CommandError {
-    CommandError::new(ExitCode::Refused, why)
+fn refused(reason: impl Into<String>) -> CommandError {
+    CommandError::new(ExitCode::Refused, reason)
 }
 
 async fn remove_host(
@@ -158,7 +158,7 @@ async fn remove_host(
 ) -> Result<(), CommandError> {
     let replica = admin.survey().await?.replica;
     let host = replica.register.host(name)?;
-    let refused = |why: String| Err(refused(why));
+    let refused = |reason: String| Err(refused(reason));
     let request = match (dead, admin.responds(host).await) {
         (true, false) => ChangeRequest::ForgetHost(name.clone()),
         (false, true) => ChangeRequest::RemoveHost(name.clone()),
@@ -178,13 +178,12 @@ async fn remove_host(
     let hosts = admin.probe(&replica).await?.hosts;
     let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
         Ok(_) => format!("; member {} will be replaced on a spare host", member.name),
-        Err(why) => format!("; member {} cannot be replaced yet: {why}", member.name),
+        Err(error) => format!("; member {} cannot be replaced yet: {error}", member.name),
     });
     exit::print(&format!(
         "host {name} will be removed{}\ndelete it from your manifest too, or the next `quorate up -f` adds it again\n",
         member.unwrap_or_default()
     ))?;
     let Some(deadline) = wait.deadline() else { return Ok(()) };
-    until(admin, deadline, |register, status| register.host(name).is_err() && status.members_are_ready())
-        .await
+    until(admin, deadline, |state, status| state.host(name).is_err() && status.members_are_ready()).await
 }

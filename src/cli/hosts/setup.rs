@@ -39,33 +39,33 @@ pub(super) struct Inspected {
 
 /// Returns the directory of a cluster on hosts, which may not exist yet.
 pub(super) fn host_dir(dir: &Dir) -> Result<HostDir, CommandError> {
-    let folder = match dir.location() {
-        Location::Hosts(folder) => folder,
+    let cluster_dir = match dir.location() {
+        Location::Hosts(directory) => directory,
         _ => HostDir(ClusterDir::new(&dir.dir)),
     };
-    if folder.record().exists() {
+    if cluster_dir.record().exists() {
         return Err(refused(format!(
             "directory {} already holds a local mode cluster; choose another directory with --dir",
-            folder.root().display()
+            cluster_dir.root().display()
         )));
     }
-    Ok(folder)
+    Ok(cluster_dir)
 }
 
 /// Inspects the hosts in the manifest, or else the hosts of the existing cluster.
-pub(super) async fn inspect(dir: &Dir, wanted: Option<(&str, &Path)>) -> Result<Inspected, CommandError> {
-    let folder = host_dir(dir)?;
+pub(super) async fn inspect(dir: &Dir, desired: Option<(&str, &Path)>) -> Result<Inspected, CommandError> {
+    let host_dir = host_dir(dir)?;
     let (hosts, settings) =
-        match wanted.map(|(text, file)| manifest::hosts(text, file)).transpose()?.flatten() {
+        match desired.map(|(text, file)| manifest::hosts(text, file)).transpose()?.flatten() {
             Some((hosts, settings)) => (hosts, Some(settings)),
-            None => (Admin::open(folder.clone())?.hosts().await, None),
+            None => (Admin::open(host_dir.clone())?.hosts().await, None),
         };
-    Ok(Inspected { installation: Installation::inspect(folder, &hosts).await?, hosts, settings })
+    Ok(Inspected { installation: Installation::inspect(host_dir, &hosts).await?, hosts, settings })
 }
 
 /// Checks the hosts without changing them, and prints any warnings.
-pub(super) fn check(installation: &Installation, register: Option<&StoredState>) -> Result<(), CommandError> {
-    installation.check(register)?.iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
+pub(super) fn check(installation: &Installation, state: Option<&StoredState>) -> Result<(), CommandError> {
+    installation.check(state)?.iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
     Ok(())
 }
 
@@ -88,13 +88,13 @@ impl Install<'_> {
     /// Installs and starts the agents, with the desired etcd version and every version that a member still runs.
     pub async fn run(self, installation: &Installation) -> Result<Vec<HostEntry>, CommandError> {
         let (binaries, versions) = self.binaries(installation).await?;
-        let Self { hosts, cluster, state: register, credential_groups, from_manifest, .. } = self;
+        let Self { hosts, cluster, state, credential_groups, from_manifest, .. } = self;
         installation.install(&binaries, &versions, &exit::note).await?;
         let groups =
-            credential_groups.or(register.map(StoredState::credential_groups)).cloned().unwrap_or_default();
+            credential_groups.or(state.map(StoredState::credential_groups)).cloned().unwrap_or_default();
         installation.configure(hosts, &groups, &exit::note).await?;
         installation.grant_directories(cluster.spec.backup.as_ref(), from_manifest, &exit::note).await?;
-        let entries = installation.entries(register).await?.into_iter().zip(hosts);
+        let entries = installation.entries(state).await?.into_iter().zip(hosts);
         Ok(entries.map(|(entry, host)| HostEntry { spec: host.clone(), ..entry }).collect())
     }
 
@@ -108,7 +108,7 @@ impl Install<'_> {
         &self,
         installation: &Installation,
     ) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
-        let running = self.state.iter().flat_map(|register| &register.members).map(|one| one.recipe.version);
+        let running = self.state.iter().flat_map(|state| &state.members).map(|item| item.recipe.version);
         let versions = running.chain([restorer::desired_version(self.cluster)?]).collect();
         Ok((restorer::on_hosts::binaries(&installation.admin, self.etcd).await?, versions))
     }

@@ -61,16 +61,16 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
     let hosts = args.hosts().await?;
     let installation = Installation::inspect(setup::host_dir(&args.dir)?, &hosts).await?;
     installation.check(None)?;
-    let register = match installation.has_cluster() {
+    let state = match installation.has_cluster() {
         true => Some(installation.cluster_state().await?.0),
         false => None,
     };
     // The hosts are identified by their agents too, because they may be listed under other addresses.
-    let leaving = match &register {
-        Some(register) => installation.names_in(register).await,
+    let leaving = match &state {
+        Some(state) => installation.names_in(state).await,
         None => Vec::new(),
     };
-    let (lost, staying) = register.as_ref().map_or((0, 0), |register| count_members(register, &leaving));
+    let (lost, staying) = state.as_ref().map_or((0, 0), |state| count_members(state, &leaving));
     let names = Vec::from_iter(hosts.iter().map(|host| host.name.as_str())).join(", ");
     if !args.wipe && (lost > 0 || installation.check_empty().is_err()) {
         return Err(refused(format!(
@@ -84,11 +84,11 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
              `quorate host remove`, or uninstall from all hosts"
         )));
     }
-    let ends = register.as_ref().filter(|_| staying == 0 && !leaving.is_empty());
+    let ends = state.as_ref().filter(|_| staying == 0 && !leaving.is_empty());
     let mut question = format!(
         "Quorate will be uninstalled from {names}, and all etcd data in {AGENT}/members will be DELETED"
     );
-    question.extend(ends.map(|register| format!("\nthis DELETES cluster {}", register.cluster.name)));
+    question.extend(ends.map(|state| format!("\nthis DELETES cluster {}", state.cluster.name)));
     confirm(&question, args.yes)?;
     installation.remove_all(&exit::note).await?;
     exit::print(&format!("uninstalled Quorate from {names}\n"))?;
@@ -103,7 +103,7 @@ pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
 }
 
 /// Returns how many members are on the `leaving` hosts, and how many are on the other hosts.
-fn count_members(register: &StoredState, leaving: &[String]) -> (usize, usize) {
-    let lost = register.placed().filter(|(_, host)| leaving.contains(&host.spec.name)).count();
-    (lost, register.members.len() - lost)
+fn count_members(state: &StoredState, leaving: &[String]) -> (usize, usize) {
+    let lost = state.placed().filter(|(_, host)| leaving.contains(&host.spec.name)).count();
+    (lost, state.members.len() - lost)
 }

@@ -41,7 +41,7 @@ const USERS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Creates the cluster in the manifest, or applies the manifest to the existing cluster.
 ///
 /// Without a manifest, the existing spec is kept.
-pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(), CommandError> {
+pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<(), CommandError> {
     if args.http.is_some() || args.port != 2379 {
         return Err(refused(
             "--http and --port only apply to local mode; on hosts, set port in the EtcdHosts document, and \
@@ -49,10 +49,10 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
         ));
     }
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
-    let inspected = inspect(&args.dir, wanted.as_ref().map(|(text, _)| (&**text, file))).await?;
+    let inspected = inspect(&args.dir, desired.as_ref().map(|(text, _)| (&**text, file))).await?;
     let (installation, admin) = (&inspected.installation, &inspected.installation.admin);
     check_same_cluster(&inspected, file)?;
-    match &wanted {
+    match &desired {
         Some((text, manifest)) if !installation.has_cluster() && admin.survey().await.is_err() => {
             manifest::check_new(text, manifest, file)?;
             let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
@@ -68,28 +68,28 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
             };
             Box::pin(creation.run(from, Deadline::after(None))).await?;
         }
-        wanted => Box::pin(update(&inspected, wanted.as_ref(), file, args)).await?,
+        desired => Box::pin(update(&inspected, desired.as_ref(), file, args)).await?,
     }
     if args.dry_run {
         return exit::print("dry run: nothing was changed\n");
     }
     // A settled cluster is accepted too, so that a spec that cannot be applied does not block the command.
-    until(admin, Deadline::after(args.timeout), |register, status| {
+    until(admin, Deadline::after(args.timeout), |state, status| {
         let settled = status.reason(ConditionType::Progressing) == Some(Reason::Settled);
-        let held = status.holds(ConditionType::Paused) || drained(register).next().is_some();
-        status.holds(ConditionType::Available) && (status.holds(ConditionType::Ready) || settled || held)
+        let blocked = status.holds(ConditionType::Paused) || drained(state).next().is_some();
+        status.holds(ConditionType::Available) && (status.holds(ConditionType::Ready) || settled || blocked)
     })
     .await?;
     let (survey, status) = survey_with_users(admin).await?;
-    let register = &survey.replica.register;
+    let state = &survey.replica.register;
     let of_spec = admin.probe(&survey.replica).await?.desired.warnings;
-    warnings(register, &status, of_spec).iter().for_each(|warning| exit::warn(warning));
+    warnings(state, &status, of_spec).iter().for_each(|warning| exit::warn(warning));
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);
     } else {
         admin.distribute_credentials(&survey.replica, &status)?;
-        if wanted.is_some_and(|(_, manifest)| manifest.spec.asleep) {
-            admin.down(register, true).await?;
+        if desired.is_some_and(|(_, manifest)| manifest.spec.asleep) {
+            admin.down(state, true).await?;
             return exit::print(
                 "the cluster is asleep; to wake it up, remove spec.asleep and run `quorate up -f FILE`\n",
             );
@@ -97,11 +97,10 @@ pub async fn up(args: &UpArgs, wanted: Option<(String, Manifest)>) -> Result<(),
     }
     let mut access = EtcdctlAccess::of(&status, &admin.folder);
     let by_certificate = access.uses_tls
-        && !register.has_optional_client_certificates()
-        && !Tls::server_only(register.cluster.spec.tls.as_ref());
+        && !state.has_optional_client_certificates()
+        && !Tls::server_only(state.cluster.spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
-    access.uses_password |=
-        register.has_adopted_login() || register.cluster.spec.auth.is_some() && !by_certificate;
+    access.uses_password |= state.has_adopted_login() || state.cluster.spec.auth.is_some() && !by_certificate;
     exit::print(&format!("the cluster is ready: {}\n", access.export(&admin.folder)))
 }
 
@@ -113,7 +112,7 @@ async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), Com
     loop {
         let survey = admin.survey_with_retries().await?;
         let status = admin.status(&survey).await?;
-        let unready = status.get(ConditionType::AuthReady).is_some_and(|one| !one.is_true());
+        let unready = status.get(ConditionType::AuthReady).is_some_and(|condition| !condition.is_true());
         if !unready || !survey.replica.has_pending_users() || Instant::now() >= deadline {
             return Ok((survey, status));
         }
@@ -122,17 +121,18 @@ async fn survey_with_users(admin: &Admin) -> Result<(Survey, ClusterStatus), Com
 }
 
 /// Returns the drained hosts that have a member.
-fn drained(register: &StoredState) -> impl Iterator<Item = &String> {
-    register.placed().map(|(_, host)| &host.spec.name).filter(|name| register.is_drained(name))
+fn drained(state: &StoredState) -> impl Iterator<Item = &String> {
+    state.placed().map(|(_, host)| &host.spec.name).filter(|name| state.is_drained(name))
 }
 
 /// Returns the warnings about a cluster. Those in `of_spec` matter only once the spec is applied.
-fn warnings(register: &StoredState, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
-    let unready = status.get(ConditionType::AuthReady).filter(|one| !one.is_true());
-    let users = unready.map(|one| format!("cannot write the credentials of every user: {}", one.message));
-    let unapplied = status.get(ConditionType::SpecApplied).filter(|one| !one.is_true());
-    let spec = unapplied.map_or(of_spec, |one| vec![one.message.clone()]);
-    let drains = drained(register)
+fn warnings(state: &StoredState, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
+    let unready = status.get(ConditionType::AuthReady).filter(|condition| !condition.is_true());
+    let users =
+        unready.map(|condition| format!("cannot write the credentials of every user: {}", condition.message));
+    let unapplied = status.get(ConditionType::SpecApplied).filter(|condition| !condition.is_true());
+    let spec = unapplied.map_or(of_spec, |condition| vec![condition.message.clone()]);
+    let drains = drained(state)
         .map(|name| format!("no member is changed until you run `quorate host undrain {name}`"));
     users.into_iter().chain(spec).chain(drains).collect()
 }

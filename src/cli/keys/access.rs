@@ -62,15 +62,15 @@ impl<'a, C: ClusterAccess> Direct<'a, C> {
     }
 
     async fn scratch_etcd(&self, etcd: &[PathBuf]) -> Result<ScratchEtcd<Rc<WorkDir>>, CommandError> {
-        let programs = self.etcd_binaries(etcd).await?;
-        let held = self.work.borrow().upgrade();
-        let work = match held {
+        let binaries = self.etcd_binaries(etcd).await?;
+        let existing = self.work.borrow().upgrade();
+        let work = match existing {
             Some(work) => work,
             None => Rc::new(WorkDir::begin_when_unlocked(self.cluster.scratch()).await?),
         };
         self.work.replace(Rc::downgrade(&work));
         let number = self.opened.replace(self.opened.get() + 1);
-        Ok(ScratchEtcd { binaries: programs, scratch: work.path().join(number.to_string()), guard: work })
+        Ok(ScratchEtcd { binaries, scratch: work.path().join(number.to_string()), guard: work })
     }
 
     /// Returns the named binaries, or else those of the newest member, which can open the data of all others.

@@ -172,12 +172,12 @@ fn as_json(change: &str, difference: &Difference, values: bool) -> Result<String
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<String>,
     }
-    let shown = |version: &Version| KeyVersionOutput {
+    let output = |version: &Version| KeyVersionOutput {
         size: version.size,
         revision: version.mod_revision,
         lease: (version.lease != 0).then(|| format!("{:016x}", version.lease)),
         value: values.then(|| escaped(&version.value)),
     };
-    let (before, after) = (difference.before.as_ref().map(shown), difference.after.as_ref().map(shown));
+    let (before, after) = (difference.before.as_ref().map(output), difference.after.as_ref().map(output));
     Ok(serde_json::to_string(&KeyChangeOutput { change, key: escaped(&difference.key), before, after })?)
 }

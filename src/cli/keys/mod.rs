@@ -80,8 +80,8 @@ impl Printer {
 }
 
 /// Shows how many of `total` keys are done, unless there are so few that the work takes no noticeable time.
-fn show_keys(progress: &Progress, what: &'static str, done: u64, total: u64) {
+fn show_keys(progress: &Progress, description: &'static str, done: u64, total: u64) {
     if total >= 1000 {
-        progress.show(what, done, total);
+        progress.show(description, done, total);
     }
 }

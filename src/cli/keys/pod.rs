@@ -49,14 +49,14 @@ pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), Comman
         let mut connection =
             accepted.map_err(|_| CommandError::new(ExitCode::TimedOut, "no client has connected"))??;
         let (mut reader, mut writer) = connection.split();
-        let workplace = async {
+        let scratch_etcd = async {
             Ok(ScratchEtcd {
                 binaries: EtcdBinaries::locate(&args.etcd)?,
                 scratch: std::env::temp_dir(),
                 guard: (),
             })
         };
-        let mut messages = messages(query, workplace);
+        let mut messages = messages(query, scratch_etcd);
         let send = async {
             let mut message = Message::Progress(String::new());
             loop {

@@ -122,7 +122,7 @@ async fn preview(differences: &mut Spool, rules: &Rules, all: bool) -> Result<Su
 
 fn totals(summary: &Summary) -> String {
     let [create, update, delete] =
-        [Action::Create, Action::Update, Action::Delete].map(|one| summary.count(one));
+        [Action::Create, Action::Update, Action::Delete].map(|item| summary.count(item));
     let mut text = format!("changes   {create} to create, {update} to update, {delete} to delete\n");
     for (action, label, reason) in [
         (Action::KeepNewer, "kept", "that did not exist in the source; --delete-newer deletes such keys"),
@@ -141,7 +141,7 @@ fn keys(count: u64) -> String {
 }
 
 fn no_space(reason: NoSpace) -> CommandError {
-    let why = match reason {
+    let cause = match reason {
         NoSpace::Alarm => "the NOSPACE alarm is active".to_owned(),
         NoSpace::Quota { needed, free } => {
             format!(
@@ -152,7 +152,7 @@ fn no_space(reason: NoSpace) -> CommandError {
         }
     };
     CommandError::refused(&[format!(
-        "cannot restore the prefix: {why}; raise spec.etcd.quotaBackendBytes, or make room as described in \
+        "cannot restore the prefix: {cause}; raise spec.etcd.quotaBackendBytes, or make room as described in \
          docs/troubleshooting/database-full.md"
     )])
 }
@@ -186,17 +186,18 @@ async fn write(
 ) -> Result<(), CommandError> {
     let (progress, mut problems) = (Progress::new(), Vec::new());
     let (mut restored, mut missed) = (0, 0);
-    let writes = differences.read()?.filter_map(|one| one.map(|one| rules.write(one)).transpose());
+    let writes =
+        differences.read()?.filter_map(|difference| difference.map(|item| rules.write(item)).transpose());
     let on_write = |key: &[u8], outcome| {
-        let why = match outcome {
+        let reason = match outcome {
             Written::Done => None,
             Written::Changed => Some("it changed after the preview"),
             Written::LeaseExpired => Some("its lease expired after the preview"),
             Written::TooLarge => Some("the write exceeds spec.etcd.maxRequestBytes"),
         };
-        *(if why.is_some() { &mut missed } else { &mut restored }) += 1;
-        if let Some(why) = why.filter(|_| problems.len() < LISTED) {
-            problems.push(format!("not restored, because {why}: {}", escaped(key)));
+        *(if reason.is_some() { &mut missed } else { &mut restored }) += 1;
+        if let Some(reason) = reason.filter(|_| problems.len() < LISTED) {
+            problems.push(format!("not restored, because {reason}: {}", escaped(key)));
         }
         show_keys(&progress, "restoring", restored + missed, total);
     };

@@ -170,8 +170,11 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
             return Err(self.without_store(past, current).await?.into());
         };
         // Only a running recorder notices if the cluster has left the timeline that the store has of it.
-        let recorded =
-            self.cluster.policy.as_ref().is_some_and(|own| own.continuous && own.store == source.store);
+        let recorded = self
+            .cluster
+            .policy
+            .as_ref()
+            .is_some_and(|configured| configured.continuous && configured.store == source.store);
         let query = Query {
             source,
             own: self.cluster.owner.clone(),

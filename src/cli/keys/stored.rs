@@ -45,14 +45,14 @@ pub(super) struct ScratchEtcd<Guard> {
     pub guard: Guard,
 }
 
-/// Reads a state while the returned stream is polled. `workplace` is awaited only once the state has been found.
+/// Reads a state while the returned stream is polled. `scratch_etcd` is awaited only once the state has been found.
 pub(super) fn messages<'a, Guard: 'a>(
     query: Query,
-    workplace: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>> + 'a,
+    scratch_etcd: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>> + 'a,
 ) -> Messages<'a> {
     let (sender, mut receiver) = mpsc::channel(2);
     let producer = async move {
-        if let Err(error) = Box::pin(produce(&query, workplace, &sender)).await {
+        if let Err(error) = Box::pin(produce(&query, scratch_etcd, &sender)).await {
             let _ = sender.send(Err(error)).await;
         }
     };
@@ -62,7 +62,7 @@ pub(super) fn messages<'a, Guard: 'a>(
 
 async fn produce<Guard>(
     query: &Query,
-    workplace: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>>,
+    scratch_etcd: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>>,
     sender: &Sender<Result<Message, CommandError>>,
 ) -> Result<(), CommandError> {
     // The receiver is dropped only together with this future.
@@ -74,10 +74,10 @@ async fn produce<Guard>(
     {
         send(Message::Own(revision)).await;
     }
-    let ScratchEtcd { binaries: programs, scratch, guard: _guard } = workplace.await?;
+    let ScratchEtcd { binaries, scratch, guard: _guard } = scratch_etcd.await?;
     let on_progress =
-        |what, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(what, done, total))));
-    let state = PastState::open(&origin, &programs, &scratch, &on_progress).await?;
+        |stage, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(stage, done, total))));
+    let state = PastState::open(&origin, &binaries, &scratch, &on_progress).await?;
     send(Message::Loaded(Loaded { revision: state.revision(), source: origin.to_string() })).await;
     let members = Members::connect(vec![state.client().clone()]).await?;
     let mut pages = pin!(pages(&members, &query.prefix, 0));
@@ -92,6 +92,6 @@ async fn produce<Guard>(
 async fn own_revision(origin: &Origin, cluster_id: ClusterId) -> Result<Option<i64>, CommandError> {
     let Origin::Backup(store, found, _) = origin else { return Ok(None) };
     let all = inventory(store, Some(&found.location.owner)).await?;
-    let own = all.values().flatten().map(|timeline| timeline.id).filter(|id| id.cluster_id == cluster_id);
-    Ok((own.max() == Some(found.branch.timeline)).then_some(found.branch.revision))
+    let owned = all.values().flatten().map(|timeline| timeline.id).filter(|id| id.cluster_id == cluster_id);
+    Ok((owned.max() == Some(found.branch.timeline)).then_some(found.branch.revision))
 }

@@ -35,10 +35,10 @@ pub(in crate::commands) async fn explained(
     let status = current_status(cluster)?;
     let members = server.members(cluster).await?;
     let mut pods = BTreeMap::new();
-    for one in &members {
+    for object in &members {
         // Pods only determine the listen addresses, so a user who cannot read Pods still gets the flags.
-        match server.pod(&one.name_any()).await {
-            Ok(pod) => pods.extend(pod.map(|pod| (one.name_any(), pod))),
+        match server.pod(&object.name_any()).await {
+            Ok(pod) => pods.extend(pod.map(|pod| (object.name_any(), pod))),
             Err(error) => {
                 exit::note(&format!("warning: {error}; assuming IPv4 listen addresses"));
                 break;
@@ -66,10 +66,10 @@ fn explanation(
     let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
     let published = admin::decision(cluster);
     let steps = published.iter().flat_map(|published| published.steps.clone());
-    let member = |one: &EtcdMember| Member {
-        name: one.name_any(),
-        version: one.spec.version.to_string(),
-        flags: flags::of_member(one, status, pods.get(&one.name_any())),
+    let member = |object: &EtcdMember| Member {
+        name: object.name_any(),
+        version: object.spec.version.to_string(),
+        flags: flags::of_member(object, status, pods.get(&object.name_any())),
     };
     let mut members: Vec<_> = members.iter().map(member).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -78,11 +78,11 @@ fn explanation(
         as_of: Some(as_of(cluster)),
         decision: published
             .as_ref()
-            .map_or(decision, |one| if one.steps.is_empty() { "Wait" } else { "Act" }),
+            .map_or(decision, |item| if item.steps.is_empty() { "Wait" } else { "Act" }),
         operation: status.operation.as_ref().map(|operation| operation.kind.clone()),
         reason,
         rule: published.as_ref().map(|published| DecidingRule::named(&published.rule)),
-        steps: steps.map(|one| Planned { step: one.step, member: one.member }).collect(),
+        steps: steps.map(|step| Planned { step: step.step, member: step.member }).collect(),
         not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
         members,
     }
@@ -157,11 +157,11 @@ mod tests {
 
     fn explained(pod: Option<Value>, client: Listen) -> Explanation {
         let cluster = cluster();
-        let founder = json!({
+        let initial_member = json!({
             "state": "new", "token": "demo-u",
             "initialCluster": [{"name": "demo-a", "url": format!("http://demo-a.{DOMAIN}:2380")}],
         });
-        let mut members = [object("demo-b", Value::Null), object("demo-a", founder)];
+        let mut members = [object("demo-b", Value::Null), object("demo-a", initial_member)];
         members[1].spec.transport.client.listen = client;
         let pods = pod.map(|pod| ("demo-a".to_owned(), serde_json::from_value(pod).unwrap()));
         explanation(&cluster, cluster.status.as_ref().unwrap(), &members, &pods.into_iter().collect())

@@ -50,22 +50,23 @@ pub(in crate::commands) async fn export(target: &Target, name: Option<&str>) -> 
         kubeconfig.into_iter().chain(context).collect::<String>(),
         server.namespace
     );
-    let own = format!("--selector {}={name}", labels::CLUSTER);
+    let selector = format!("--selector {}={name}", labels::CLUSTER);
     export.step(
         "Detach the cluster from the operator. The members' Pods, PVCs, Secrets and Services are kept.",
         &[
             format!("{kubectl} delete etcdcluster {name} --cascade=orphan"),
-            format!("{kubectl} delete etcdmembers {own} --cascade=orphan"),
+            format!("{kubectl} delete etcdmembers {selector} --cascade=orphan"),
             format!("{kubectl} delete pods --selector {}={name}", labels::RECORDS),
         ],
     );
     for name in export.order.clone() {
-        let (member, pod) = (members.iter().find(|one| one.name_any() == name), server.pod(&name).await?);
-        let made = member.zip(pod).and_then(|(member, pod)| deployment(member, status, pod));
-        let made = made.ok_or_else(|| {
+        let (member, pod) =
+            (members.iter().find(|object| object.name_any() == name), server.pod(&name).await?);
+        let created = member.zip(pod).and_then(|(member, pod)| deployment(member, status, pod));
+        let created = created.ok_or_else(|| {
             CommandError::failed(format!("member {name} changed during the export; try again"))
         })?;
-        export.files.insert(format!("{name}.yaml"), yaml::to_string(&made)?);
+        export.files.insert(format!("{name}.yaml"), yaml::to_string(&created)?);
         let commands = [
             format!("delete pod {name}"),
             format!("apply --filename {name}.yaml"),

@@ -50,11 +50,11 @@ pub(in crate::commands) struct KubernetesKeys<'s> {
 }
 
 impl<'s> KubernetesKeys<'s> {
-    pub async fn open(server: &'s Server, which: &'s ClusterArgs) -> Result<Self, CommandError> {
-        let cluster = server.cluster(which.cluster.as_deref()).await?;
+    pub async fn open(server: &'s Server, cluster_args: &'s ClusterArgs) -> Result<Self, CommandError> {
+        let cluster = server.cluster(cluster_args.cluster.as_deref()).await?;
         let forwarder = Forwarder::new(server);
         let (listeners, pods) = Default::default();
-        Ok(Self { server, target: &which.target, cluster, forwarder, listeners, pods })
+        Ok(Self { server, target: &cluster_args.target, cluster, forwarder, listeners, pods })
     }
 
     fn restore_command(&self) -> Result<Vec<Vec<u8>>, CommandError> {
@@ -88,7 +88,7 @@ impl<'s> KubernetesKeys<'s> {
                 Ok(connection) => return Ok(connection),
                 Err(error) => error,
             };
-            let why = match pod.progress().await? {
+            let reason = match pod.progress().await? {
                 PodProgress::Exited { message, .. } => format!("it exited: {}", message.trim()),
                 _ if Instant::now() > deadline => error.to_string(),
                 _ => {
@@ -96,7 +96,7 @@ impl<'s> KubernetesKeys<'s> {
                     continue;
                 }
             };
-            return Err(CommandError::failed(format!("cannot read the backup through Pod {name}: {why}")));
+            return Err(CommandError::failed(format!("cannot read the backup through Pod {name}: {reason}")));
         }
     }
 }

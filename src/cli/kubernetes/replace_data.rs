@@ -43,9 +43,9 @@ pub(in crate::commands) struct KubernetesRestorer {
 }
 
 impl KubernetesRestorer {
-    pub async fn open(which: &ClusterArgs) -> Result<Self, CommandError> {
-        let server = which.target.server().await?;
-        let cluster = server.cluster(which.cluster.as_deref()).await?;
+    pub async fn open(cluster_args: &ClusterArgs) -> Result<Self, CommandError> {
+        let server = cluster_args.target.server().await?;
+        let cluster = server.cluster(cluster_args.cluster.as_deref()).await?;
         let status = cluster.status.clone().unwrap_or_default();
         // Check before the prompt. The status of a stopped operator is also no basis for a recovery.
         let mut operator = OperatorWatch::new();
@@ -63,13 +63,13 @@ impl KubernetesRestorer {
             let operation = status.operation.as_ref();
             let reason = match stage {
                 Stage::Done => return Ok(ControlFlow::Break(status)),
-                Stage::Refused(why) => {
+                Stage::Refused(reason) => {
                     if refused_since.get_or_insert_with(Instant::now).elapsed() > WITHDRAWAL_TIMEOUT {
                         let message =
-                            format!("{why}\nthe request stays in place until another restore replaces it");
+                            format!("{reason}\nthe request stays in place until another restore replaces it");
                         return Err(CommandError::new(ExitCode::Refused, message));
                     }
-                    return Ok(ControlFlow::Continue(why));
+                    return Ok(ControlFlow::Continue(reason));
                 }
                 Stage::InProgress if now.spec.get("paused").and_then(Value::as_bool) == Some(true) => {
                     "the EtcdCluster is paused: the request waits until spec.paused is unset"
@@ -96,10 +96,9 @@ impl KubernetesRestorer {
         let (name, id) = (self.cluster.name_any(), status.cluster_id.as_deref().unwrap_or_default());
         let mut text = String::new();
         // The message names only the path at which the PVC was mounted.
-        if let Some(claim) = &from.store.claim_name {
-            let of_member = self.status.members.iter().any(|member| member.name == *claim);
-            text +=
-                &format!("source    {} {claim}\n", if of_member { "the volume of member" } else { "PVC" });
+        if let Some(pvc) = &from.store.claim_name {
+            let of_member = self.status.members.iter().any(|member| member.name == *pvc);
+            text += &format!("source    {} {pvc}\n", if of_member { "the volume of member" } else { "PVC" });
         }
         text.extend(status.get(ConditionType::Restored).map(|restored| labeled_lines(&restored.message)));
         let state = if status.members_are_ready() { "ready" } else { "asleep" };
@@ -192,7 +191,7 @@ fn labeled_lines(message: &str) -> String {
     let mut text = String::new();
     for sentence in message.split(". ") {
         let note =
-            sentence.split_once(": ").filter(|(label, _)| label.chars().all(|one| one.is_ascii_lowercase()));
+            sentence.split_once(": ").filter(|(label, _)| label.chars().all(|c| c.is_ascii_lowercase()));
         text += &match note {
             Some((label, note)) => format!("\n{label:<9} {note}"),
             None => format!(". {sentence}"),

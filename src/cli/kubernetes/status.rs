@@ -42,8 +42,8 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
              `kubectl -n quorate-system get pods`"
         ))
     })?;
-    if let Some(said) = stale_status_warning(cluster, status) {
-        exit::note(&said);
+    if let Some(error) = stale_status_warning(cluster, status) {
+        exit::note(&error);
     }
     Ok(status)
 }
@@ -52,9 +52,9 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
 pub(super) async fn with_operator(server: &Server, statuses: impl IntoIterator<Item = &mut ClusterStatus>) {
     let operator = server.operator().await;
     match operator.outage() {
-        Some(why) => {
-            statuses.into_iter().for_each(|status| *status = unobserved(Some(status), &why, Timestamp::now()))
-        }
+        Some(reason) => statuses
+            .into_iter()
+            .for_each(|status| *status = unobserved(Some(status), &reason, Timestamp::now())),
         None => operator.warning().iter().for_each(|warning| exit::warn(warning)),
     }
 }
@@ -99,7 +99,11 @@ fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
         text(status.and_then(|status| status.leader.as_deref())),
         text(status.and_then(|status| status.get(ConditionType::Ready)).map(|ready| ready.reason.as_str())),
         text(status.map(|status| status.db.as_str())),
-        text(status.and_then(|status| status.get(ConditionType::BackedUp)).map(|one| one.reason.as_str())),
+        text(
+            status
+                .and_then(|status| status.get(ConditionType::BackedUp))
+                .map(|condition| condition.reason.as_str()),
+        ),
         created.map_or_else(|| "-".to_owned(), |created| age(now.as_second() - created.as_second())),
     ];
     if wide {
@@ -155,8 +159,8 @@ mod tests {
     #[test]
     fn a_status_of_an_older_spec_causes_a_warning() {
         let old = cluster("a", "demo", json!({ "observedGeneration": 3 }));
-        let said = stale_status_warning(&old, old.status.as_ref().unwrap()).unwrap();
-        assert!(said.contains("generation 4, observed 3"), "{said}");
+        let error = stale_status_warning(&old, old.status.as_ref().unwrap()).unwrap();
+        assert!(error.contains("generation 4, observed 3"), "{error}");
         let new = cluster("a", "demo", json!({ "observedGeneration": 4 }));
         assert_eq!(stale_status_warning(&new, new.status.as_ref().unwrap()), None);
         let none = current_status(&cluster("a", "demo", Value::Null)).map(drop).unwrap_err();

@@ -59,16 +59,16 @@ async fn relay(
     if format == Format::Json {
         pod.add_argument("--output=json");
     }
-    let ended = stoppable_until(deadline, async {
+    let result = stoppable_until(deadline, async {
         let progress = Progress::new();
         let on_progress = |text| progress.set_message(text);
         let name = pod.start(cluster, task, store, template.as_ref(), &on_progress).await?;
-        let ended = pod.wait_for_exit(&on_progress).await?;
-        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, ended))
+        let finished = pod.wait_for_exit(&on_progress).await?;
+        Ok((server.log(&name, labels::BACKUP_CONTAINER).await?, finished))
     });
-    let ended = ended.await;
+    let finished = result.await;
     pod.delete(&exit::warn).await;
-    let (log, (code, message)) = ended?;
+    let (log, (code, message)) = finished?;
     if code == USAGE_ERROR && format == Format::Json {
         return Err(CommandError::failed(
             "the operator's image is too old for -o json; upgrade the operator",

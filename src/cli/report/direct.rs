@@ -25,17 +25,17 @@ use crate::commands::{
 };
 
 /// Collects a report in local mode. Fails only if the directory has no trace of a cluster.
-pub(super) async fn of_local(mut folder: ClusterDir) -> Result<Vec<Part>, CommandError> {
-    if ![folder.record(), folder.status(), folder.members()].iter().any(|path| path.exists()) {
-        return Err(CommandError::no_cluster(&folder));
+pub(super) async fn of_local(mut dir: ClusterDir) -> Result<Vec<Part>, CommandError> {
+    if ![dir.record(), dir.status(), dir.members()].iter().any(|path| path.exists()) {
+        return Err(CommandError::no_cluster(&dir));
     }
-    let mut parts = state(&mut folder).await;
-    parts.push(Part::new("reconciler.log", reconciler_log(&folder)));
-    match files::names(&folder.members()) {
+    let mut parts = state(&mut dir).await;
+    parts.push(Part::new("reconciler.log", reconciler_log(&dir)));
+    match files::names(&dir.members()) {
         Ok(names) => {
             // A leading dot marks a directory that is being created or deleted.
             let names = names.into_iter().filter(|name| !name.starts_with('.'));
-            let members = join_all(names.map(|name| of_member(&folder, MemberName(name)))).await;
+            let members = join_all(names.map(|name| of_member(&dir, MemberName(name)))).await;
             parts.extend(members.into_iter().flatten());
         }
         Err(error) => parts.push(Part::new("members", Err(error.into()))),
@@ -44,21 +44,21 @@ pub(super) async fn of_local(mut folder: ClusterDir) -> Result<Vec<Part>, Comman
 }
 
 /// Collects a report on hosts.
-pub(super) async fn of_hosts(folder: HostDir) -> Vec<Part> {
-    let mut admin = match Admin::open(folder) {
+pub(super) async fn of_hosts(dir: HostDir) -> Vec<Part> {
+    let mut admin = match Admin::open(dir) {
         Ok(admin) => admin,
         Err(error) => return vec![Part::new("hosts", Err(error.into()))],
     };
     let mut parts = state(&mut admin).await;
-    let (name, register, current) = match with_deadline(admin.survey()).await {
+    let (name, state, current) = match with_deadline(admin.survey()).await {
         Ok(survey) => ("cluster-state.yaml", Some(survey.replica.register), true),
         // The hosts can still be reached over SSH.
         Err(_) => ("last-known-cluster-state.yaml", admin.remembered().ok().flatten(), false),
     };
-    let Some(register) = register else { return parts };
-    parts.push(Part::new(name, Content::object(&register)));
-    let of_host = |host| of_host(&admin, host, !current || register.member_on(host).is_some());
-    parts.extend(join_all(register.hosts.iter().map(of_host)).await.into_iter().flatten());
+    let Some(state) = state else { return parts };
+    parts.push(Part::new(name, Content::object(&state)));
+    let of_host = |host| of_host(&admin, host, !current || state.member_on(host).is_some());
+    parts.extend(join_all(state.hosts.iter().map(of_host)).await.into_iter().flatten());
     parts
 }
 
@@ -76,9 +76,9 @@ async fn state(cluster: &mut (impl Direct + Client)) -> Vec<Part> {
 }
 
 /// Reads the log of the running `quorate up`, which is its standard error.
-fn reconciler_log(folder: &ClusterDir) -> Result<Content, CommandError> {
-    let holder = files::read(&folder.lock())?.and_then(|text| text.trim().parse::<u32>().ok());
-    let Some(pid) = holder.filter(|_| Lock::is_held(folder)) else {
+fn reconciler_log(dir: &ClusterDir) -> Result<Content, CommandError> {
+    let holder = files::read(&dir.lock())?.and_then(|text| text.trim().parse::<u32>().ok());
+    let Some(pid) = holder.filter(|_| Lock::is_held(dir)) else {
         return Err(CommandError::failed("`quorate up` is not running"));
     };
     logs::tail(Path::new(&format!("/proc/{pid}/fd/2"))).map(Content::Log).map_err(|error| {
@@ -86,8 +86,8 @@ fn reconciler_log(folder: &ClusterDir) -> Result<Content, CommandError> {
     })
 }
 
-async fn of_member(folder: &ClusterDir, name: MemberName) -> Vec<Part> {
-    let member = folder.member(&name);
+async fn of_member(dir: &ClusterDir, name: MemberName) -> Vec<Part> {
+    let member = dir.member(&name);
     let log = |log: MemberLog| {
         let text = log.read(&member).map(Content::Log).map_err(CommandError::from);
         Part::new(format!("members/{name}/{}", log.file_name()), text)
@@ -123,8 +123,8 @@ async fn of_host(admin: &Admin, host: &HostEntry, has_member: bool) -> Vec<Part>
 
 async fn metrics(base_url: &str) -> Result<Content, CommandError> {
     let url = format!("{base_url}/metrics");
-    let failed = |why: String| CommandError::failed(format!("cannot read {url}: {why}"));
-    let reply = Http::new().get(&url, DEADLINE / 2).await.map_err(|fault| failed(fault.to_string()))?;
+    let failed = |reason: String| CommandError::failed(format!("cannot read {url}: {reason}"));
+    let reply = Http::new().get(&url, DEADLINE / 2).await.map_err(|error| failed(error.to_string()))?;
     match reply.status {
         200 => Ok(Content::Verbatim(String::from_utf8_lossy(&reply.body).into_owned())),
         status => Err(failed(format!("status {status}"))),

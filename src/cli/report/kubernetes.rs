@@ -26,43 +26,43 @@ const EVENTS: usize = 1000;
 type Listed = Result<Vec<Value>, CommandError>;
 
 /// Collects a report. Fails only if the cluster does not exist or its name cannot be determined.
-pub(super) async fn collect(which: &ClusterArgs) -> Result<Vec<Part>, CommandError> {
-    let server = &which.target.server().await?;
-    let given = which.cluster.as_deref();
+pub(super) async fn collect(cluster_args: &ClusterArgs) -> Result<Vec<Part>, CommandError> {
+    let server = &cluster_args.target.server().await?;
+    let specified = cluster_args.cluster.as_deref();
     let (name, cluster) =
-        match (with_deadline(server.cluster(given)).await, given.filter(|name| is_name(name))) {
+        match (with_deadline(server.cluster(specified)).await, specified.filter(|name| is_name(name))) {
             (Ok(cluster), _) => (cluster.name_any(), Ok(cluster)),
             (Err(error), Some(name)) if error.code != ExitCode::NotFound => (name.to_owned(), Err(error)),
             (Err(error), _) => return Err(error),
         };
     let (name, here) = (name.as_str(), Some(server.namespace.as_str()));
-    let own = format!("{}={name}", labels::CLUSTER);
+    let selector = format!("{}={name}", labels::CLUSTER);
     let found = || cluster.as_ref().map_err(CommandError::failed);
     let with_spec = |all: Vec<Value>| {
         let objects = all.into_iter().filter(|object| text(object, "/spec/cluster") == name);
         Content::Object(objects.collect())
     };
-    let (status, explanation, members, claims, users, backups, events, pods, operator) = tokio::join!(
+    let (status, explanation, members, pvcs, users, backups, events, pods, operator) = tokio::join!(
         Part::collect("status.yaml", async {
-            Content::object(which.target.client(Some(name)).await?.status().await?)
+            Content::object(cluster_args.target.client(Some(name)).await?.status().await?)
         }),
         Part::collect("explain.txt", async { explained(server, found()?).await.map(Content::Explanation) }),
         Part::collect("etcdmembers.yaml", async {
-            Content::object(server.list::<EtcdMember>(here, &own).await?)
+            Content::object(server.list::<EtcdMember>(here, &selector).await?)
         }),
         Part::collect("pvcs.yaml", async {
-            Content::object(server.list::<PersistentVolumeClaim>(here, &own).await?)
+            Content::object(server.list::<PersistentVolumeClaim>(here, &selector).await?)
         }),
         Part::collect("etcdusers.yaml", async { Ok(with_spec(server.list::<EtcdUser>(here, "").await?)) }),
         Part::collect("etcdbackups.yaml", async {
             Ok(with_spec(server.list::<EtcdBackup>(here, "").await?))
         }),
         Part::collect("events.yaml", async { Ok(events(server.list::<Event>(here, "").await?, name)) }),
-        async { of_members(server, with_deadline(server.list::<Pod>(here, &own)).await).await },
+        async { of_members(server, with_deadline(server.list::<Pod>(here, &selector)).await).await },
         Box::pin(of_operator(server)),
     );
     let spec = Part::new("spec.yaml", found().and_then(Content::object));
-    let parts = [spec, status, explanation, events, members, claims, users, backups];
+    let parts = [spec, status, explanation, events, members, pvcs, users, backups];
     Ok(parts.into_iter().chain(pods).chain(operator).collect())
 }
 
@@ -105,9 +105,10 @@ async fn logs(server: &Server, pod: &Value, container: &str, name: String) -> Ve
     let status = statuses.into_iter().flatten().find(|status| text(status, "/name") == container);
     let restarted = status.is_some_and(|status| status.pointer("/lastState/terminated").is_some());
     let runs = [(false, "log")].into_iter().chain(restarted.then_some((true, "previous.log")));
-    let place = (text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
+    let location = (text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
     let collect = |(previous, suffix): (bool, &str)| {
-        let log = async move { Ok(Content::Log(server.log_tail(place, container, previous, LIMIT).await?)) };
+        let log =
+            async move { Ok(Content::Log(server.log_tail(location, container, previous, LIMIT).await?)) };
         Part::collect(format!("{name}.{suffix}"), log)
     };
     join_all(runs.map(collect)).await

@@ -34,15 +34,18 @@ pub struct ReportArgs {
     to: Option<PathBuf>,
 }
 
-pub(super) async fn run(ReportArgs { which, to }: &ReportArgs, build: Build) -> Result<(), CommandError> {
+pub(super) async fn run(
+    ReportArgs { which: cluster_args, to }: &ReportArgs,
+    build: Build,
+) -> Result<(), CommandError> {
     let now = Timestamp::now();
     let name = || format!("quorate-report-{}.tar.gz", now.strftime("%Y%m%dT%H%M%SZ")).into();
     let path = to.clone().unwrap_or_else(name);
     archive::check_unused(&path)?;
-    let (platform, parts) = match which.target.location() {
-        Location::Local(folder) => ("local mode", Box::pin(direct::of_local(folder)).await?),
-        Location::Hosts(folder) => ("hosts", Box::pin(direct::of_hosts(folder)).await),
-        Location::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(which)).await?),
+    let (platform, parts) = match cluster_args.target.location() {
+        Location::Local(dir) => ("local mode", Box::pin(direct::of_local(dir)).await?),
+        Location::Hosts(dir) => ("hosts", Box::pin(direct::of_hosts(dir)).await),
+        Location::Kubernetes => ("Kubernetes", Box::pin(kubernetes::collect(cluster_args)).await?),
     };
     let about =
         format!("{}\nplatform: {platform}\ntime: {now:.0}\n", version::text(build, VersionOutput::Text)?);
@@ -50,9 +53,9 @@ pub(super) async fn run(ReportArgs { which, to }: &ReportArgs, build: Build) -> 
     for part in [Part::new("version.txt", Ok(Content::Verbatim(about)))].into_iter().chain(parts) {
         match part.redacted() {
             (name, Ok(text)) => files.push((name, text)),
-            (name, Err(why)) => {
-                exit::note(&format!("warning: cannot collect {name}: {why}"));
-                missing += &format!("{name}: {why}\n");
+            (name, Err(error)) => {
+                exit::note(&format!("warning: cannot collect {name}: {error}"));
+                missing += &format!("{name}: {error}\n");
             }
         }
     }

@@ -15,13 +15,13 @@ use crate::common::{
 /// Asserts that an API server would accept the custom resources, and returns how many there are.
 pub(super) fn assert_valid(objects: &Objects) -> usize {
     let mut count = 0;
-    for definition in crds::all_crds().unwrap() {
-        let mut known = json!(definition.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema);
+    for crd in crds::all_crds().unwrap() {
+        let mut known = json!(crd.spec.versions[0].schema.as_ref().unwrap().open_api_v3_schema);
         let rules = compile_schema(&known);
         for (name, kind) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
             known["properties"][name] = json!({ "type": kind });
         }
-        for (key, object) in objects.iter().filter(|((kind, ..), _)| *kind == definition.spec.names.kind) {
+        for (key, object) in objects.iter().filter(|((kind, ..), _)| *kind == crd.spec.names.kind) {
             count += 1;
             assert_eq!(schema::check(&known, "", object), [""; 0], "{key:?}");
             let verdict = Validator::new().validate_compiled(&rules, object, None);
@@ -97,7 +97,7 @@ fn text_stays_text() {
         "1e3",
         "",
     ];
-    let map: Value = texts.iter().enumerate().map(|(at, text)| (format!("k{at}"), *text)).collect();
+    let map: Value = texts.iter().enumerate().map(|(index, text)| (format!("k{index}"), *text)).collect();
     let access: Value = texts.iter().map(|text| json!({"prefix": text, "may": "Read"})).collect();
     let relabelings: Value = texts.iter().map(|text| json!({"replacement": text})).collect();
     let values = json!({
@@ -122,9 +122,9 @@ fn the_backup_volume_is_kept_whatever_the_annotations_say() {
     let mut values = full();
     values["commonAnnotations"] = json!({"helm.sh/resource-policy": "delete"});
     let all = render(&values).unwrap();
-    let claim = &only(&all, "PersistentVolumeClaim")["metadata"];
-    assert_eq!(claim["annotations"]["helm.sh/resource-policy"], "keep");
-    assert_eq!(only(&all, "EtcdCluster")["spec"]["backup"]["store"]["claimName"], claim["name"]);
+    let pvc = &only(&all, "PersistentVolumeClaim")["metadata"];
+    assert_eq!(pvc["annotations"]["helm.sh/resource-policy"], "keep");
+    assert_eq!(only(&all, "EtcdCluster")["spec"]["backup"]["store"]["claimName"], pvc["name"]);
 }
 
 #[test]

@@ -209,7 +209,7 @@ pub fn pods(cases: &mut Vec<Case>) {
         ] {
             template(accepted, Accepted);
         }
-        for (refused, words) in [
+        for (refused, expected) in [
             ("{containers: []}", "containers: unknown field: valid fields are metadata and spec"),
             ("{kind: Pod, spec: {}}", "kind: unknown field: valid fields are metadata and spec"),
             (
@@ -226,7 +226,7 @@ pub fn pods(cases: &mut Vec<Case>) {
             ("{spec: []}", "spec: expected an object"),
             ("text", "expected an object"),
         ] {
-            template(refused, Malformed(words));
+            template(refused, Malformed(expected));
         }
     }
     create("services: {}", Accepted);

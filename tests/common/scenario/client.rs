@@ -57,15 +57,15 @@ impl Login {
     }
 
     pub fn certificate(files: &Files) -> Result<Self, String> {
-        let own = (file(files, "tls.crt")?, SecretKey::new(file(files, "tls.key")?));
-        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(own), user: None })
+        let key_pair = (file(files, "tls.crt")?, SecretKey::new(file(files, "tls.key")?));
+        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(key_pair), user: None })
     }
 
     /// Returns the login of a user that has `spec.password`, under TLS.
     pub fn certificate_and_password(files: &Files) -> Result<Self, String> {
-        let own = (file(files, "tls.crt")?, SecretKey::new(file(files, "tls.key")?));
+        let key_pair = (file(files, "tls.crt")?, SecretKey::new(file(files, "tls.key")?));
         let user = (file(files, "username")?, file(files, "password")?);
-        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(own), user: Some(user) })
+        Ok(Self::Tls { ca: file(files, "ca.crt")?, own: Some(key_pair), user: Some(user) })
     }
 
     /// Returns a client of the same cluster that has no credentials.
@@ -91,7 +91,7 @@ impl Login {
             let list = client.member_list().await?;
             Ok(Contents {
                 cluster_id: format!("{:x}", found.header().unwrap().cluster_id()),
-                members: list.members().iter().map(|one| one.name().to_owned()).collect(),
+                members: list.members().iter().map(|member| member.name().to_owned()).collect(),
                 keys: keys(&found),
             })
         })
@@ -103,9 +103,9 @@ impl Login {
         request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,
     ) -> Result<T, String> {
         runtime().block_on(async {
-            let answer = async { request(&mut self.connect(endpoint).await?).await };
-            let answer = tokio::time::timeout(SECONDS(10), answer).await.map_err(|_| NO_RESPONSE)?;
-            answer.map_err(|error| error.to_string())
+            let response = async { request(&mut self.connect(endpoint).await?).await };
+            let response = tokio::time::timeout(SECONDS(10), response).await.map_err(|_| NO_RESPONSE)?;
+            response.map_err(|error| error.to_string())
         })
     }
 
@@ -149,5 +149,5 @@ async fn range(client: &mut Client, prefix: &str) -> Result<GetResponse, Error> 
 }
 
 fn keys(found: &GetResponse) -> Keys {
-    found.kvs().iter().map(|one| (one.key_str().unwrap().into(), one.value_str().unwrap().into())).collect()
+    found.kvs().iter().map(|kv| (kv.key_str().unwrap().into(), kv.value_str().unwrap().into())).collect()
 }

@@ -141,13 +141,15 @@ impl<P: Isolated> Cluster<P> {
         let reported = std::mem::take(&mut self.expected);
         self.edit(&[], "").wait("the conditions are cleared", |status| {
             status.is("Ready")
-                && reported.iter().all(|(kind, _)| status.condition(kind).is_none_or(|one| one.is_true()))
+                && reported
+                    .iter()
+                    .all(|(kind, _)| status.condition(kind).is_none_or(|condition| condition.is_true()))
         });
     }
 
     /// Waits until `quorate status` satisfies `done`.
-    pub fn wait(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
-        wait(&self.platform, what, done)
+    pub fn wait(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+        wait(&self.platform, description, done)
     }
 
     /// Waits until three members are in service, and each serves the key to the user.
@@ -169,7 +171,9 @@ impl<P: Isolated> Cluster<P> {
 
     fn has_expected_conditions(&self, status: &ClusterStatus) -> bool {
         self.expected.iter().all(|(kind, words)| {
-            status.condition(kind).is_some_and(|one| one.is_false() && one.message.contains(words))
+            status
+                .condition(kind)
+                .is_some_and(|condition| condition.is_false() && condition.message.contains(words))
         })
     }
 
@@ -182,8 +186,12 @@ impl<P: Isolated> Cluster<P> {
 }
 
 /// Waits until `quorate status` satisfies `done`.
-pub fn wait(platform: &dyn Platform, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
-    eventually(what, || {
+pub fn wait(
+    platform: &dyn Platform,
+    description: &str,
+    done: impl Fn(&ClusterStatus) -> bool,
+) -> ClusterStatus {
+    eventually(description, || {
         let output = command(platform, &["status", "-o", "json"]);
         serde_json::from_slice(&output.stdout).ok().filter(&done).ok_or_else(|| printed(&output))
     })
@@ -228,7 +236,8 @@ pub fn enables_authentication_despite_a_long_password(mut platform: impl Isolate
     platform
         .edit(&["tls: {peer: {mode: Disabled}, client: {mode: Disabled}}", "auth: {mode: Enabled}"], &users);
     let status = wait(&platform, "the cluster is ready", |status| {
-        status.is("Ready") && status.condition("AuthReady").is_some_and(|one| one.reason == "NoPassword")
+        status.is("Ready")
+            && status.condition("AuthReady").is_some_and(|condition| condition.reason == "NoPassword")
     });
     assert!(status.condition("AuthReady").unwrap().message.contains("a-first-user"));
     let endpoint = platform.endpoint(&status.members[0]);

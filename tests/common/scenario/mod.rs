@@ -109,7 +109,7 @@ pub fn run(platform: &mut dyn Platform, setup: Setup) {
         ("recover", |scenario| scenario.recover()),
     ];
     for (name, step) in steps {
-        let began = Instant::now();
+        let start = Instant::now();
         println!("--- step {name}");
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             step(&mut scenario);
@@ -121,7 +121,7 @@ pub fn run(platform: &mut dyn Platform, setup: Setup) {
             eprintln!("{}\n{status}\nstep {name} failed with {setup:?}", scenario.platform.diagnostics());
             resume_unwind(panic);
         }
-        println!("--- step {name} took {:.1?}", began.elapsed());
+        println!("--- step {name} took {:.1?}", start.elapsed());
     }
 }
 
@@ -169,7 +169,7 @@ impl Scenario<'_> {
         let output = self.request(&["replace", &leader], 3);
         assert!(output.starts_with(&format!("member {leader} will be replaced by a new member\n")));
         self.expect_members(3, 2);
-        assert!(self.status.members.iter().all(|one| one.name != leader), "{leader} is still a member");
+        assert!(self.status.members.iter().all(|member| member.name != leader), "{leader} is still a member");
     }
 
     fn restart(&mut self) {
@@ -197,22 +197,22 @@ impl Scenario<'_> {
     /// The survivor is a follower. It has every key, because [`Self::check`] has read them from it.
     fn recover(&mut self) {
         let (leader, members) = (self.leader(), self.status.members.clone());
-        let survivor = members.iter().find(|one| one.name != leader.name).unwrap();
-        self.platform.lose(&Vec::from_iter(members.iter().filter(|one| one.name != survivor.name)));
+        let survivor = members.iter().find(|member| member.name != leader.name).unwrap();
+        self.platform.lose(&Vec::from_iter(members.iter().filter(|member| member.name != survivor.name)));
         let output = self.succeed(&["recover", "--yes"]);
         self.platform.after_recovery(survivor, &output);
         self.expect_new_cluster();
     }
 
-    /// Expects the same cluster with `size` members, of which `kept` have their earlier name and ID. Members
+    /// Expects the same cluster with `size` members, of which `retained` have their earlier name and ID. Members
     /// that left must not keep their storage.
-    fn expect_members(&mut self, size: usize, kept: usize) {
+    fn expect_members(&mut self, size: usize, retained: usize) {
         let now = self.wait_ready(size, |_| true);
         assert_eq!(now.cluster_id, self.status.cluster_id, "the cluster ID changed");
         let (before, after) = (identities(&self.status), identities(&now));
         let same = after.iter().filter(|(name, id)| before.get(*name) == Some(id)).count();
-        assert_eq!(same, kept, "the number of members that stayed: {before:?} → {after:?}");
-        for gone in self.status.members.iter().filter(|one| !after.contains_key(&one.name)) {
+        assert_eq!(same, retained, "the number of members that stayed: {before:?} → {after:?}");
+        for gone in self.status.members.iter().filter(|member| !after.contains_key(&member.name)) {
             eventually(&format!("the storage of {} is deleted", gone.name), || {
                 if self.platform.has_storage(gone) { Err("it still exists".into()) } else { Ok(()) }
             });
@@ -295,7 +295,7 @@ impl Scenario<'_> {
             let output = self.command(&["status", "-o", "json"]);
             let status: ClusterStatus =
                 serde_json::from_slice(&output.stdout).map_err(|_| printed(&output))?;
-            let complete = status.members.len() == size && status.members.iter().all(|one| one.ready);
+            let complete = status.members.len() == size && status.members.iter().all(|member| member.ready);
             match complete && status.is("Ready") && status.leader.is_some() && also(&status) {
                 true => Ok(status),
                 false => Err(printed(&output)),
@@ -333,7 +333,7 @@ fn command(platform: &dyn Platform, arguments: &[&str]) -> Output {
 
 /// Returns the ID of each member by name.
 fn identities(status: &ClusterStatus) -> BTreeMap<String, Option<String>> {
-    status.members.iter().map(|one| (one.name.clone(), one.id.clone())).collect()
+    status.members.iter().map(|member| (member.name.clone(), member.id.clone())).collect()
 }
 
 fn printed(output: &Output) -> String {
@@ -350,12 +350,12 @@ fn expect_read(who: &str, refusal: Option<&str>, read: impl Fn() -> Result<Keys,
 }
 
 /// Repeats `attempt` until it succeeds. On a timeout, panics with its last error.
-fn eventually<T>(what: &str, attempt: impl Fn() -> Result<T, String>) -> T {
-    let began = Instant::now();
+fn eventually<T>(description: &str, attempt: impl Fn() -> Result<T, String>) -> T {
+    let start = Instant::now();
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(error) => assert!(began.elapsed() < SECONDS(TIMEOUT), "timed out: {what}\n{error}"),
+            Err(error) => assert!(start.elapsed() < SECONDS(TIMEOUT), "timed out: {description}\n{error}"),
         }
         sleep(MILLIS(400));
     }

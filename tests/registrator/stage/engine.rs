@@ -352,24 +352,24 @@ async fn list(State(engine): State<Engine>, uri: Uri) -> Json {
     count(&engine, "list");
     let inner = engine.lock();
     let is_requested = |state: &str| uri.query().unwrap_or_default().contains(state);
-    let running = inner.containers.values().filter(|one| {
-        one["State"]["Running"] == json!(true)
-            && (one["State"]["Paused"] != json!(true) || is_requested("paused"))
+    let running = inner.containers.values().filter(|container| {
+        container["State"]["Running"] == json!(true)
+            && (container["State"]["Paused"] != json!(true) || is_requested("paused"))
     });
     let all: Vec<Value> = running
-        .map(|one| {
-            let ports = one["NetworkSettings"]["Ports"].as_object().unwrap().iter().map(|(port, bindings)| {
+        .map(|item| {
+            let ports = item["NetworkSettings"]["Ports"].as_object().unwrap().iter().map(|(port, bindings)| {
                 let (number, protocol) = port.split_once('/').unwrap();
                 let public = bindings[0]["HostPort"].as_str().and_then(|port| port.parse::<u16>().ok());
                 json!({"IP": "0.0.0.0", "PrivatePort": number.parse::<u16>().unwrap(), "PublicPort": public, "Type": protocol})
             });
-            let health = one["State"]["Health"]["Status"].as_str().map(|health| format!(" ({health})"));
+            let health = item["State"]["Health"]["Status"].as_str().map(|health| format!(" ({health})"));
             json!({
-                "Id": one["Id"], "Names": [one["Name"]], "Image": one["Config"]["Image"], "ImageID": "sha256:abc",
-                "Command": "/web", "Created": 1, "Labels": one["Config"]["Labels"], "State": one["State"]["Status"],
+                "Id": item["Id"], "Names": [item["Name"]], "Image": item["Config"]["Image"], "ImageID": "sha256:abc",
+                "Command": "/web", "Created": 1, "Labels": item["Config"]["Labels"], "State": item["State"]["Status"],
                 "Status": format!("Up 3 minutes{}", health.unwrap_or_default()), "Ports": ports.collect::<Vec<_>>(),
-                "HostConfig": {"NetworkMode": one["HostConfig"]["NetworkMode"]},
-                "NetworkSettings": {"Networks": one["NetworkSettings"]["Networks"]}, "Mounts": [],
+                "HostConfig": {"NetworkMode": item["HostConfig"]["NetworkMode"]},
+                "NetworkSettings": {"Networks": item["NetworkSettings"]["Networks"]}, "Mounts": [],
             })
         })
         .collect();

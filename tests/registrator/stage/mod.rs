@@ -10,11 +10,17 @@ use std::time::{Duration, Instant};
 use crate::common::HANG_TIMEOUT;
 
 /// Waits until a condition is true, and returns the elapsed time.
-pub async fn eventually<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) -> Duration {
-    let began = Instant::now();
+pub async fn eventually<F: Future<Output = bool>>(
+    description: &str,
+    mut done: impl FnMut() -> F,
+) -> Duration {
+    let start = Instant::now();
     while !done().await {
-        assert!(began.elapsed() < HANG_TIMEOUT, "timed out after {HANG_TIMEOUT:?} waiting for: {what}");
+        assert!(
+            start.elapsed() < HANG_TIMEOUT,
+            "timed out after {HANG_TIMEOUT:?} waiting for: {description}"
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    began.elapsed()
+    start.elapsed()
 }

@@ -64,12 +64,12 @@ impl RegistratorProcess {
 
     /// Waits for the process to exit.
     pub fn wait(&mut self) -> ExitStatus {
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
-            assert!(began.elapsed() < HANG_TIMEOUT, "the registrator did not exit; log:\n{}", self.log());
+            assert!(start.elapsed() < HANG_TIMEOUT, "the registrator did not exit; log:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -82,7 +82,7 @@ impl RegistratorProcess {
     /// Returns a field of `/proc/PID/status`, in KiB.
     pub fn memory(&self, line: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let found = status.lines().find_map(|one| one.strip_prefix(line)).unwrap();
+        let found = status.lines().find_map(|item| item.strip_prefix(line)).unwrap();
         found.trim_start_matches(':').trim().trim_end_matches(" kB").parse().unwrap()
     }
 }

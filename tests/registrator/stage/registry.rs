@@ -101,7 +101,7 @@ impl Watcher {
 
     /// Returns the keys that were deleted.
     pub fn deleted(&self) -> Vec<String> {
-        self.changes().into_iter().filter(|one| one.value.is_none()).map(|one| one.key).collect()
+        self.changes().into_iter().filter(|change| change.value.is_none()).map(|change| change.key).collect()
     }
 }
 

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 const RULES: &str = "x-kubernetes-validations";
 
 /// Adds the fields of `Spec` and `Status` to a CRD.
-pub(crate) fn extend_crd<Spec: JsonSchema, Status: JsonSchema>(definition: &mut Value) {
-    if let Some(root) = definition.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {
+pub(crate) fn extend_crd<Spec: JsonSchema, Status: JsonSchema>(crd: &mut Value) {
+    if let Some(root) = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {
         extend(root, &json!({ "properties": { "spec": schema::<Spec>(), "status": schema::<Status>() } }));
     }
 }

@@ -61,14 +61,14 @@ fn a_field_that_neither_struct_has_is_unknown_and_an_added_field_is_checked() {
 
 #[test]
 fn the_crds_have_the_added_fields_beside_the_released_ones() {
-    let property = |definition: &Value, path: &str| {
+    let property = |crd: &Value, path: &str| {
         let path: String = path.split('.').map(|name| format!("/properties/{name}")).collect();
-        definition.pointer(&format!("/spec/versions/0/schema/openAPIV3Schema{path}")).cloned()
+        crd.pointer(&format!("/spec/versions/0/schema/openAPIV3Schema{path}")).cloned()
     };
-    let all = crds::all_crds().unwrap().map(|definition| json!(definition));
+    let all = crds::all_crds().unwrap().map(|crd| json!(crd));
     let string = Some(json!({ "type": "string", "nullable": true }));
-    for (definition, path) in all.iter().flat_map(|one| [(one, "spec.testOnly"), (one, "status.testOnly")]) {
-        assert_eq!(property(definition, path), string, "{path}");
+    for (crd, path) in all.iter().flat_map(|item| [(item, "spec.testOnly"), (item, "status.testOnly")]) {
+        assert_eq!(property(crd, path), string, "{path}");
     }
     let [_, cluster, member, _] = &all;
     assert_eq!(property(cluster, "spec.bootstrap.from.testOnly"), string);

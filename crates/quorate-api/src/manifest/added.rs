@@ -19,7 +19,7 @@ pub(super) fn read<A: DeserializeOwned + Default>(
         return Ok(A::default());
     }
     let (added, ignored) =
-        yaml::parse_with_ignored(document).map_err(|why| error::from_yaml(why, document))?;
+        yaml::parse_with_ignored(document).map_err(|error| error::from_yaml(error, document))?;
     // An ignored path stands for everything below it, so of two nested paths the inner one is unknown to both.
     let pairs = unknown.iter().flat_map(|one| ignored.iter().map(move |other| (one, other)));
     let inner = pairs.filter_map(|(one, other)| match is_within(one, other) {

@@ -11,7 +11,7 @@ use super::{ManifestError, read_document};
 /// its own, for example because it is an alias, comes from a merge key or is referenced by another field.
 pub fn with_size(text: &str, size: i64) -> Result<String, ManifestError> {
     let (.., document) = read_document(text)?;
-    let refuse = |why: &str| ManifestError::SizeNotEditable { why: why.to_owned() };
+    let refuse = |reason: &str| ManifestError::SizeNotEditable { why: reason.to_owned() };
     let nodes = yaml::outline(&document).map_err(|error| super::error::from_yaml(error.into(), &document))?;
     let node = nodes
         .iter()

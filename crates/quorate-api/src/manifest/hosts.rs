@@ -98,8 +98,8 @@ impl HostSpec {
 
     /// Returns the addresses on which the host accepts peers or clients. An empty set stands for all of them.
     pub fn listens_on(&self, side: Side) -> BTreeSet<IpAddr> {
-        let own = side == Side::Peer && !self.listen_peer.is_empty();
-        let addresses = if own { &self.listen_peer } else { &self.listen };
+        let is_own = side == Side::Peer && !self.listen_peer.is_empty();
+        let addresses = if is_own { &self.listen_peer } else { &self.listen };
         if addresses.iter().any(IpAddr::is_unspecified) { BTreeSet::new() } else { addresses.clone() }
     }
 

@@ -98,7 +98,7 @@ pub fn warnings(text: &str, manifest: &Manifest) -> Vec<String> {
 /// Like [`read`], but also returns the added fields of the cluster and its users, and the EtcdCluster document.
 fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), ManifestError> {
     let document = cluster_document(text)?;
-    let (whole, mut ignored) = match yaml::parse_with_ignored::<Document>(&document) {
+    let (parsed, mut ignored) = match yaml::parse_with_ignored::<Document>(&document) {
         Ok(read) => read,
         Err(error) => return Err(error::from_yaml(error, &document)),
     };
@@ -113,9 +113,9 @@ fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), Manifest
     if !unknown.is_empty() {
         return Err(ManifestError::UnknownFields(unknown));
     }
-    let metadata = whole.metadata.unwrap_or_default();
+    let metadata = parsed.metadata.unwrap_or_default();
     let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
-    let spec = whole.spec.ok_or(ManifestError::NoSpec)?;
+    let spec = parsed.spec.ok_or(ManifestError::NoSpec)?;
     let mut users = UserSpecs::new();
     for (name, user) in users::read_extended(text, &name)? {
         added.users.extend((!is_default(&user.added)).then(|| (name.clone(), user.added)));

@@ -182,12 +182,12 @@ fn positions_are_relative_to_the_whole_file() {
 #[test]
 fn an_absent_field_has_the_position_of_its_closest_ancestor() {
     let text = format!("{SMALLEST}spec:\n  size: 4\n  etcd: {{snapshotCount: 0}}\n");
-    let place = |field: &str| position(&text, field).map(|at| (at.line, at.column));
-    assert_eq!(place("spec.size"), Some((5, 9)));
-    assert_eq!(place("spec.etcd.snapshotCount"), Some((6, 25)));
-    assert_eq!(place("spec.etcd.electionTimeout"), Some((6, 9)));
-    assert_eq!(place("spec.storage"), Some((5, 3)));
-    assert_eq!(place("metadata.name"), Some((3, 18)));
+    let field_path = |field: &str| position(&text, field).map(|index| (index.line, index.column));
+    assert_eq!(field_path("spec.size"), Some((5, 9)));
+    assert_eq!(field_path("spec.etcd.snapshotCount"), Some((6, 25)));
+    assert_eq!(field_path("spec.etcd.electionTimeout"), Some((6, 9)));
+    assert_eq!(field_path("spec.storage"), Some((5, 3)));
+    assert_eq!(field_path("metadata.name"), Some((3, 18)));
     assert_eq!(position("", "spec.size"), None);
 }
 

@@ -55,7 +55,7 @@ pub(super) fn read_extended(
         }
         let (read, mut ignored) = yaml::parse_with_ignored::<Document>(document.alone())
             .or_else(|_| yaml::parse_with_ignored(&document.in_place()))
-            .map_err(|why| error::from_yaml(why, &document.in_place()))?;
+            .map_err(|error| error::from_yaml(error, &document.in_place()))?;
         let added = added::read_spec(document.alone(), &mut ignored)
             .or_else(|_| added::read_spec(&document.in_place(), &mut ignored))?;
         let name = read.metadata.name.unwrap_or_default();

@@ -68,7 +68,7 @@ fn check_timing(etcd: &EtcdOptions, problems: &mut Problems) {
     let heartbeat = etcd.heartbeat_interval.unwrap_or(DEFAULT_HEARTBEAT);
     let election = etcd.election_timeout.unwrap_or(DEFAULT_ELECTION);
     if heartbeat > election / 5 {
-        let default_note = |given: Option<i64>| if given.is_some() { "" } else { ", etcd's default" };
+        let default_note = |specified: Option<i64>| if specified.is_some() { "" } else { ", etcd's default" };
         problems.add(
             "spec.etcd.electionTimeout",
             format!(
@@ -141,8 +141,8 @@ fn check_map(
         problems.add(field, format!("{} entries are too many: use at most {}", map.len(), rules::MAP_SIZE));
     }
     for (key, value) in map {
-        if let Some(why) = refused(key, value) {
-            problems.add(field, why);
+        if let Some(reason) = refused(key, value) {
+            problems.add(field, reason);
         }
         if value.chars().count() > rules::MAP_VALUE_LENGTH {
             problems.add(

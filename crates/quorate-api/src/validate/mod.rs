@@ -48,10 +48,10 @@ impl Problems {
         result.map_err(|error| self.add(field, error)).ok()
     }
 
-    /// Checks that an optional value is one of `words`. `what` names the setting in the message.
-    fn one_of(&mut self, field: impl Into<String>, value: Option<&str>, words: &[&str], what: &str) {
+    /// Checks that an optional value is one of `words`. `description` names the setting in the message.
+    fn one_of(&mut self, field: impl Into<String>, value: Option<&str>, words: &[&str], description: &str) {
         if let Some(value) = value.filter(|value| !words.contains(value)) {
-            self.add(field, format!("{value:?} is not a valid {what}: use {}", rules::or(words)));
+            self.add(field, format!("{value:?} is not a valid {description}: use {}", rules::or(words)));
         }
     }
 }
@@ -148,8 +148,8 @@ pub fn check_update(
     }
     let version = |spec: &EtcdClusterSpec| spec.version.as_ref()?.parse::<EtcdVersion>().ok();
     let chosen = version(new).filter(|chosen| old.and_then(version) != Some(*chosen));
-    if let Some(why) = chosen.and_then(EtcdVersion::never_ready) {
-        problems.add("spec.version", why);
+    if let Some(reason) = chosen.and_then(EtcdVersion::never_ready) {
+        problems.add("spec.version", reason);
     }
     let Some(old) = old else { return problems.0 };
     if let (Some(from), Some(to)) = (version(old), version(new)) {

@@ -19,8 +19,8 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
         "resize policy",
     );
     if let Some(template) = &storage.volume_claim_template {
-        let claim = &template.spec;
-        if let Some(class) = &claim.storage_class_name
+        let pvc = &template.spec;
+        if let Some(class) = &pvc.storage_class_name
             && !is_class(class)
         {
             problems.add(
@@ -31,13 +31,13 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
                 ),
             );
         }
-        if claim.access_modes.len() > rules::ACCESS_MODES.len() {
+        if pvc.access_modes.len() > rules::ACCESS_MODES.len() {
             problems.add(
                 format!("{PVC}.accessModes"),
                 format!("at most {} access modes are allowed", rules::ACCESS_MODES.len()),
             );
         }
-        for mode in claim.access_modes.iter().filter(|mode| !rules::ACCESS_MODES.contains(&mode.as_str())) {
+        for mode in pvc.access_modes.iter().filter(|mode| !rules::ACCESS_MODES.contains(&mode.as_str())) {
             problems.add(
                 format!("{PVC}.accessModes"),
                 format!(
@@ -46,7 +46,7 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
                 ),
             );
         }
-        check_size(&format!("{PVC}.resources.requests.storage"), &claim.resources.requests.storage, problems);
+        check_size(&format!("{PVC}.resources.requests.storage"), &pvc.resources.requests.storage, problems);
     }
     if let Some(dir) = &storage.empty_dir {
         if let Some(medium) = &dir.medium
@@ -112,8 +112,8 @@ fn check_size(field: &str, size: &Quantity, problems: &mut Problems) {
 
 /// Returns whether `name` is empty or a DNS subdomain, as Kubernetes requires of a StorageClass name.
 fn is_class(name: &str) -> bool {
-    let ends_well = |part: &str| !part.is_empty() && !part.starts_with('-') && !part.ends_with('-');
+    let succeeds = |part: &str| !part.is_empty() && !part.starts_with('-') && !part.ends_with('-');
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    let label = |part: &str| ends_well(part) && part.chars().all(allowed);
+    let label = |part: &str| succeeds(part) && part.chars().all(allowed);
     name.is_empty() || name.len() <= rules::NAME_LENGTH && name.split('.').all(label)
 }

@@ -100,15 +100,15 @@ fn without_invalid_keys(listing: &str) -> String {
     // The elements of an entry and of its key: two for S3 and Google Cloud Storage, and two for Azure.
     let kinds = [("Contents", "Key"), ("CommonPrefixes", "Prefix"), ("Blob", "Name"), ("BlobPrefix", "Name")];
     kinds.into_iter().fold(listing.to_owned(), |listing, (entry, key)| {
-        let (mut kept, mut rest) = (String::new(), listing.as_str());
+        let (mut output, mut rest) = (String::new(), listing.as_str());
         while let Some((before, inside, after)) = element(rest, entry) {
-            kept.push_str(before);
+            output.push_str(before);
             if element(inside, key).is_none_or(|(_, key, _)| Path::parse(key).is_ok()) {
-                kept.extend(["<", entry, ">", inside, "</", entry, ">"]);
+                output.extend(["<", entry, ">", inside, "</", entry, ">"]);
             }
             rest = after;
         }
-        kept + rest
+        output + rest
     })
 }
 

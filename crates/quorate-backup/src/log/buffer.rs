@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(buffer.add(9, change(), at(12)), Err(7));
         let numbers = |stored: &Stored| {
             let all = stored.segment.revisions.iter();
-            all.map(|one| (one.revision, one.changes.len(), one.time / 1000)).collect::<Vec<_>>()
+            all.map(|item| (item.revision, item.changes.len(), item.time / 1000)).collect::<Vec<_>>()
         };
         let first = buffer.take().unwrap();
         assert_eq!(numbers(&first), [(5, 2, 10), (6, 1, 10)]);

@@ -115,17 +115,19 @@ pub(crate) struct Stored {
 
 impl Stored {
     fn new(segment: Segment, previous: Option<u32>) -> Self {
-        let own =
-            segment.revisions.iter().map(|one| (one.revision, one.changes.iter().fold(0, digests::add)));
+        let revisions = segment
+            .revisions
+            .iter()
+            .map(|revision| (revision.revision, revision.changes.iter().fold(0, digests::add)));
         let previous = segment.revisions.first().map(|first| first.revision - 1).zip(previous);
-        Self { digests: own.chain(previous).collect(), segment }
+        Self { digests: revisions.chain(previous).collect(), segment }
     }
 
-    /// Returns the segment's name in the timeline directory `life`, or `None` if it has no revisions.
-    pub fn name(&self, life: &str) -> Option<SegmentName> {
+    /// Returns the segment's name in the timeline directory `timeline_dir`, or `None` if it has no revisions.
+    pub fn name(&self, timeline_dir: &str) -> Option<SegmentName> {
         let (first, last) = (self.segment.revisions.first()?, self.segment.revisions.last()?);
         let time = Timestamp::from_millisecond(last.time).unwrap_or_default();
-        Some(SegmentName { life: life.to_owned(), first: first.revision, last: last.revision, time })
+        Some(SegmentName { life: timeline_dir.to_owned(), first: first.revision, last: last.revision, time })
     }
 
     /// Returns the segment without its changes and leases.

@@ -29,31 +29,31 @@ pub struct SegmentName {
 impl SegmentName {
     /// Returns the segment's key in the backup store.
     pub fn key(&self) -> String {
-        let Self { life, first, last, time } = self;
-        format!("{life}{LOG_DIR}{last:019}-{first:019}_{}", format_time(*time))
+        let Self { life: timeline_dir, first, last, time } = self;
+        format!("{timeline_dir}{LOG_DIR}{last:019}-{first:019}_{}", format_time(*time))
     }
 
     /// Parses the key of a segment. Returns `None` for any other key.
     pub fn of(key: &str) -> Option<Self> {
-        let (life, name) = key.rsplit_once(LOG_DIR)?;
+        let (timeline_dir, name) = key.rsplit_once(LOG_DIR)?;
         let (revisions, time) = name.split_once('_')?;
         let (last, first) = revisions.split_once('-')?;
         Some(Self {
-            life: life.to_owned(),
+            life: timeline_dir.to_owned(),
             first: first.parse().ok()?,
             last: last.parse().ok()?,
             time: parse_time(time)?,
         })
     }
 
-    /// Returns the change log directory inside the timeline directory `life`.
-    pub fn dir(life: &str) -> String {
-        format!("{life}{}", LOG_DIR.trim_end_matches('/'))
+    /// Returns the change log directory inside the timeline directory `timeline_dir`.
+    pub fn dir(timeline_dir: &str) -> String {
+        format!("{timeline_dir}{}", LOG_DIR.trim_end_matches('/'))
     }
 
     /// Returns the listing offset that skips all segments without changes after revision `after`.
-    pub fn offset(life: &str, after: i64) -> String {
-        format!("{life}{LOG_DIR}{:019}", after.saturating_add(1))
+    pub fn offset(timeline_dir: &str, after: i64) -> String {
+        format!("{timeline_dir}{LOG_DIR}{:019}", after.saturating_add(1))
     }
 
     /// Returns whether no later segment can contain a change at or before the target.
@@ -80,10 +80,10 @@ impl Mark {
     /// A mark whose key precedes the whole log.
     pub(crate) const FIRST: Self = Self { revision: 0, time: Timestamp::UNIX_EPOCH };
 
-    /// Returns the mark's key in the timeline directory `life`. The key follows those of all segments that end at
+    /// Returns the mark's key in the timeline directory `timeline_dir`. The key follows those of all segments that end at
     /// or before the revision.
-    pub fn key(&self, life: &str) -> String {
-        format!("{life}{LOG_DIR}{:019}.{}", self.revision, format_time(self.time))
+    pub fn key(&self, timeline_dir: &str) -> String {
+        format!("{timeline_dir}{LOG_DIR}{:019}.{}", self.revision, format_time(self.time))
     }
 
     /// Parses the key of a mark. Returns `None` for any other key.

@@ -208,20 +208,20 @@ fn checksum(meta: &Meta) -> u64 {
     meta.iter().take(CHECKSUM_AT).fold(0xcbf2_9ce4_8422_2325, step)
 }
 
-fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> io::Result<[u8; N]> {
-    bytes.get(at..).and_then(<[u8]>::first_chunk).copied().ok_or_else(damaged)
+fn bytes_at<const N: usize>(bytes: &[u8], index: usize) -> io::Result<[u8; N]> {
+    bytes.get(index..).and_then(<[u8]>::first_chunk).copied().ok_or_else(damaged)
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> io::Result<u32> {
-    bytes_at(bytes, at).map(u32::from_ne_bytes)
+fn u32_at(bytes: &[u8], index: usize) -> io::Result<u32> {
+    bytes_at(bytes, index).map(u32::from_ne_bytes)
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> io::Result<u64> {
-    bytes_at(bytes, at).map(u64::from_ne_bytes)
+fn u64_at(bytes: &[u8], index: usize) -> io::Result<u64> {
+    bytes_at(bytes, index).map(u64::from_ne_bytes)
 }
 
-fn set(meta: &mut Meta, at: usize, value: u64) -> io::Result<()> {
-    *meta.get_mut(at..).and_then(<[u8]>::first_chunk_mut).ok_or_else(damaged)? = value.to_ne_bytes();
+fn set(meta: &mut Meta, index: usize, value: u64) -> io::Result<()> {
+    *meta.get_mut(index..).and_then(<[u8]>::first_chunk_mut).ok_or_else(damaged)? = value.to_ne_bytes();
     Ok(())
 }
 
@@ -274,7 +274,7 @@ pub(super) mod tests {
         let file = tempfile::tempfile().unwrap();
         empty(file.try_clone().unwrap()).replace("lease", numbered(FANOUT + 1)).unwrap();
         let mut errors = 0;
-        for at in (0..file.metadata().unwrap().len()).filter(|at| at % 4096 < 80) {
+        for at in (0..file.metadata().unwrap().len()).filter(|index| index % 4096 < 80) {
             let mut byte = [0];
             file.read_exact_at(&mut byte, at).unwrap();
             file.write_all_at(&[!byte[0]], at).unwrap();

@@ -21,18 +21,19 @@ impl Store {
     /// # Errors
     /// Returns an error if the store cannot be listed.
     pub async fn list(&self) -> Result<Vec<BackupLocation>, StoreError> {
-        let complete = stream::iter(self.discover().await?)
-            .map(async |place| Ok::<_, StoreError>(self.size(&place.manifest()).await?.map(|_| place)));
-        complete.buffered(READS).try_filter_map(async |place| Ok(place)).try_collect().await
+        let complete = stream::iter(self.discover().await?).map(async |location| {
+            Ok::<_, StoreError>(self.size(&location.manifest()).await?.map(|_| location))
+        });
+        complete.buffered(READS).try_filter_map(async |location| Ok(location)).try_collect().await
     }
 
     /// Returns the backup directories at any depth under the store's URL, including those of unfinished uploads,
     /// sorted by cluster and then oldest first.
     pub(crate) async fn discover(&self) -> Result<Vec<BackupLocation>, StoreError> {
-        if let Some(place) = BackupLocation::of_dir(self.prefix()) {
-            return Ok(vec![place]);
+        if let Some(location) = BackupLocation::of_dir(self.prefix()) {
+            return Ok(vec![location]);
         }
-        let (mut places, mut pending) = (Vec::new(), vec![(self.prefix().to_owned(), 0)]);
+        let (mut locations, mut pending) = (Vec::new(), vec![(self.prefix().to_owned(), 0)]);
         while let Some((dir, depth)) = pending.pop() {
             let children = match self.directories(&dir).await {
                 Ok(children) => children,
@@ -40,14 +41,14 @@ impl Store {
                 Err(_) if depth > 0 && self.is_foreign(&dir) => continue,
                 Err(error) => return Err(error),
             };
-            let found = places.len();
-            places.extend(children.iter().filter_map(|child| BackupLocation::of_dir(child)));
-            if places.len() == found && depth < MAX_DEPTH {
+            let found = locations.len();
+            locations.extend(children.iter().filter_map(|child| BackupLocation::of_dir(child)));
+            if locations.len() == found && depth < MAX_DEPTH {
                 pending.extend(children.into_iter().map(|child| (child, depth + 1)));
             }
         }
-        places.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
-        Ok(places)
+        locations.sort_by(|one, other| (&one.owner, one.time).cmp(&(&other.owner, other.time)));
+        Ok(locations)
     }
 
     fn is_foreign(&self, dir: &str) -> bool {
@@ -62,9 +63,9 @@ impl Store {
 
     /// Returns the directories of the timelines that these backups are in.
     pub(crate) fn timelines_around<'p>(
-        places: impl Iterator<Item = &'p BackupLocation>,
+        locations: impl Iterator<Item = &'p BackupLocation>,
     ) -> Vec<(TimelineId, String)> {
-        with_ids(places.map(|place| place.timeline_dir().to_owned()).collect::<BTreeSet<_>>())
+        with_ids(locations.map(|location| location.timeline_dir().to_owned()).collect::<BTreeSet<_>>())
     }
 
     /// Loads a timeline's header and its newest backups, until `usable` of them can be restored.
@@ -79,14 +80,16 @@ impl Store {
             return Ok(timeline);
         }
         let children = self.directories(&timeline.directory).await?;
-        let mut places: Vec<_> = children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
-        places.sort_by_key(|place| std::cmp::Reverse(place.time));
-        let mut backups = stream::iter(places).map(|place| self.backup(place)).buffered(READS.min(usable));
-        let mut wanted = usable;
-        while wanted > 0
+        let mut locations: Vec<_> =
+            children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
+        locations.sort_by_key(|location| std::cmp::Reverse(location.time));
+        let mut backups =
+            stream::iter(locations).map(|location| self.backup(location)).buffered(READS.min(usable));
+        let mut desired = usable;
+        while desired > 0
             && let Some(backup) = backups.try_next().await?
         {
-            wanted -= usize::from(backup.as_ref().and_then(Backup::usable).is_some());
+            desired -= usize::from(backup.as_ref().and_then(Backup::usable).is_some());
             timeline.backups.extend(backup);
         }
         timeline.backups.reverse();

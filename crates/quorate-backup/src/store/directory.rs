@@ -34,19 +34,23 @@ impl Store {
 
     /// Deletes the temporary files of interrupted uploads that started before `before`. Applies only to local
     /// directories. A bucket needs a lifecycle rule instead.
-    pub(crate) async fn delete_parts(&self, life: &str, before: Timestamp) -> Result<(), StoreError> {
-        self.on_disk("deleting", life, move |store, life| Ok(store.remove_parts(life, before)?)).await
+    pub(crate) async fn delete_parts(&self, timeline_dir: &str, before: Timestamp) -> Result<(), StoreError> {
+        self.on_disk("deleting", timeline_dir, move |store, timeline_dir| {
+            Ok(store.remove_parts(timeline_dir, before)?)
+        })
+        .await
     }
 
-    fn remove_parts(&self, life: &str, before: Timestamp) -> Result<(), FileError> {
-        let names = files::names(self.named(life).as_ref())?;
-        let places = names.iter().filter_map(|name| BackupLocation::of_dir(&format!("{life}/{name}")));
-        for place in places.filter(|place| place.time < before) {
-            for key in place.contents().chain([place.manifest()]) {
+    fn remove_parts(&self, timeline_dir: &str, before: Timestamp) -> Result<(), FileError> {
+        let names = files::names(self.named(timeline_dir).as_ref())?;
+        let locations =
+            names.iter().filter_map(|name| BackupLocation::of_dir(&format!("{timeline_dir}/{name}")));
+        for location in locations.filter(|location| location.time < before) {
+            for key in location.contents().chain([location.manifest()]) {
                 files::remove(self.staged(&key).as_ref())?;
             }
             // This fails, as intended, if the directory is not empty.
-            let _ = fs::remove_dir(self.address(&place));
+            let _ = fs::remove_dir(self.address(&location));
         }
         Ok(())
     }
@@ -60,7 +64,7 @@ impl Store {
     /// Runs `work` on another thread if the store is a directory.
     async fn on_disk(
         &self,
-        doing: &'static str,
+        action: &'static str,
         key: &str,
         work: impl FnOnce(&Self, &str) -> Result<(), StoreError> + Send + 'static,
     ) -> Result<(), StoreError> {
@@ -70,8 +74,8 @@ impl Store {
         let (store, owned_key) = (self.clone(), key.to_owned());
         match timeout(REQUEST_TIMEOUT, spawn_blocking(move || work(&store, &owned_key))).await {
             Ok(Ok(result)) => result,
-            Ok(Err(error)) => Err(self.failed(doing, key, error.to_string())),
-            Err(_) => Err(self.timed_out(doing, key)),
+            Ok(Err(error)) => Err(self.failed(action, key, error.to_string())),
+            Err(_) => Err(self.timed_out(action, key)),
         }
     }
 }

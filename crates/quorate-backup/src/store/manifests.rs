@@ -54,22 +54,23 @@ impl Store {
     ///
     /// # Errors
     /// Returns an error if the manifest cannot be read, is damaged, or has a newer format.
-    pub async fn manifest(&self, place: &BackupLocation) -> Result<Manifest, StoreError> {
-        Ok(self.existing(place).await?.manifest)
+    pub async fn manifest(&self, location: &BackupLocation) -> Result<Manifest, StoreError> {
+        Ok(self.existing(location).await?.manifest)
     }
 
     /// Reads the secrets of a backup, which also shows that the private key fits.
-    pub(crate) async fn secrets(&self, place: &BackupLocation) -> Result<Secrets, StoreError> {
-        let Stored { manifest, recent, encoding, plain_size, secrets_sha256 } = self.existing(place).await?;
+    pub(crate) async fn secrets(&self, location: &BackupLocation) -> Result<Secrets, StoreError> {
+        let Stored { manifest, recent, encoding, plain_size, secrets_sha256 } =
+            self.existing(location).await?;
         let secrets = match secrets_sha256 {
             Some(expected) => {
-                let key = place.secrets();
+                let key = location.secrets();
                 let bytes = self.read(&key).await?.ok_or_else(|| self.damaged(&key, "it is missing"))?;
                 if sha256(&bytes) != expected {
                     return Err(self.damaged(&key, "its SHA-256 does not match the manifest"));
                 }
                 // The parser's message is omitted, because it may quote a private key.
-                let parsed = serde_json::from_slice(&self.decode(&place.folder, bytes).await?);
+                let parsed = serde_json::from_slice(&self.decode(&location.folder, bytes).await?);
                 parsed.map_err(|_| self.damaged(&key, "it is not valid JSON"))?
             }
             None => Secrets {
@@ -78,27 +79,32 @@ impl Store {
                 ..Secrets::default()
             },
         };
-        let (snapshot, plain_size) = (place.encoded_snapshot(&encoding), plain_size.unwrap_or(manifest.size));
+        let (snapshot, plain_size) =
+            (location.encoded_snapshot(&encoding), plain_size.unwrap_or(manifest.size));
         Ok(Secrets { snapshot, plain_size, ..secrets })
     }
 
     /// Reads the manifests of several backups concurrently, and returns them in the same order.
-    pub async fn manifests(&self, places: &[BackupLocation]) -> Vec<Result<Manifest, StoreError>> {
-        futures::stream::iter(places).map(|place| self.manifest(place)).buffered(READS).collect().await
+    pub async fn manifests(&self, locations: &[BackupLocation]) -> Vec<Result<Manifest, StoreError>> {
+        futures::stream::iter(locations)
+            .map(|location| self.manifest(location))
+            .buffered(READS)
+            .collect()
+            .await
     }
 
     /// Writes a manifest, which makes the backup visible, or adds the result of its verification.
     ///
     /// # Errors
     /// Returns an error if the write fails.
-    pub async fn publish(&self, place: &BackupLocation, manifest: &Manifest) -> Result<(), StoreError> {
-        let Some(before) = self.parse(&place.manifest()).await? else {
-            return self.put_json(&place.manifest(), manifest).await;
+    pub async fn publish(&self, location: &BackupLocation, manifest: &Manifest) -> Result<(), StoreError> {
+        let Some(before) = self.parse(&location.manifest()).await? else {
+            return self.put_json(&location.manifest(), manifest).await;
         };
         let stored = Stored { manifest: manifest.clone(), ..before };
-        match self.put_json(&place.manifest(), &stored).await {
+        match self.put_json(&location.manifest(), &stored).await {
             // A write-once bucket replaces no object.
-            Err(_) => self.put_json(&place.verdict(), &stored).await,
+            Err(_) => self.put_json(&location.verdict(), &stored).await,
             written => written,
         }
     }
@@ -107,7 +113,7 @@ impl Store {
     /// unique, so the writes need no condition, which some stores do not support.
     pub(crate) async fn complete(
         &self,
-        place: &BackupLocation,
+        location: &BackupLocation,
         mut manifest: Manifest,
         mut recent: Digests,
         plain_size: u64,
@@ -116,7 +122,7 @@ impl Store {
         if protection.encoding.encrypts() {
             let (hash_kv, credentials) = (manifest.hash_kv.take(), protection.credentials.clone());
             let secrets = Secrets { recent: recent.clone(), hash_kv, credentials, ..Secrets::default() };
-            let (key, mut bytes) = (place.secrets(), Vec::new());
+            let (key, mut bytes) = (location.secrets(), Vec::new());
             let json = serde_json::to_vec_pretty(&secrets).map_err(std::io::Error::from);
             json.and_then(|json| protection.encoding.uncompressed().encode(json.as_slice(), &mut bytes))
                 .map_err(|error| self.failed("writing", &key, error.to_string()))?;
@@ -127,22 +133,27 @@ impl Store {
         let (recent, encoding) = (recent.into_iter().collect(), protection.encoding.names());
         let plain_size = (!encoding.is_empty()).then_some(plain_size);
         let stored = Stored { manifest, recent, encoding, plain_size, secrets_sha256 };
-        self.put_json(&place.manifest(), &stored).await?;
+        self.put_json(&location.manifest(), &stored).await?;
         Ok(stored.manifest)
     }
 
     /// Reads a backup's manifest and checks the size of its snapshot. Returns `None` for an unfinished upload.
-    pub(super) async fn backup(&self, place: BackupLocation) -> Result<Option<Backup>, StoreError> {
-        let Stored { manifest, recent, encoding, secrets_sha256, .. } = match self.stored(&place).await {
+    pub(super) async fn backup(&self, location: BackupLocation) -> Result<Option<Backup>, StoreError> {
+        let Stored { manifest, recent, encoding, secrets_sha256, .. } = match self.stored(&location).await {
             Ok(None) => return Ok(None),
             Ok(Some(stored)) => stored,
             Err(error @ StoreError::Damaged { .. }) => {
                 let manifest = Err(error.to_string());
-                return Ok(Some(Backup { place, manifest, recent: Digests::new(), encoding: Vec::new() }));
+                return Ok(Some(Backup {
+                    place: location,
+                    manifest,
+                    recent: Digests::new(),
+                    encoding: Vec::new(),
+                }));
             }
             Err(error) => return Err(error),
         };
-        let (key, mut recent) = (place.encoded_snapshot(&encoding), Digests::from_iter(recent));
+        let (key, mut recent) = (location.encoded_snapshot(&encoding), Digests::from_iter(recent));
         let mut damage = match self.size(&key).await? {
             Some(size) => (size != manifest.size).then(|| {
                 format!("{} is damaged: it has {size} bytes instead of {}", self.named(&key), manifest.size)
@@ -151,23 +162,23 @@ impl Store {
         };
         if secrets_sha256.is_some() {
             recent = self.protection.mask(&manifest.sha256, recent);
-            if self.size(&place.secrets()).await?.is_none() {
-                damage.get_or_insert_with(|| format!("{} is missing", self.named(&place.secrets())));
+            if self.size(&location.secrets()).await?.is_none() {
+                damage.get_or_insert_with(|| format!("{} is missing", self.named(&location.secrets())));
             }
         }
         let manifest = damage.filter(|_| !manifest.bad).map_or(Ok(manifest), Err);
-        Ok(Some(Backup { place, manifest, recent, encoding }))
+        Ok(Some(Backup { place: location, manifest, recent, encoding }))
     }
 
-    async fn existing(&self, place: &BackupLocation) -> Result<Stored, StoreError> {
-        let missing = || self.failed("reading", &place.manifest(), "it does not exist".to_owned());
-        self.stored(place).await?.ok_or_else(missing)
+    async fn existing(&self, location: &BackupLocation) -> Result<Stored, StoreError> {
+        let missing = || self.failed("reading", &location.manifest(), "it does not exist".to_owned());
+        self.stored(location).await?.ok_or_else(missing)
     }
 
-    async fn stored(&self, place: &BackupLocation) -> Result<Option<Stored>, StoreError> {
-        match self.parse(&place.manifest()).await? {
+    async fn stored(&self, location: &BackupLocation) -> Result<Option<Stored>, StoreError> {
+        match self.parse(&location.manifest()).await? {
             Some(stored) if stored.manifest.verified.is_none() && !stored.manifest.bad => {
-                Ok(self.parse(&place.verdict()).await?.or(Some(stored)))
+                Ok(self.parse(&location.verdict()).await?.or(Some(stored)))
             }
             found => Ok(found),
         }

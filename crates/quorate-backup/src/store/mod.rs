@@ -127,8 +127,8 @@ impl Store {
     }
 
     /// Returns the URL or path of a backup.
-    pub fn address(&self, place: &BackupLocation) -> String {
-        format!("{}{}", self.base, place.folder)
+    pub fn address(&self, location: &BackupLocation) -> String {
+        format!("{}{}", self.base, location.folder)
     }
 
     /// Returns whether the store is a directory that does not exist.
@@ -196,27 +196,27 @@ impl Store {
 
     async fn bounded<T>(
         &self,
-        doing: &'static str,
+        action: &'static str,
         key: &str,
         work: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, StoreError> {
         match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
             Ok(Ok(done)) => Ok(done),
-            Ok(Err(error)) => Err(self.failed(doing, key, reason(&error))),
-            Err(_) => Err(self.timed_out(doing, key)),
+            Ok(Err(error)) => Err(self.failed(action, key, reason(&error))),
+            Err(_) => Err(self.timed_out(action, key)),
         }
     }
 
-    fn timed_out(&self, doing: &'static str, key: &str) -> StoreError {
-        self.failed(doing, key, format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()))
+    fn timed_out(&self, action: &'static str, key: &str) -> StoreError {
+        self.failed(action, key, format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()))
     }
 
-    fn failed(&self, doing: &'static str, key: &str, why: String) -> StoreError {
-        StoreError::Failed { doing, place: self.named(key), why }
+    fn failed(&self, action: &'static str, key: &str, reason: String) -> StoreError {
+        StoreError::Failed { doing: action, place: self.named(key), why: reason }
     }
 
-    fn damaged(&self, key: &str, why: impl Into<String>) -> StoreError {
-        StoreError::Damaged { place: self.named(key), why: why.into() }
+    fn damaged(&self, key: &str, reason: impl Into<String>) -> StoreError {
+        StoreError::Damaged { place: self.named(key), why: reason.into() }
     }
 
     fn undecodable(&self, key: &str, error: DecodeError) -> StoreError {
@@ -229,8 +229,8 @@ impl Store {
 
     /// Returns the error for an object of a newer release. It is not damaged, and must not be passed over for older
     /// data.
-    fn too_new(&self, key: &str, what: &str) -> StoreError {
-        self.failed("reading", key, format!("{what} requires a newer release of Quorate"))
+    fn too_new(&self, key: &str, description: &str) -> StoreError {
+        self.failed("reading", key, format!("{description} requires a newer release of Quorate"))
     }
 
     /// Returns whether an object with this encoding is encrypted. Fails if the encoding is unknown.

@@ -36,25 +36,25 @@ impl Store {
     /// # Errors
     /// Returns an error if the URL or the settings are invalid.
     pub fn open(url: &str, settings: &[(String, String)]) -> Result<Self, StoreError> {
-        let unusable = |why: String| StoreError::Settings { url: url.to_owned(), why };
+        let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
         let (scheme, rest) = match url.split_once("://") {
             Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
             None if url.is_empty() => return Err(StoreError::Unknown(url.to_owned())),
             None => ("file".to_owned(), url),
         };
         if scheme == "file" {
-            if let Some(why) = typing_error(url, rest) {
-                return Err(unusable(why));
+            if let Some(reason) = typing_error(url, rest) {
+                return Err(unusable(reason));
             }
             return Self::local(File::new(rest)).map_err(|error| unusable(error.to_string()));
         }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.contains(':') {
             // Leave the URL out of the error, because it may contain a password.
-            let why = "it must not contain credentials or an endpoint; pass them as settings, such as \
+            let reason = "it must not contain credentials or an endpoint; pass them as settings, such as \
                        AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT"
                 .into();
-            return Err(StoreError::Settings { url: "the URL".into(), why });
+            return Err(StoreError::Settings { url: "the URL".into(), why: reason });
         }
         let cloud = Cloud::of(&scheme).ok_or_else(|| StoreError::Unknown(url.to_owned()))?;
         let inner = cloud.open(url, bucket, settings).map_err(|error| unusable(error.to_string()))?;
@@ -68,7 +68,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the URL or the settings are invalid, or if the file system does not respond.
     pub async fn open_async(url: &str, settings: Vec<(String, String)>) -> Result<Self, StoreError> {
-        let unusable = |why: String| StoreError::Settings { url: url.to_owned(), why };
+        let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
         let opened = async {
             let lock = Arc::clone(OPENING.lock().await.entry(url.to_owned()).or_default());
             let (turn, url, (sender, receiver)) =

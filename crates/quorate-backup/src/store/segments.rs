@@ -28,9 +28,9 @@ impl Store {
         self.put(&key, bytes).await
     }
 
-    pub(crate) async fn put_mark(&self, life: &str, mark: Mark) -> Result<(), StoreError> {
-        self.create_dir(&SegmentName::dir(life)).await?;
-        self.put(&mark.key(life), Vec::new()).await
+    pub(crate) async fn put_mark(&self, timeline_dir: &str, mark: Mark) -> Result<(), StoreError> {
+        self.create_dir(&SegmentName::dir(timeline_dir)).await?;
+        self.put(&mark.key(timeline_dir), Vec::new()).await
     }
 
     /// Reads the numbers, times and digests of a segment's revisions, which needs no private key.
@@ -52,14 +52,14 @@ impl Store {
         let (mut stored, payload, _) = self.read_segment(&key).await?;
         if !payload.encoding.is_empty() {
             stored = Stored::read(&self.decode(&key, payload.bytes).await?)
-                .map_err(|why| self.damaged(&key, why))?;
+                .map_err(|error| self.damaged(&key, error))?;
         }
         if let Some(revision) = first_difference(known, &stored.digests) {
-            let why = format!(
+            let reason = format!(
                 "it belongs to another history, which differs at revision {revision}, so two copies of the cluster \
                  wrote to this timeline; choose an earlier point with --at"
             );
-            return Err(self.damaged(&key, why));
+            return Err(self.damaged(&key, reason));
         }
         *known = stored.digests;
         Ok(stored.segment)
@@ -68,7 +68,8 @@ impl Store {
     /// Reads a segment without decoding it. Also returns whether it is encrypted.
     async fn read_segment(&self, key: &str) -> Result<(Stored, Payload, bool), StoreError> {
         let bytes = self.read(key).await?.ok_or_else(|| self.damaged(key, "it does not exist any more"))?;
-        let (stored, payload) = Stored::read_with_payload(&bytes).map_err(|why| self.damaged(key, why))?;
+        let (stored, payload) =
+            Stored::read_with_payload(&bytes).map_err(|error| self.damaged(key, error))?;
         let encrypted = self.is_encrypted(key, &payload.encoding)?;
         Ok((stored, payload, encrypted))
     }

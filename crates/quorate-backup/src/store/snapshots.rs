@@ -39,12 +39,12 @@ impl Store {
     pub(crate) async fn upload<E: From<StoreError> + From<SnapshotError>>(
         &self,
         mut snapshot: Snapshot,
-        place: &BackupLocation,
+        location: &BackupLocation,
         on_progress: OnProgress<'_>,
     ) -> Result<(u64, String), E> {
         let (size, encoding) = (snapshot.size(), self.protection.encoding.clone());
-        let key = place.encoded_snapshot(&encoding.names());
-        self.create_dir(&place.folder).await?;
+        let key = location.encoded_snapshot(&encoding.names());
+        self.create_dir(&location.folder).await?;
         let started = self.bounded("writing", &key, self.inner.put_multipart(&path(&key))).await?;
         // Encryption makes data that cannot be compressed slightly larger.
         let part = PART.max((size + size / 100).div_ceil(PARTS));
@@ -102,12 +102,12 @@ impl Store {
     /// Returns an error if the snapshot cannot be downloaded, decrypted or written, or is damaged.
     pub async fn fetch(
         &self,
-        place: &BackupLocation,
+        location: &BackupLocation,
         manifest: &Manifest,
         file: &File,
         on_progress: OnProgress<'_>,
     ) -> Result<(), StoreError> {
-        let key = self.secrets(place).await?.snapshot;
+        let key = self.secrets(location).await?.snapshot;
         match self.download(&key, manifest.size, file, on_progress).await {
             Ok(sha256) if sha256 == manifest.sha256 => Ok(()),
             Ok(_) => Err(self.damaged(&key, "its SHA-256 does not match the manifest")),

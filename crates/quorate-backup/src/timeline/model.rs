@@ -115,10 +115,10 @@ impl Model {
                 (TimelineId { number: id.number + 1, ..id }, Some(lineage))
             }
         };
-        let place = BackupLocation::on_timeline("", Owner::named("demo"), id, started);
+        let location = BackupLocation::on_timeline("", Owner::named("demo"), id, started);
         self.timelines.extend(lineage.map(|lineage| Timeline {
             id,
-            directory: place.timeline_dir().to_owned(),
+            directory: location.timeline_dir().to_owned(),
             header: Some(Header { started, lineage }),
             backups: Vec::new(),
             log: Log::default(),
@@ -128,9 +128,9 @@ impl Model {
             "etcdVersion": "3.6.16", "clusterId": cluster.id,
         });
         let manifest: Manifest = serde_json::from_value(manifest).unwrap();
-        self.snapshots.insert(place.folder.clone(), data);
+        self.snapshots.insert(location.folder.clone(), data);
         self.timeline(id).backups.push(Backup {
-            place,
+            place: location,
             manifest: Ok(manifest),
             recent: [].into(),
             encoding: Vec::new(),
@@ -156,8 +156,8 @@ impl Model {
             )
         };
         let entries = cluster.revisions.range(first..).map(entry).collect();
-        let life = self.timeline(id).directory.clone();
-        let name = SegmentName { life, first, last, time: time(cluster.revisions[&last].0) };
+        let timeline_dir = self.timeline(id).directory.clone();
+        let name = SegmentName { life: timeline_dir, first, last, time: time(cluster.revisions[&last].0) };
         self.segments.insert(name.key(), entries);
         self.timeline(id).log.segments.push(name);
     }
@@ -189,20 +189,20 @@ impl Model {
     /// Checks restores in place, to a random time and a random revision of the cluster's past and to the end.
     fn check(&mut self, cluster: &Cluster) {
         let Some(timeline) = cluster.timeline.filter(|_| cluster.rolled_back.is_none()) else { return };
-        let own = Selection { replaces: Some(cluster.id), ..Selection::default() };
-        let began = *cluster.past.keys().next().unwrap();
+        let selection = Selection { replaces: Some(cluster.id), ..Selection::default() };
+        let start = *cluster.past.keys().next().unwrap();
         let second =
-            began + i64::try_from(self.below(usize::try_from(self.now + 2 - began).unwrap())).unwrap();
+            start + i64::try_from(self.below(usize::try_from(self.now + 2 - start).unwrap())).unwrap();
         // Before its first backup, a copy has only the history of the cluster that it was copied from.
         let own_from = self
             .timelines
             .iter()
-            .filter(|one| one.id.cluster_id == cluster.id)
+            .filter(|candidate| candidate.id.cluster_id == cluster.id)
             .map(Timeline::started)
             .min()
             .unwrap();
         if cluster.production || time(second) >= own_from {
-            match self.restore(Some(RecoveryTarget::Time(time(second))), &own) {
+            match self.restore(Some(RecoveryTarget::Time(time(second))), &selection) {
                 Ok((data, _)) => {
                     assert_eq!(
                         &data,
@@ -217,7 +217,7 @@ impl Model {
         }
         let position = self.below(cluster.revisions.len());
         let (revision, (_, expected)) = cluster.revisions.iter().nth(position).unwrap();
-        match self.restore(Some(RecoveryTarget::Revision(*revision)), &own) {
+        match self.restore(Some(RecoveryTarget::Revision(*revision)), &selection) {
             Ok((data, _)) => {
                 assert_eq!(&data, expected, "seed {}, revision {revision}", self.seed);
                 self.count("revision");
@@ -225,12 +225,12 @@ impl Model {
             Err(_) => self.count("revision refused"),
         }
         assert!(
-            self.restore(Some(RecoveryTarget::Revision(cluster.current().0 + 1)), &own).is_err(),
+            self.restore(Some(RecoveryTarget::Revision(cluster.current().0 + 1)), &selection).is_err(),
             "beyond the end"
         );
         let timeline = self.timeline(timeline).clone();
         let intact = timeline.backups.iter().all(|backup| backup.manifest.is_ok());
-        match self.restore(None, &own) {
+        match self.restore(None, &selection) {
             Ok((data, Branch { revision, .. })) => {
                 assert_eq!(data, cluster.revisions[&revision].1);
                 let newest = &self.snapshots[&timeline.backups.last().unwrap().place.folder];
@@ -279,7 +279,7 @@ impl Model {
         }
         let position = self.below(self.clusters.len());
         let mut cluster = self.clusters.swap_remove(position);
-        let own = Selection { replaces: Some(cluster.id), ..Selection::default() };
+        let selection = Selection { replaces: Some(cluster.id), ..Selection::default() };
         let is_stored = cluster.timeline.is_some() && cluster.rolled_back.is_none();
         match self.below(24) {
             0..=2 => self.back_up(&mut cluster),
@@ -292,7 +292,7 @@ impl Model {
             }
             // A drill, which leaves production running.
             5 if is_stored && cluster.production => {
-                if let Ok((data, parent)) = self.restore(None, &own) {
+                if let Ok((data, parent)) = self.restore(None, &selection) {
                     let mut drill = self.create(
                         data,
                         self.now * BUMP,
@@ -306,7 +306,7 @@ impl Model {
             6 if is_stored => {
                 let position = self.below(cluster.revisions.len());
                 let at = cluster.revisions.keys().nth(position).copied().map(RecoveryTarget::Revision);
-                if let Ok((data, parent)) = self.restore(at, &own) {
+                if let Ok((data, parent)) = self.restore(at, &selection) {
                     let lineage = Lineage { parent: Some(parent), replaces: cluster.timeline };
                     let mut restored = self.create(data, self.now * BUMP, lineage, cluster.production);
                     restored.past.append(&mut cluster.past);
@@ -316,7 +316,7 @@ impl Model {
             7 if is_stored => {
                 let position = self.below(cluster.revisions.len());
                 let revision = *cluster.revisions.keys().nth(position).unwrap();
-                cluster.revisions.retain(|kept, _| *kept <= revision);
+                cluster.revisions.retain(|retained, _| *retained <= revision);
                 let data = cluster.current().1.clone();
                 cluster.past.insert(self.tick(), data);
                 (cluster.rolled_back, cluster.recorded) = (Some(revision), None);

@@ -64,8 +64,10 @@ impl Choice<'_> {
         let Some(next) = revisions.iter().find(is_later) else { return Ok(()) };
         self.end = Point { revision: next.revision - 1, time };
         if next.late && self.timeline.unchanged_until(self.end.revision).is_none_or(|until| until < time) {
-            let late =
-                revisions.iter().skip_while(|one| one.revision < next.revision).take_while(|one| one.late);
+            let late = revisions
+                .iter()
+                .skip_while(|revision| revision.revision < next.revision)
+                .take_while(|revision| revision.late);
             let (first, last) = (next.revision, late.last().unwrap_or(next).revision);
             self.shortfall = Some(format!(
                 "the recorder was down or delayed at {time}, so any of the revisions {first} to {last} may precede \
@@ -78,8 +80,8 @@ impl Choice<'_> {
     /// Refuses a choice that falls short of the request, or turns the shortfall into a note.
     pub(super) fn accept(&mut self, nearest: bool) -> Result<(), Refusal> {
         match self.shortfall.take() {
-            Some(why) if !nearest => return Err(Refusal::Unreachable { why, nearest: self.end }),
-            Some(why) => self.notes.push(format!("restoring the nearest earlier point, because {why}")),
+            Some(reason) if !nearest => return Err(Refusal::Unreachable { why: reason, nearest: self.end }),
+            Some(reason) => self.notes.push(format!("restoring the nearest earlier point, because {reason}")),
             None => {}
         }
         Ok(())
@@ -122,8 +124,8 @@ impl Timeline {
         let found = chain(self.log.segments.clone(), base.revision, at);
         let mut end = self.end(base, &found.segments);
         let passed = || {
-            let newer = self.backups.iter().filter(|one| one.place.time > base.time);
-            newer.filter(|one| at.is_none_or(|at| !at.is_before(0, one.place.time)))
+            let newer = self.backups.iter().filter(|candidate| candidate.place.time > base.time);
+            newer.filter(|candidate| at.is_none_or(|at| !at.is_before(0, candidate.place.time)))
         };
         let mut within = None;
         let shortfall = match (at, found.gap) {
@@ -149,20 +151,23 @@ impl Timeline {
             }),
             (None, _) => {
                 let lost = passed()
-                    .filter(|one| one.place.time > end.time)
-                    .find_map(|one| one.manifest.clone().err());
+                    .filter(|candidate| candidate.place.time > end.time)
+                    .find_map(|candidate| candidate.manifest.clone().err());
                 let mark =
                     self.log.marks.iter().map(|mark| mark.revision).max().filter(|last| *last > end.revision);
                 lost.or(mark
                     .map(|last| format!("the change log lacks the revisions {} to {last}", end.revision + 1)))
             }
         };
-        let skipped = |one: &Backup| match &one.manifest {
+        let skipped = |candidate: &Backup| match &candidate.manifest {
             Ok(manifest) if !manifest.bad => None,
-            Ok(_) => {
-                Some(format!("skipped the backup of {:.3} because it failed verification", one.place.time))
+            Ok(_) => Some(format!(
+                "skipped the backup of {:.3} because it failed verification",
+                candidate.place.time
+            )),
+            Err(_) => {
+                Some(format!("skipped the backup of {:.3} because it is damaged", candidate.place.time))
             }
-            Err(_) => Some(format!("skipped the backup of {:.3} because it is damaged", one.place.time)),
         };
         let (segments, notes) = (found.segments, passed().filter_map(skipped).collect());
         Some(Choice { timeline: self, backup, manifest, segments, end, within, shortfall, notes })

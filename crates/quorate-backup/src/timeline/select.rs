@@ -112,7 +112,7 @@ pub fn route<'t>(
     let found = match at {
         None => return Ok((head, None)),
         Some(RecoveryTarget::Time(time)) => {
-            ancestry(timelines, head).into_iter().find(|one| one.started() <= time).zip(at)
+            ancestry(timelines, head).into_iter().find(|timeline| timeline.started() <= time).zip(at)
         }
         Some(RecoveryTarget::Revision(revision)) => holder(timelines, head, revision),
     };
@@ -124,15 +124,16 @@ pub fn candidates<'t>(timelines: &'t [Timeline], selection: &Selection) -> Vec<&
     if let Some(id) = selection.timeline {
         return get(timelines, id).into_iter().collect();
     }
-    let own: Vec<_> = timelines.iter().filter(|one| Some(one.id.cluster_id) == selection.replaces).collect();
-    if own.is_empty() { timelines.iter().collect() } else { own }
+    let own_timelines: Vec<_> =
+        timelines.iter().filter(|timeline| Some(timeline.id.cluster_id) == selection.replaces).collect();
+    if own_timelines.is_empty() { timelines.iter().collect() } else { own_timelines }
 }
 
 /// Returns the IDs of the timelines that `head` does not descend from.
 pub fn unrelated(timelines: &[Timeline], head: &Timeline) -> Vec<String> {
     let line = ancestry(timelines, head);
-    let others = timelines.iter().filter(|one| line.iter().all(|ancestor| ancestor.id != one.id));
-    others.map(|one| one.id.to_string()).collect()
+    let others = timelines.iter().filter(|timeline| line.iter().all(|ancestor| ancestor.id != timeline.id));
+    others.map(|timeline| timeline.id.to_string()).collect()
 }
 
 /// Returns the candidate that supersedes all the others.
@@ -149,14 +150,14 @@ fn head<'t>(timelines: &'t [Timeline], selection: &Selection) -> Result<&'t Time
 
 /// Returns whether `other` had ended when a restore or a rollback in the ancestry of `head` moved on from it.
 fn supersedes(timelines: &[Timeline], head: &Timeline, other: &Timeline) -> bool {
-    let ended = other.last_active();
-    ancestry(timelines, head).into_iter().filter(|step| step.started() > ended).any(|step| {
+    let finished = other.last_active();
+    ancestry(timelines, head).into_iter().filter(|step| step.started() > finished).any(|step| {
         match step.lineage() {
             Lineage { replaces: Some(former), .. } if former == other.id => true,
             // A restore that follows the cluster's own ancestry says nothing about other timelines.
             Lineage { parent: Some(parent), replaces } if replaces != Some(parent.timeline) => {
                 // A drill looks like the successor of a lost cluster, until that cluster has missed a write.
-                head.last_active().duration_since(ended) > longest_silence(other)
+                head.last_active().duration_since(finished) > longest_silence(other)
             }
             _ => false,
         }

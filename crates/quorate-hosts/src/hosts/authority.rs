@@ -39,8 +39,8 @@ pub(super) struct AgentAuthority {
 impl AgentAuthority {
     /// Generates a CA and returns its certificate and key as one PEM document.
     pub fn generate() -> Result<SecretKey> {
-        let made = Authority::generate("quorate agents", Timestamp::now(), LIFETIME)?;
-        Ok(SecretKey::new([made.certificate(), made.key().reveal()].concat()))
+        let generated = Authority::generate("quorate agents", Timestamp::now(), LIFETIME)?;
+        Ok(SecretKey::new([generated.certificate(), generated.key().reveal()].concat()))
     }
 
     pub fn load(pem: &SecretKey) -> Result<Self> {
@@ -50,8 +50,8 @@ impl AgentAuthority {
         })?;
         let request = Request { common_name: NAME.into(), names: vec![NAME.into()] };
         // Dated like the CA, because the clock of a host that has just booted may be wrong.
-        let own = authority.issue(&request, issued_at(authority.facts().since), LIFETIME)?;
-        Ok(Self { authority, certificate: own })
+        let issued = authority.issue(&request, issued_at(authority.facts().since), LIFETIME)?;
+        Ok(Self { authority, certificate: issued })
     }
 
     pub fn id(&self) -> AuthorityId {
@@ -85,8 +85,8 @@ impl AgentAuthority {
     /// Encodes the cluster state for storage in etcd: JSON, a newline, and the HMAC in hex. The signature is
     /// needed because any etcd client can write the key, and the cluster state determines what runs on the
     /// hosts.
-    pub fn sign(&self, register: &StoredState) -> Result<Vec<u8>> {
-        let json = serde_json::to_string(register)?;
+    pub fn sign(&self, state: &StoredState) -> Result<Vec<u8>> {
+        let json = serde_json::to_string(state)?;
         let tag: String = hmac::sign(&self.key(), json.as_bytes())
             .as_ref()
             .iter()
@@ -98,8 +98,10 @@ impl AgentAuthority {
     /// Decodes a value written by [`Self::sign`]. Returns `None` unless an agent of this cluster signed it.
     pub fn verify(&self, value: &[u8]) -> Option<StoredState> {
         let (json, hex) = std::str::from_utf8(value).ok()?.split_once('\n')?;
-        let tag: Option<Vec<_>> =
-            (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok()).collect();
+        let tag: Option<Vec<_>> = (0..hex.len())
+            .step_by(2)
+            .map(|index| u8::from_str_radix(hex.get(index..index + 2)?, 16).ok())
+            .collect();
         hmac::verify(&self.key(), json.as_bytes(), &tag?).ok()?;
         serde_json::from_str(json).ok()
     }

@@ -41,31 +41,31 @@ pub enum ChangeRequest {
 }
 
 impl ChangeRequest {
-    /// Applies the request. On error, `register` may be partly changed and must be discarded.
-    pub(super) fn apply(self, register: &mut StoredState, now: Timestamp) -> Result<()> {
-        let hosts_before = register.hosts.clone();
+    /// Applies the request. On error, `state` may be partly changed and must be discarded.
+    pub(super) fn apply(self, state: &mut StoredState, now: Timestamp) -> Result<()> {
+        let hosts_before = state.hosts.clone();
         match self {
             Self::Apply(spec, hosts) => {
-                let spec = spec.map(|spec| (*spec, register.extras.added.clone()));
-                return apply_manifest(register, spec, hosts);
+                let spec = spec.map(|spec| (*spec, state.extras.added.clone()));
+                return apply_manifest(state, spec, hosts);
             }
             Self::Users(users) => {
-                register.cluster.generation += i64::from(users != register.cluster.users);
-                register.cluster.users = users;
+                state.cluster.generation += i64::from(users != state.cluster.users);
+                state.cluster.users = users;
             }
             Self::Scale(size) => {
-                let spec = EtcdClusterSpec { size, ..register.cluster.spec.clone() };
-                accept(register, spec, register.extras.added.clone())?;
+                let spec = EtcdClusterSpec { size, ..state.cluster.spec.clone() };
+                accept(state, spec, state.extras.added.clone())?;
             }
             Self::RemoveHost(name) => {
-                leave(register, &name, false)?;
-                enough_hosts(register)?;
+                leave(state, &name, false)?;
+                enough_hosts(state)?;
             }
-            Self::ForgetHost(name) => leave(register, &name, true)?,
-            Self::Replace(name) => register.member_mut(&name)?.replace = true,
+            Self::ForgetHost(name) => leave(state, &name, true)?,
+            Self::Replace(name) => state.member_mut(&name)?.replace = true,
             Self::Restart(names) => {
                 for name in names {
-                    let member = register.member_mut(&name)?;
+                    let member = state.member_mut(&name)?;
                     if member.by_hand.is_some() {
                         return Err(HostsError::Refused(format!(
                             "cannot restart {name}: it was started manually, so no agent manages it"
@@ -74,35 +74,35 @@ impl ChangeRequest {
                     member.restart = true;
                 }
             }
-            Self::Rotate => register.rotate = Some(now),
-            Self::Join(request) => register.join_request = Some(request),
-            Self::Backups(backups) => register.backups = backups,
+            Self::Rotate => state.rotate = Some(now),
+            Self::Join(request) => state.join_request = Some(request),
+            Self::Backups(backups) => state.backups = backups,
         }
-        register.drop_removed_hosts();
+        state.drop_removed_hosts();
         // Commands wait until the status reflects the latest generation.
-        register.cluster.generation += i64::from(register.hosts != hosts_before);
+        state.cluster.generation += i64::from(state.hosts != hosts_before);
         Ok(())
     }
 }
 
 /// Adds or updates hosts, and sets the spec and the added fields.
 pub(super) fn apply_manifest(
-    register: &mut StoredState,
+    state: &mut StoredState,
     spec: Option<(EtcdClusterSpec, added::Manifest)>,
     hosts: Vec<HostEntry>,
 ) -> Result<()> {
-    let hosts_before = register.hosts.clone();
-    hosts.into_iter().try_for_each(|host| put_host(register, host))?;
-    let all: Vec<_> = register.hosts.iter().map(|host| host.spec.clone()).collect();
+    let hosts_before = state.hosts.clone();
+    hosts.into_iter().try_for_each(|host| put_host(state, host))?;
+    let all: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
     hosts::check(&all).map_err(HostsError::Refused)?;
-    spec.map_or(Ok(()), |(spec, added)| accept(register, spec, added))?;
-    register.drop_removed_hosts();
-    register.cluster.generation += i64::from(register.hosts != hosts_before);
+    spec.map_or(Ok(()), |(spec, added)| accept(state, spec, added))?;
+    state.drop_removed_hosts();
+    state.cluster.generation += i64::from(state.hosts != hosts_before);
     Ok(())
 }
 
-fn accept(register: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
-    let before = &register.stored_record();
+fn accept(state: &mut StoredState, spec: EtcdClusterSpec, added: added::Manifest) -> Result<()> {
+    let before = &state.stored_record();
     let spec = follow_extended(
         before,
         &Manifest { name: before.name.clone(), namespace: None, spec, users: UserSpecs::new() },
@@ -111,33 +111,33 @@ fn accept(register: &mut StoredState, spec: EtcdClusterSpec, added: added::Manif
     .map_err(|problems| {
         HostsError::Refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
     })?;
-    if register.has_manual_members() && spec.version != before.spec.version {
+    if state.has_manual_members() && spec.version != before.spec.version {
         return Err(HostsError::Refused(
             "spec.version: cannot be changed until all manually started members are replaced".into(),
         ));
     }
     let grows = spec.size > before.spec.size;
-    register.cluster.generation += i64::from(spec != before.spec);
-    (register.cluster.spec, register.extras.added) = (spec, added);
-    if grows { enough_hosts(register) } else { Ok(()) }
+    state.cluster.generation += i64::from(spec != before.spec);
+    (state.cluster.spec, state.extras.added) = (spec, added);
+    if grows { enough_hosts(state) } else { Ok(()) }
 }
 
-fn enough_hosts(register: &StoredState) -> Result<()> {
-    let staying = register.hosts.iter().filter(|host| !host.leaving).count();
-    hosts::check_size(register.cluster.spec.size, staying).map_err(HostsError::Refused)
+fn enough_hosts(state: &StoredState) -> Result<()> {
+    let staying = state.hosts.iter().filter(|host| !host.leaving).count();
+    hosts::check_size(state.cluster.spec.size, staying).map_err(HostsError::Refused)
 }
 
-fn put_host(register: &mut StoredState, new: HostEntry) -> Result<()> {
+fn put_host(state: &mut StoredState, new: HostEntry) -> Result<()> {
     let (name, address) = (&new.spec.name, new.spec.host());
-    if let Some(known) = register.host_of(&new.agent).filter(|known| known.spec.name != *name) {
+    if let Some(known) = state.host_of(&new.agent).filter(|known| known.spec.name != *name) {
         return Err(HostsError::Refused(format!(
             "the host at {address} is already in the cluster as {}, or is a clone of that host's disk",
             known.spec.name
         )));
     }
-    let Some(known) = register.hosts.iter_mut().find(|known| known.spec.name == *name) else {
-        register.extras.removed.remove(name);
-        register.hosts.push(new);
+    let Some(known) = state.hosts.iter_mut().find(|known| known.spec.name == *name) else {
+        state.extras.removed.remove(name);
+        state.hosts.push(new);
         return Ok(());
     };
     if known.agent != new.agent {
@@ -148,24 +148,20 @@ fn put_host(register: &mut StoredState, new: HostEntry) -> Result<()> {
             )));
         }
         // The host was wiped. The planner then sees its member as missing and removes it from etcd.
-        register.members.retain(|member| member.agent != known.agent);
+        state.members.retain(|member| member.agent != known.agent);
     }
     *known = new;
     Ok(())
 }
 
-fn leave(register: &mut StoredState, name: &str, dead: bool) -> Result<()> {
-    if register.cluster.record.cluster_id.is_none() {
+fn leave(state: &mut StoredState, name: &str, dead: bool) -> Result<()> {
+    if state.cluster.record.cluster_id.is_none() {
         return Err(HostsError::Refused(format!(
             "cannot remove host {name} before the cluster has formed: start over with `quorate down --wipe`"
         )));
     }
-    let agent = register.host(name)?.agent.clone();
-    register.hosts.iter_mut().filter(|host| host.agent == agent).for_each(|host| host.leaving = true);
-    register
-        .members
-        .iter_mut()
-        .filter(|member| member.agent == agent)
-        .for_each(|member| member.replace |= dead);
+    let agent = state.host(name)?.agent.clone();
+    state.hosts.iter_mut().filter(|host| host.agent == agent).for_each(|host| host.leaving = true);
+    state.members.iter_mut().filter(|member| member.agent == agent).for_each(|member| member.replace |= dead);
     Ok(())
 }

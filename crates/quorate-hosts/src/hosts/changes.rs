@@ -47,12 +47,12 @@ pub fn of_spec(before: &RecordFile, spec: &EtcdClusterSpec, users: &UserSpecs) -
     });
     let mut changes = of_fields(&old, &new);
     changes.extend(differences(&before.users, users).map(|(name, old, new)| {
-        let (what, risk) = match (old, new) {
+        let (description, risk) = match (old, new) {
             (None, _) => ("added", None),
             (_, None) => ("removed", Some("deletes a user")),
             _ => ("access changed", None),
         };
-        Change { text: format!("user {name}: {what}"), risk }
+        Change { text: format!("user {name}: {description}"), risk }
     }));
     changes
 }
@@ -102,12 +102,12 @@ fn risk(path: &str, old: &str, new: &str) -> Option<&'static str> {
 }
 
 /// Returns the changes to the hosts. `hosts` must be [completed](HostSpec::completed).
-pub fn of_hosts(register: &StoredState, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
+pub fn of_hosts(state: &StoredState, hosts: &[HostSpec], settings: &HostSettings) -> Vec<Change> {
     let mut changes = Vec::new();
     for host in hosts {
         let name = &host.name;
-        let returns = register.was_removed(name).then_some("brings back a removed host");
-        let Ok(known) = register.host(name).map(|known| &known.spec) else {
+        let returns = state.was_removed(name).then_some("brings back a removed host");
+        let Ok(known) = state.host(name).map(|known| &known.spec) else {
             changes.push(Change { text: format!("host {name}: added at {}", host.host()), risk: returns });
             continue;
         };
@@ -118,11 +118,11 @@ pub fn of_hosts(register: &StoredState, hosts: &[HostSpec], settings: &HostSetti
             risk: returns.or(opens.filter(|_| field.starts_with("listen"))),
         }));
     }
-    if settings.require_client_certificates && register.has_optional_client_certificates() {
+    if settings.require_client_certificates && state.has_optional_client_certificates() {
         let text = "requireClientCertificates: false → true".into();
         changes.push(Change { text, risk: Some("rejects clients without a certificate") });
     }
-    let groups = differences(register.credential_groups(), &settings.credential_groups);
+    let groups = differences(state.credential_groups(), &settings.credential_groups);
     changes.extend(groups.map(|(user, old, new)| Change {
         text: format!("credentialGroups.{user}: {} → {}", or_unset(old), or_unset(new)),
         risk: None,
@@ -134,9 +134,9 @@ pub fn of_hosts(register: &StoredState, hosts: &[HostSpec], settings: &HostSetti
 ///
 /// # Errors
 /// Returns the reason why a change would take members down.
-pub fn check_hosts(register: &StoredState, hosts: &[HostSpec], serves: bool) -> Result<(), String> {
+pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Result<(), String> {
     let mut unreachable = Vec::new();
-    for (_, known) in register.placed() {
+    for (_, known) in state.placed() {
         let Some(host) = hosts.iter().find(|host| host.name == known.spec.name) else { continue };
         let (name, known) = (&host.name, &known.spec);
         if host.client_port() != known.client_port() {
@@ -153,7 +153,7 @@ pub fn check_hosts(register: &StoredState, hosts: &[HostSpec], serves: bool) -> 
             unreachable.push(name.as_str());
         }
     }
-    let members = register.members.len();
+    let members = state.members.len();
     if serves && !unreachable.is_empty() && members - unreachable.len() < quorum(members) {
         return Err(format!(
             "the members on {} do not listen on their new addresses, so the cluster would lose quorum: add \

@@ -95,16 +95,16 @@ impl Agents {
     }
 
     /// Requests a report from all hosts without sending them the cluster state.
-    pub async fn reports(&self, register: &StoredState) -> Vec<ReportResult> {
-        join_all(register.hosts.iter().map(|host| self.request_report(host, &Request::Report))).await
+    pub async fn reports(&self, state: &StoredState) -> Vec<ReportResult> {
+        join_all(state.hosts.iter().map(|host| self.request_report(host, &Request::Report))).await
     }
 
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
     pub async fn newest(&self, replica: Replica) -> Replica {
-        let asked =
+        let requests =
             replica.register.hosts.iter().map(|host| self.request::<AgentView>(&host.spec, &Request::Known));
-        let answers = join_all(asked).await;
-        answers.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
+        let responses = join_all(requests).await;
+        responses.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
     }
 
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
@@ -131,18 +131,18 @@ impl Agents {
         deadline: Duration,
     ) -> std::result::Result<Bytes, CallError> {
         let socket = host.socket(agent_port(host.port));
-        let asked = async {
+        let requested = async {
             let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body))?;
-            let answer = self.http.request(request).await?.into_body();
+            let response = self.http.request(request).await?.into_body();
             Ok::<_, Box<dyn Error + Send + Sync>>(
-                Limited::new(answer, BODY_LIMIT).collect().await?.to_bytes(),
+                Limited::new(response, BODY_LIMIT).collect().await?.to_bytes(),
             )
         };
-        let why = match tokio::time::timeout(deadline, Box::pin(asked)).await {
-            Ok(Ok(answer)) => return Ok(answer),
+        let reason = match tokio::time::timeout(deadline, Box::pin(requested)).await {
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => chain(&*error),
             Err(_) => format!("timed out after {deadline:?}"),
         };
-        Err(CallError::Unreachable { host: host.name.clone(), socket, why })
+        Err(CallError::Unreachable { host: host.name.clone(), socket, why: reason })
     }
 }

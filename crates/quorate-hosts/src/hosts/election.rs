@@ -89,29 +89,29 @@ impl Election {
     }
 
     /// Updates the endpoints from the cluster state. The member on the agent's own host is tried first.
-    pub fn follow(&self, register: &StoredState, own: &AgentId, credentials: Credentials) {
-        let mut placed: Vec<_> = register.placed().filter(|(member, _)| member.started).collect();
-        placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own));
+    pub fn follow(&self, state: &StoredState, own_id: &AgentId, credentials: Credentials) {
+        let mut placed: Vec<_> = state.placed().filter(|(member, _)| member.started).collect();
+        placed.sort_by_key(|(member, _)| (member.draining.is_some(), member.agent != *own_id));
         let endpoints =
-            placed.iter().map(|(member, host)| register.site(&host.spec).endpoint(&member.recipe.transport));
-        let old = register
+            placed.iter().map(|(member, host)| state.site(&host.spec).endpoint(&member.recipe.transport));
+        let old = state
             .cluster
             .record
             .open_join()
             .into_iter()
             .flat_map(|join| &join.endpoints)
             .map(|url| Endpoint::at(url));
-        let wanted = (endpoints.chain(old).collect::<Vec<_>>(), credentials);
-        if *self.client_config.borrow() != wanted {
-            let http = Http::with(wanted.1.clone());
+        let desired = (endpoints.chain(old).collect::<Vec<_>>(), credentials);
+        if *self.client_config.borrow() != desired {
+            let http = Http::with(desired.1.clone());
             self.members.replace(
-                wanted
+                desired
                     .0
                     .iter()
                     .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None))
                     .collect(),
             );
-            self.client_config.replace(wanted);
+            self.client_config.replace(desired);
         }
     }
 
@@ -162,7 +162,7 @@ impl Election {
     async fn is_full(&self) -> Result<bool> {
         self.call_any(async |member| match member.new_lease(TTL).await {
             Err(Failure { code: Some(tonic::Code::ResourceExhausted), .. }) => Ok(true),
-            answer => answer.map(|_| false),
+            response => response.map(|_| false),
         })
         .await
     }
@@ -216,7 +216,7 @@ impl Election {
                 Err(Failure {
                     code: Some(tonic::Code::ResourceExhausted | tonic::Code::DataLoss), ..
                 }) => Ok(Some(false)),
-                answer => Ok(answer?.map(|_| true)),
+                response => Ok(response?.map(|_| true)),
             }
         });
         written.await?.ok_or(HostsError::NotLeading)
@@ -231,7 +231,7 @@ impl Election {
         let mut first = None;
         for member in &members {
             match Box::pin(call(member)).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) => _ = first.get_or_insert(failure),
             }
             self.members.borrow_mut().sort_by_key(|client| client.endpoint() == member.endpoint());

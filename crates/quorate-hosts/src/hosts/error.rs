@@ -30,8 +30,8 @@ pub enum HostsError {
 }
 
 impl From<JoinError> for HostsError {
-    fn from(JoinError(why): JoinError) -> Self {
-        Self::Refused(why)
+    fn from(JoinError(reason): JoinError) -> Self {
+        Self::Refused(reason)
     }
 }
 

@@ -48,65 +48,65 @@ impl Amendment {
     }
 
     /// Applies the request. `status` is the latest status of the leading agent.
-    pub fn apply(self, register: &mut StoredState, status: Option<&ClusterStatus>) -> Result<()> {
-        let before = register.extras.clone();
+    pub fn apply(self, state: &mut StoredState, status: Option<&ClusterStatus>) -> Result<()> {
+        let before = state.extras.clone();
         match self {
-            Self::Drain(name) if !register.is_drained(&name) => {
-                check_drain(register, &name, status)?;
-                set_restart(register, &name, true)?;
-                register.extras.drained.insert(name);
+            Self::Drain(name) if !state.is_drained(&name) => {
+                check_drain(state, &name, status)?;
+                set_restart(state, &name, true)?;
+                state.extras.drained.insert(name);
             }
             Self::Drain(_) => {}
             Self::Undrain(name) => {
-                register.host(&name)?;
-                if register.extras.drained.remove(&name) {
-                    set_restart(register, &name, false)?;
+                state.host(&name)?;
+                if state.extras.drained.remove(&name) {
+                    set_restart(state, &name, false)?;
                 }
             }
             Self::Settings { require_client_certificates, credential_groups } => {
-                register.extras.optional_client_certificates &= !require_client_certificates;
-                register.extras.credential_groups = credential_groups;
+                state.extras.optional_client_certificates &= !require_client_certificates;
+                state.extras.credential_groups = credential_groups;
             }
-            Self::Logins(logins) => register.set_logins(logins),
+            Self::Logins(logins) => state.set_logins(logins),
             Self::Apply { spec, hosts, added } => {
-                change_request::apply_manifest(register, Some((*spec, *added)), hosts)?
+                change_request::apply_manifest(state, Some((*spec, *added)), hosts)?
             }
         }
         // Commands wait until the status reflects the latest generation.
-        register.cluster.generation += i64::from(register.extras != before);
+        state.cluster.generation += i64::from(state.extras != before);
         Ok(())
     }
 }
 
 /// A drain stops the member as a restart does: the planner moves clients and leadership away first.
-fn set_restart(register: &mut StoredState, host: &str, restart: bool) -> Result<()> {
-    let agent = register.host(host)?.agent.clone();
-    let on_host = register.members.iter_mut().filter(|member| member.agent == agent);
+fn set_restart(state: &mut StoredState, host: &str, restart: bool) -> Result<()> {
+    let agent = state.host(host)?.agent.clone();
+    let on_host = state.members.iter_mut().filter(|member| member.agent == agent);
     on_host.for_each(|member| member.restart = restart);
     Ok(())
 }
 
-fn check_drain(register: &StoredState, name: &str, status: Option<&ClusterStatus>) -> Result<()> {
-    let refused = |why: String| Err(HostsError::Refused(format!("cannot drain host {name}: {why}")));
-    if register.cluster.record.cluster_id.is_none() {
+fn check_drain(state: &StoredState, name: &str, status: Option<&ClusterStatus>) -> Result<()> {
+    let refused = |reason: String| Err(HostsError::Refused(format!("cannot drain host {name}: {reason}")));
+    if state.cluster.record.cluster_id.is_none() {
         return refused("the cluster has not formed yet".into());
     }
-    let Some(member) = register.member_on(register.host(name)?) else { return Ok(()) };
+    let Some(member) = state.member_on(state.host(name)?) else { return Ok(()) };
     if member.by_hand.is_some() {
         return refused(format!("no agent manages {}, which was started manually", member.name));
     }
-    if register.cluster.spec.paused {
+    if state.cluster.spec.paused {
         return refused("the cluster is paused; remove spec.paused first".into());
     }
     let members = status.ok_or(HostsError::NotLeading)?.members.iter();
     let others = members.filter(|other| other.role() != Some(Role::Learner) && other.node != name);
     let (up, down): (Vec<_>, Vec<_>) =
-        others.partition(|other| other.ready && !register.is_drained(&other.node));
+        others.partition(|other| other.ready && !state.is_drained(&other.node));
     let voters = up.len() + down.len() + 1;
     if up.len() >= quorum(voters) {
         return Ok(());
     }
-    let causes = down.iter().map(|other| match register.is_drained(&other.node) {
+    let causes = down.iter().map(|other| match state.is_drained(&other.node) {
         true => format!("; {}", drain_notice(&other.node)),
         false => format!("; member {} is not ready", other.name),
     });
@@ -145,9 +145,9 @@ impl StoredState {
 
     /// Completes the added fields of a manifest with those of the hosts that it does not list, which are kept.
     pub fn complete_added_fields(&self, mut added: added::Manifest, listed: &[HostSpec]) -> added::Manifest {
-        let mut kept = self.extras.added.hosts.clone();
-        kept.retain(|name, _| listed.iter().all(|host| host.name != *name));
-        added.hosts.extend(kept);
+        let mut retained = self.extras.added.hosts.clone();
+        retained.retain(|name, _| listed.iter().all(|host| host.name != *name));
+        added.hosts.extend(retained);
         added
     }
 

@@ -52,7 +52,7 @@ impl Deref for HostDir {
 impl HostDir {
     /// Returns the directory at `path` if it belongs to a multi-host cluster.
     pub fn at(path: &Path) -> Option<Self> {
-        Some(Self(ClusterDir::new(path))).filter(|folder| folder.authority().exists())
+        Some(Self(ClusterDir::new(path))).filter(|dir| dir.authority().exists())
     }
 
     /// Returns whether this is an agent's directory. Commands do not write cluster files there.
@@ -105,7 +105,7 @@ impl HostDir {
 
     pub(super) fn read_replica(&self) -> Result<Option<Replica>> {
         let Some(text) = files::read(&self.state_file())? else { return Ok(None) };
-        let invalid = |why| FileError::Invalid(self.state_file(), why);
+        let invalid = |reason| FileError::Invalid(self.state_file(), reason);
         // The parser's message is omitted because it may quote a private key.
         let replica: Replica = serde_json::from_str(&text)
             .map_err(|error| invalid(format!("cannot parse line {}", error.line())))?;

@@ -35,10 +35,10 @@ impl ListenFile {
         Self { port: host.port, addresses: network(host).shared_addresses() }
     }
 
-    pub fn read(folder: &HostDir) -> Result<Self> {
-        let Some(text) = files::read(&folder.listen())? else { return Ok(Self::default()) };
+    pub fn read(dir: &HostDir) -> Result<Self> {
+        let Some(text) = files::read(&dir.listen())? else { return Ok(Self::default()) };
         Ok(serde_json::from_str(&text)
-            .map_err(|error| FileError::Invalid(folder.listen(), error.to_string()))?)
+            .map_err(|error| FileError::Invalid(dir.listen(), error.to_string()))?)
     }
 
     /// Returns the sockets to bind for a port. Each entry lists alternatives, to be tried in order.

@@ -31,36 +31,39 @@ use crate::process::{
 };
 
 /// Returns the credentials for connecting to the members.
-pub(super) fn credentials(replica: &Replica, made: &OperatorCredentials) -> Result<Credentials> {
-    let own = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
+pub(super) fn credentials(replica: &Replica, credentials: &OperatorCredentials) -> Result<Credentials> {
+    let identities = Sides::each(|side| OperatorIdentity::Signed(Box::new(replica.authorities(side))));
     Ok(Credentials {
         login: replica.login(),
-        ..made.credentials(&own, &Sides::default(), Policy::default().leaf_life)?
+        ..credentials.credentials(&identities, &Sides::default(), Policy::default().leaf_life)?
     })
 }
 
-/// Builds the observed state. `heard` has one entry per host, in the order of the cluster state.
+/// Builds the observed state. `reports` has one entry per host, in the order of the cluster state.
 pub(super) fn observed(
     replica: &Replica,
-    heard: &[ReportResult],
+    reports: &[ReportResult],
     credentials: Credentials,
     now: Timestamp,
 ) -> Result<Observed> {
-    let register = &replica.register;
-    let BackupsFile { newest, failure, .. } = register.backups.clone();
-    let failure = unusable_schedule(&register.cluster.spec).or(failure);
-    let mut desired = desired(register, heard)?;
-    register.logins().mark(&mut desired.users, replica.password.as_ref());
-    let hosts =
-        register.hosts.iter().zip(heard).map(|(entry, heard)| host(register, entry, heard, desired.version));
+    let stored_state = &replica.register;
+    let BackupsFile { newest, failure, .. } = stored_state.backups.clone();
+    let failure = unusable_schedule(&stored_state.cluster.spec).or(failure);
+    let mut desired = desired(stored_state, reports)?;
+    stored_state.logins().mark(&mut desired.users, replica.password.as_ref());
+    let hosts = stored_state
+        .hosts
+        .iter()
+        .zip(reports)
+        .map(|(entry, response)| host(stored_state, entry, response, desired.version));
     let mut seen = Observed {
         hosts: hosts.collect(),
-        cluster: register.cluster.name.clone(),
-        uid: register.cluster.uid.clone(),
-        generation: Some(register.cluster.generation),
+        cluster: stored_state.cluster.name.clone(),
+        uid: stored_state.cluster.uid.clone(),
+        generation: Some(stored_state.cluster.generation),
         platform: PlatformKind::Hosts,
-        record: register.cluster.record.clone(),
-        user_cas: user_cas(register, &desired),
+        record: stored_state.cluster.record.clone(),
+        user_cas: user_cas(stored_state, &desired),
         desired,
         incarnations: Vec::new(),
         certificates: Sides::each(|side| replica.authorities(side).observed()),
@@ -68,9 +71,10 @@ pub(super) fn observed(
         orphaned_volumes: Vec::new(),
         successor: None,
         backups: Some(
-            Backups { newest, failure, recording: None }.checked(register.cluster.record.cluster_id, None),
+            Backups { newest, failure, recording: None }
+                .checked(stored_state.cluster.record.cluster_id, None),
         ),
-        restored: register.cluster.restored.as_ref().map(|restored| restored.message.clone()),
+        restored: stored_state.cluster.restored.as_ref().map(|restored| restored.message.clone()),
         domain: None,
         credentials,
         endpoints: BTreeMap::new(),
@@ -78,10 +82,10 @@ pub(super) fn observed(
         first_starts: Vec::new(),
     };
     seen.desired.warnings.extend(zone_warning(&seen.hosts));
-    for ((host, heard), state) in register.hosts.iter().zip(heard).zip(&seen.hosts) {
-        let Some(member) = register.member_on(host) else { continue };
-        let mut instance = incarnation(register, member, host, heard, state.trouble.clone(), now);
-        let mut endpoint = register.site(&host.spec).endpoint(&instance.transport);
+    for ((host, response), state) in stored_state.hosts.iter().zip(reports).zip(&seen.hosts) {
+        let Some(member) = stored_state.member_on(host) else { continue };
+        let mut instance = incarnation(stored_state, member, host, response, state.trouble.clone(), now);
+        let mut endpoint = stored_state.site(&host.spec).endpoint(&instance.transport);
         if let Some(peer_url) = &member.by_hand {
             // A manually started member cannot be reconfigured, so its options are treated as matching the
             // spec.
@@ -95,7 +99,7 @@ pub(super) fn observed(
         }
         seen.endpoints.insert(instance.name.clone(), endpoint);
         seen.incarnations.push(instance);
-        let Ok((report, ahead)) = heard else { continue };
+        let Ok((report, ahead)) = response else { continue };
         seen.snapshots
             .extend(report.snapshots.iter().map(|snapshot| snapshot_in_local_time(snapshot.clone(), *ahead)));
         for side in Side::ALL {
@@ -108,59 +112,61 @@ pub(super) fn observed(
 
 /// Returns the failures of optional parts in the hosts' reports, each with the name of its host.
 pub(super) fn optional_failures(
-    register: &StoredState,
-    heard: &[ReportResult],
+    state: &StoredState,
+    responses: &[ReportResult],
 ) -> Vec<(OptionalPart, String)> {
-    let reports =
-        register.hosts.iter().zip(heard).filter_map(|(host, heard)| Some((host, &heard.as_ref().ok()?.0)));
+    let reports = state
+        .hosts
+        .iter()
+        .zip(responses)
+        .filter_map(|(host, response)| Some((host, &response.as_ref().ok()?.0)));
     reports
         .flat_map(|(host, report)| {
-            report.failures.iter().map(|(part, why)| (*part, format!("{}: {why}", host.spec.name)))
+            report.failures.iter().map(|(part, reason)| (*part, format!("{}: {reason}", host.spec.name)))
         })
         .collect()
 }
 
 /// Returns the user's own CAs while a rotation replaces them. A certificate named `client` from such a CA must not get
 /// the `root` role.
-fn user_cas(register: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
-    let is_rotating = desired.tls.client != Source::Given && register.trusts_own_ca(Side::Client);
-    if is_rotating { register.extras.own_cas.clone() } else { BTreeSet::new() }
+fn user_cas(state: &StoredState, desired: &Desired) -> BTreeSet<AuthorityId> {
+    let is_rotating = desired.tls.client != Source::Given && state.trusts_own_ca(Side::Client);
+    if is_rotating { state.extras.own_cas.clone() } else { BTreeSet::new() }
 }
 
 /// Returns the desired state for the accepted spec.
-pub(super) fn desired(register: &StoredState, heard: &[ReportResult]) -> Result<Desired> {
-    let transports: Vec<_> = register.members.iter().map(|member| member.recipe.transport.clone()).collect();
-    let mut desired = effective_spec(&register.cluster, &transports).map_err(HostsError::Failed)?;
-    if register.has_manual_members() {
+pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<Desired> {
+    let transports: Vec<_> = state.members.iter().map(|member| member.recipe.transport.clone()).collect();
+    let mut desired = effective_spec(&state.cluster, &transports).map_err(HostsError::Failed)?;
+    if state.has_manual_members() {
         // Manually started members cannot follow a change of TLS, so it waits until they have been replaced.
-        desired.tls =
-            Sides::each(|side| if *register.secured.get(side) { Source::Given } else { Source::None });
+        desired.tls = Sides::each(|side| if *state.secured.get(side) { Source::Given } else { Source::None });
         desired.client_plaintext = false;
         desired.server_only = false;
     }
     for side in Side::ALL {
         // The user's own CA is replaced only on request.
-        if desired.tls.get(side).under_tls() && register.trusts_own_ca(side) && register.rotate.is_none() {
+        if desired.tls.get(side).under_tls() && state.trusts_own_ca(side) && state.rotate.is_none() {
             *desired.tls.get_mut(side) = Source::Given;
         }
     }
-    desired.rotate = register.rotate;
-    desired.join_request = register.join_request;
+    desired.rotate = state.rotate;
+    desired.join_request = state.join_request;
     desired.replaces_misplaced = true;
     let version = desired.version;
-    for (host, heard) in register.hosts.iter().zip(heard) {
-        if heard.as_ref().is_ok_and(|(report, _)| !report.versions.contains(&version)) {
+    for (host, response) in state.hosts.iter().zip(reports) {
+        if response.as_ref().is_ok_and(|(report, _)| !report.versions.contains(&version)) {
             desired.unfit.push(not_installed(version, &host.spec.name));
         }
-        let is_too_old = heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
-        if is_too_old && register.site(&host.spec).network != Network::default() {
+        let is_too_old = response.as_ref().is_ok_and(|(report, _)| report.network.is_none());
+        if is_too_old && state.site(&host.spec).network != Network::default() {
             let name = &host.spec.name;
             desired
                 .unfit
                 .push(format!("the agent on {name} is too old for its network settings: upgrade it"));
         }
     }
-    let mut spec = register.cluster.spec.clone();
+    let mut spec = state.cluster.spec.clone();
     // `up` has already applied spec.bootstrap.
     spec.bootstrap = None;
     desired.not_applied =
@@ -178,26 +184,26 @@ pub(super) fn desired(register: &StoredState, heard: &[ReportResult]) -> Result<
     Ok(desired)
 }
 
-fn host(register: &StoredState, entry: &HostEntry, heard: &ReportResult, desired: EtcdVersion) -> Host {
+fn host(state: &StoredState, entry: &HostEntry, response: &ReportResult, desired: EtcdVersion) -> Host {
     Host {
         name: entry.spec.name.clone(),
         zone: entry.spec.zone.clone().unwrap_or_default(),
-        occupied: register.member_on(entry).is_some(),
+        occupied: state.member_on(entry).is_some(),
         leaving: entry.leaving,
-        trouble: problem(register, entry, heard, desired),
+        trouble: problem(state, entry, response, desired),
     }
 }
 
 /// Returns why a host cannot manage its member or take a new one, and what to do about it.
 fn problem(
-    register: &StoredState,
+    state: &StoredState,
     entry: &HostEntry,
-    heard: &ReportResult,
+    response: &ReportResult,
     desired: EtcdVersion,
 ) -> Option<String> {
     let name = &entry.spec.name;
-    let drained = register.is_drained(name).then(|| drain_notice(name));
-    let report = match heard {
+    let drained = state.is_drained(name).then(|| drain_notice(name));
+    let report = match response {
         Ok((report, _)) => report,
         Err(error @ CallError::Unreachable { .. }) => {
             let silent = format!(
@@ -207,15 +213,15 @@ fn problem(
         }
         Err(error) => return Some(error.to_string()),
     };
-    if let Some(why) = &report.trouble {
-        return Some(format!("{name}: {why}"));
+    if let Some(reason) = &report.trouble {
+        return Some(format!("{name}: {reason}"));
     }
     // The state of an admitted member explains these problems.
-    if register.member_on(entry).is_some_and(|member| member.admission.is_some()) {
+    if state.member_on(entry).is_some_and(|member| member.admission.is_some()) {
         return None;
     }
     // A new member gets the lowest version that the cluster runs.
-    let version = register.members.iter().map(|member| member.recipe.version).min().unwrap_or(desired);
+    let version = state.members.iter().map(|member| member.recipe.version).min().unwrap_or(desired);
     drained.or_else(|| (!report.versions.contains(&version)).then(|| not_installed(version, name)))
 }
 
@@ -226,22 +232,22 @@ fn not_installed(version: EtcdVersion, host: &str) -> String {
 /// Returns the observed state of a member. A member is reported even if its host is unreachable, because the
 /// planner would replace a missing member.
 fn incarnation(
-    register: &StoredState,
+    state: &StoredState,
     member: &MemberEntry,
     host: &HostEntry,
-    heard: &ReportResult,
-    trouble: Option<String>,
+    response: &ReportResult,
+    problem: Option<String>,
     now: Timestamp,
 ) -> Incarnation {
-    let (name, site) = (&host.spec.name, register.site(&host.spec));
-    let ahead = heard.as_ref().ok().map(|(_, ahead)| *ahead);
-    let reported = heard
+    let (name, site) = (&host.spec.name, state.site(&host.spec));
+    let ahead = response.as_ref().ok().map(|(_, ahead)| *ahead);
+    let reported = response
         .as_ref()
         .ok()
         .and_then(|(report, _)| report.member.as_ref())
         .filter(|reported| reported.name == member.name);
-    let unusable = trouble.clone().filter(|_| member.admission.is_none());
-    let is_unusable = reported.is_none() && !member.started && trouble.is_some();
+    let unusable = problem.clone().filter(|_| member.admission.is_none());
+    let is_unusable = reported.is_none() && !member.started && problem.is_some();
     let (process, data) = match reported {
         Some(reported) => {
             (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), reported.data)
@@ -251,13 +257,14 @@ fn incarnation(
             (Process::Running { since: member.created }, Data { started: true, present: true })
         }
         None => {
-            let why = trouble.unwrap_or_else(|| format!("{name} is still creating the member's directory"));
-            (Process::Blocked { why, at: member.created }, Data { started: false, present: false })
+            let reason =
+                problem.unwrap_or_else(|| format!("{name} is still creating the member's directory"));
+            (Process::Blocked { why: reason, at: member.created }, Data { started: false, present: false })
         }
     };
-    let made = reported.and_then(|reported| reported.made.clone());
-    let network = heard.as_ref().ok().and_then(|(report, _)| report.network.as_ref());
-    let drift = made.as_ref().and_then(|(_, address)| {
+    let created = reported.and_then(|reported| reported.made.clone());
+    let network = response.as_ref().ok().and_then(|(report, _)| report.network.as_ref());
+    let drift = created.as_ref().and_then(|(_, address)| {
         // An agent that is too old to report its settings could not change them either.
         let own = network.unwrap_or(&site.network);
         let advertised = own.dns_name.clone().unwrap_or_else(|| address.to_string());
@@ -271,15 +278,15 @@ fn incarnation(
                 .then(|| Drift::new(DriftCause::ClientCertificates, "requireClientCertificates"))
         }
     });
-    let recipe = made.map_or_else(|| member.recipe.clone(), |(recipe, _)| recipe);
-    let mut peer_urls = site.urls(Side::Peer, recipe.transport.peer.listen).into_iter();
+    let template = created.map_or_else(|| member.recipe.clone(), |(template, _)| template);
+    let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
     Incarnation {
         peer_url: peer_urls.next().unwrap_or_default(),
         second_peer_url: peer_urls.next(),
-        client_url: site.endpoint(&recipe.transport).client_url,
+        client_url: site.endpoint(&template.transport).client_url,
         admission: member.admission.clone(),
         supervised: true,
-        supervisor_responded: heard.is_ok(),
+        supervisor_responded: response.is_ok(),
         blocker: is_unusable.then_some(Blocker::Manual),
         drift,
         clock_offset: ahead,
@@ -291,13 +298,13 @@ fn incarnation(
         restart_requested: member.restart.then_some(now),
         replace_requested: member.replace,
         node: name.clone(),
-        ..Incarnation::new(member.name.clone(), recipe, member.created, process, data)
+        ..Incarnation::new(member.name.clone(), template, member.created, process, data)
     }
 }
 
 /// Converts a timestamp from a clock that is `ahead` of the local clock to local time.
-fn to_local_time(moment: Timestamp, ahead: SignedDuration) -> Timestamp {
-    moment.checked_sub(ahead).unwrap_or(moment)
+fn to_local_time(time: Timestamp, ahead: SignedDuration) -> Timestamp {
+    time.checked_sub(ahead).unwrap_or(time)
 }
 
 fn process_in_local_time(mut process: Process, ahead: SignedDuration) -> Process {

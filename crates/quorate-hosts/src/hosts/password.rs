@@ -46,7 +46,7 @@ impl StoredState {
                 host.spec.name
             ));
         }
-        let why = match &self.cluster {
+        let reason = match &self.cluster {
             cluster if cluster.record.cluster_id.is_none() => "the cluster has not formed yet",
             cluster if cluster.spec.paused => "the cluster is paused; remove spec.paused first",
             cluster if cluster.record.open_join().is_some() => "a migration is in progress; finish it first",
@@ -55,7 +55,7 @@ impl StoredState {
             }
             _ => return None,
         };
-        Some(why.to_owned())
+        Some(reason.to_owned())
     }
 }
 
@@ -71,14 +71,14 @@ impl Replica {
         let Some(old) = self.password.clone().filter(|old| old.fingerprint() == replaced) else {
             return Ok(());
         };
-        let register = &mut self.register;
-        if let Some(why) = register.rotation_obstacle(agent_ca) {
-            return Err(HostsError::Refused(format!("cannot rotate the admin password: {why}")));
+        let state = &mut self.register;
+        if let Some(reason) = state.rotation_obstacle(agent_ca) {
+            return Err(HostsError::Refused(format!("cannot rotate the admin password: {reason}")));
         }
-        register.extras.logins.reseal(&old, &new);
-        register.user_files.logins.reseal(&old, &new);
-        register.cluster.generation += 1;
-        let PasswordHistory { fingerprints, is_pending, .. } = &mut register.extras.passwords;
+        state.extras.logins.reseal(&old, &new);
+        state.user_files.logins.reseal(&old, &new);
+        state.cluster.generation += 1;
+        let PasswordHistory { fingerprints, is_pending, .. } = &mut state.extras.passwords;
         if fingerprints.is_empty() {
             fingerprints.push(old.fingerprint());
         }
@@ -103,9 +103,9 @@ impl Replica {
     /// Adds the passwords of another copy: those that this state lists, or all if it has the `same` stamp.
     pub(super) fn merge_passwords(&mut self, other: &Self, same: bool) {
         let listed = &self.register.extras.passwords.fingerprints;
-        let wanted = other.passwords().filter(|password| same || listed.contains(&password.fingerprint()));
+        let desired = other.passwords().filter(|password| same || listed.contains(&password.fingerprint()));
         let mut known: Vec<Password> = Vec::new();
-        for password in self.passwords().chain(wanted) {
+        for password in self.passwords().chain(desired) {
             if !known.contains(password) {
                 known.push(password.clone());
             }
@@ -134,10 +134,10 @@ impl Replica {
 
     /// Sets the current password in etcd, through the first member that responds.
     pub(super) async fn apply_password(&self, credentials: Credentials) -> Result<()> {
-        let (register, http) = (&self.register, Http::with(credentials));
+        let (state, http) = (&self.register, Http::with(credentials));
         let mut result = Err(HostsError::Failed("no member has been started yet".into()));
-        for (member, host) in register.placed().filter(|(member, _)| member.started) {
-            let endpoint = register.site(&host.spec).endpoint(&member.recipe.transport);
+        for (member, host) in state.placed().filter(|(member, _)| member.started) {
+            let endpoint = state.site(&host.spec).endpoint(&member.recipe.transport);
             let client = MemberClient::new(endpoint, http.clone(), None);
             result = Box::pin(client.apply_password()).await.map_err(HostsError::from);
             if result.is_ok() {

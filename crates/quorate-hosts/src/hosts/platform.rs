@@ -74,13 +74,13 @@ pub(super) struct HostsPlatform {
 
 impl HostsPlatform {
     pub fn new(
-        own: AgentId,
+        own_id: AgentId,
         agents: Rc<Agents>,
         replica: Replica,
         elected: Option<(Election, Lease)>,
     ) -> Self {
         Self {
-            own_id: own,
+            own_id,
             agents,
             elected,
             replica: RefCell::new(Rc::new(replica)),
@@ -115,7 +115,7 @@ impl HostsPlatform {
     /// the hosts reject the previous leader.
     pub async fn take_over(&self) -> Result<()> {
         let mut replica = Replica::clone(&self.replica());
-        let life = replica.register.stamp.life;
+        let epoch = replica.register.stamp.life;
         if let Some((election, _)) = &self.elected
             && let Some(stored) =
                 election.read().await?.and_then(|value| self.agents.authority.verify(&value))
@@ -132,7 +132,7 @@ impl HostsPlatform {
         let (term, raft_term) =
             self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
         let known = replica.register.stamp;
-        let mut stamp = Stamp { life, term, raft_term, ..known };
+        let mut stamp = Stamp { life: epoch, term, raft_term, ..known };
         if let Some((election, lease)) = self.elected.as_ref().filter(|_| term <= known.term) {
             // If this agent still holds the leader key, the known term cannot be that of a later leader.
             election.confirm(lease).await?;
@@ -146,12 +146,12 @@ impl HostsPlatform {
         self.change(|_| Ok(())).await
     }
 
-    pub async fn request_change(&self, wish: ChangeRequest) -> Result<StoredState> {
-        self.request(|register| wish.apply(register, Timestamp::now())).await
+    pub async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
+        self.request(|state| change.apply(state, Timestamp::now())).await
     }
 
     pub async fn amend(&self, amendment: Amendment) -> Result<StoredState> {
-        self.request(|register| amendment.apply(register, self.status.borrow().as_ref())).await
+        self.request(|state| amendment.apply(state, self.status.borrow().as_ref())).await
     }
 
     pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
@@ -223,13 +223,18 @@ impl HostsPlatform {
 
     /// Writes the cluster state to disk on a majority of the hosts that have a member.
     async fn replicate(&self, replica: &Replica) -> Result<()> {
-        let register = &replica.register;
-        let answers = register.hosts.iter().zip(self.agents.order_all(replica, Order::Keep).await);
+        let state = &replica.register;
+        let responses = state.hosts.iter().zip(self.agents.order_all(replica, Order::Keep).await);
         let counting =
-            answers.filter(|(host, _)| self.elected.is_none() || register.member_on(host).is_some());
-        let (kept, mut failed): (Vec<_>, Vec<_>) =
-            counting.map(|(_, answer)| answer.map(drop).map_err(HostsError::from)).partition(Result::is_ok);
-        if kept.len() >= quorum(kept.len() + failed.len()) { Ok(()) } else { failed.pop().unwrap_or(Ok(())) }
+            responses.filter(|(host, _)| self.elected.is_none() || state.member_on(host).is_some());
+        let (succeeded, mut failed): (Vec<_>, Vec<_>) = counting
+            .map(|(_, response)| response.map(drop).map_err(HostsError::from))
+            .partition(Result::is_ok);
+        if succeeded.len() >= quorum(succeeded.len() + failed.len()) {
+            Ok(())
+        } else {
+            failed.pop().unwrap_or(Ok(()))
+        }
     }
 
     async fn change_member(&self, name: &MemberName, edit: impl FnOnce(&mut MemberEntry)) -> Result<()> {
@@ -287,8 +292,8 @@ impl Platform for &HostsPlatform {
     /// host that is down.
     async fn observe(&self) -> Result<Observed> {
         let replica = self.replica();
-        let heard = self.agents.order_all(&replica, Order::Follow).await;
-        if heard.iter().any(|answer| matches!(answer, Err(CallError::Failed(HostsError::NotLeading)))) {
+        let reports = self.agents.order_all(&replica, Order::Follow).await;
+        if reports.iter().any(|response| matches!(response, Err(CallError::Failed(HostsError::NotLeading)))) {
             self.fenced.set(true);
             return Err(HostsError::NotLeading);
         }
@@ -296,15 +301,15 @@ impl Platform for &HostsPlatform {
             .register
             .hosts
             .iter()
-            .zip(&heard)
-            .any(|(host, heard)| host.agent == self.own_id && heard.is_ok());
+            .zip(&reports)
+            .any(|(host, response)| host.agent == self.own_id && response.is_ok());
         self.unreachable_count.set(if reached { 0 } else { self.unreachable_count.get() + 1 });
         let credentials = observe::credentials(&replica, &self.credentials)?;
-        let mut observed = observe::observed(&replica, &heard, credentials, Timestamp::now())?;
+        let mut observed = observe::observed(&replica, &reports, credentials, Timestamp::now())?;
         let mut backups = observed.backups.take().unwrap_or_default();
         backups.recording.clone_from(&self.recording.lock());
         observed.backups = Some(backups.checked(observed.record.cluster_id, self.check.lock().as_ref()));
-        self.failures.replace(observe::optional_failures(&replica.register, &heard));
+        self.failures.replace(observe::optional_failures(&replica.register, &reports));
         self.seen.replace((observed.hosts.clone(), observed.incarnations.clone()));
         Ok(observed)
     }
@@ -334,18 +339,18 @@ impl Platform for &HostsPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
         _: Option<&Admission>,
     ) -> Result<()> {
-        self.change(|Replica { register, .. }| {
+        self.change(|Replica { register: state, .. }| {
             // All initial members are reserved from one observation, so recompute which hosts are occupied.
             let mut hosts = self.seen.borrow().0.clone();
             for host in &mut hosts {
-                host.occupied = register.member_on(register.host(&host.name)?).is_some();
+                host.occupied = state.member_on(state.host(&host.name)?).is_some();
             }
-            let host = register.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
-            let member = MemberEntry::new(name.clone(), host.agent, recipe.clone(), Timestamp::now());
-            register.reserve(member, serial, &host.spec);
+            let host = state.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
+            let member = MemberEntry::new(name.clone(), host.agent, template.clone(), Timestamp::now());
+            state.reserve(member, serial, &host.spec);
             Ok(())
         })
         .await
@@ -375,12 +380,12 @@ impl Platform for &HostsPlatform {
         self.change_member(name, |member| member.restart = false).await
     }
 
-    async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<()> {
+    async fn recreate(&self, name: &MemberName, template: &MemberTemplate) -> Result<()> {
         // The member stays drained until it serves with the new template. This is recorded first, because a
         // rolling update uses it to identify the member that it changed.
         self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now)).await?;
-        self.order(name, Order::Recreate(name.clone(), Box::new(recipe.clone()))).await?;
-        self.change_member(name, |member| (member.recipe, member.restart) = (recipe.clone(), false)).await
+        self.order(name, Order::Recreate(name.clone(), Box::new(template.clone()))).await?;
+        self.change_member(name, |member| (member.recipe, member.restart) = (template.clone(), false)).await
     }
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<()> {
@@ -410,26 +415,26 @@ impl Platform for &HostsPlatform {
 
     /// Removes the member from the cluster state. Its agent then moves the data aside.
     async fn discard(&self, name: &MemberName) -> Result<()> {
-        self.change(|Replica { register, .. }| {
-            register.members.retain(|member| member.name != *name);
-            register.drop_removed_hosts();
+        self.change(|Replica { register: state, .. }| {
+            state.members.retain(|member| member.name != *name);
+            state.drop_removed_hosts();
             Ok(())
         })
         .await
     }
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<()> {
-        self.change(|Replica { register, .. }| {
-            register.cluster.record.cluster_id = Some(cluster_id);
-            register.members.iter_mut().for_each(|member| member.started = true);
+        self.change(|Replica { register: state, .. }| {
+            state.cluster.record.cluster_id = Some(cluster_id);
+            state.members.iter_mut().for_each(|member| member.started = true);
             Ok(())
         })
         .await
     }
 
     async fn record_join(&self, join: &Join) -> Result<()> {
-        self.change(|Replica { register, .. }| {
-            register.cluster.record.join = Some(Box::new(join.clone()));
+        self.change(|Replica { register: state, .. }| {
+            state.cluster.record.join = Some(Box::new(join.clone()));
             Ok(())
         })
         .await

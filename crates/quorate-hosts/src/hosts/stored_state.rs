@@ -222,12 +222,17 @@ pub struct MemberEntry {
 }
 
 impl MemberEntry {
-    pub(super) fn new(name: MemberName, agent: AgentId, recipe: MemberTemplate, created: Timestamp) -> Self {
+    pub(super) fn new(
+        name: MemberName,
+        agent: AgentId,
+        template: MemberTemplate,
+        created: Timestamp,
+    ) -> Self {
         Self {
             name,
             agent,
             created,
-            recipe,
+            recipe: template,
             admission: None,
             started: false,
             draining: None,
@@ -370,8 +375,8 @@ impl fmt::Debug for Replica {
 }
 
 impl From<StoredState> for Replica {
-    fn from(register: StoredState) -> Self {
-        Self { register, keys: Sides::default(), password: None, other_passwords: Vec::new() }
+    fn from(state: StoredState) -> Self {
+        Self { register: state, keys: Sides::default(), password: None, other_passwords: Vec::new() }
     }
 }
 
@@ -380,7 +385,8 @@ impl Replica {
     pub fn has_pending_users(&self) -> bool {
         let (logins, states) = (self.register.logins(), &self.register.user_files.users);
         self.register.cluster.users.keys().any(|user| {
-            let refused = logins.password(user, self.password.as_ref()).is_some_and(|own| own.is_too_long());
+            let refused =
+                logins.password(user, self.password.as_ref()).is_some_and(|current| current.is_too_long());
             !refused && states.get(user).is_none_or(|state| *state == UserState::Pending)
         })
     }
@@ -396,9 +402,9 @@ impl Replica {
         let (mut newer, older) =
             if other.register.stamp > self.register.stamp { (other, self) } else { (self, other) };
         for side in Side::ALL {
-            let wanted =
+            let desired =
                 older.keys.get(side).iter().filter(|(name, _)| same || newer.register.lists(side, name));
-            newer.keys.get_mut(side).extend(wanted.map(|(name, key)| (name.clone(), key.clone())));
+            newer.keys.get_mut(side).extend(desired.map(|(name, key)| (name.clone(), key.clone())));
         }
         newer.merge_passwords(&older, same);
         newer
@@ -420,10 +426,10 @@ impl Replica {
     /// Adds, replaces or removes the certificates and keys of the peer or client CAs.
     pub fn change_authorities(&mut self, side: Side, changes: Entries) {
         for (name, text) in changes {
-            let kept = if name.ends_with(".key") { &mut self.keys } else { &mut self.register.authorities };
+            let stored = if name.ends_with(".key") { &mut self.keys } else { &mut self.register.authorities };
             match text {
-                Some(text) => kept.get_mut(side).insert(name, text),
-                None => kept.get_mut(side).remove(&name),
+                Some(text) => stored.get_mut(side).insert(name, text),
+                None => stored.get_mut(side).remove(&name),
             };
         }
         self.keys.get_mut(side).retain(|name, _| self.register.lists(side, name));

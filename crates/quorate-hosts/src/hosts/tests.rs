@@ -31,30 +31,29 @@ fn stored_state() -> StoredState {
     let manifest =
         Manifest { name: "demo".into(), namespace: None, spec: EtcdClusterSpec::new(3), users: [].into() };
     let hosts = vec![host("a=10.0.0.1", "a"), host("b=10.0.0.2", "b"), host("c=fd00::3", "c")];
-    let mut register =
+    let mut state =
         StoredState::new(RecordFile::new(&manifest, PinnedDefaults::of_new_cluster()), hosts.clone());
-    register.cluster.record.cluster_id = Some(ClusterId(1));
+    state.cluster.record.cluster_id = Some(ClusterId(1));
     for HostEntry { spec, agent, .. } in hosts {
-        let recipe = MemberTemplate {
+        let template = MemberTemplate {
             version: DEFAULT_VERSION.parse().unwrap(),
             options: Default::default(),
             transport: Default::default(),
         };
-        let member = MemberEntry::new(MemberName(spec.name), agent, recipe, Timestamp::UNIX_EPOCH);
-        register.members.push(MemberEntry {
-            started: true,
-            admission: Some(Admission::over_data()),
-            ..member
-        });
+        let member = MemberEntry::new(MemberName(spec.name), agent, template, Timestamp::UNIX_EPOCH);
+        state.members.push(MemberEntry { started: true, admission: Some(Admission::over_data()), ..member });
     }
-    register
+    state
 }
 
 #[test]
 fn a_restore_or_a_later_leader_supersedes_any_number_of_writes() {
     let first = stored_state();
-    let at = |life, term, number| {
-        Replica::from(StoredState { stamp: Stamp { life, term, raft_term: 0, number }, ..first.clone() })
+    let at = |epoch, term, number| {
+        Replica::from(StoredState {
+            stamp: Stamp { life: epoch, term, raft_term: 0, number },
+            ..first.clone()
+        })
     };
     for (old, new, fenced) in [
         (at(0, 5, 9), at(0, 6, 1), true),
@@ -106,8 +105,8 @@ fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
     added.add_authority(Side::Peer, Timestamp::now()).unwrap();
     added.register.stamp.number = 1;
     // The leader stopped after it had distributed the key and written the state to etcd.
-    let spread = Replica { register: before.register.clone(), ..added.clone() };
-    assert_eq!(before.merged(spread).merged(added.register.clone().into()), added);
+    let distributed = Replica { register: before.register.clone(), ..added.clone() };
+    assert_eq!(before.merged(distributed).merged(added.register.clone().into()), added);
     assert!(!format!("{added:?}").contains("PRIVATE KEY"));
 
     let mut dropped = added.clone();
@@ -122,9 +121,9 @@ fn a_ca_key_is_distributed_before_its_ca_and_removed_with_it() {
 #[test]
 fn only_a_state_signed_by_an_agent_is_accepted() {
     let [own, other] = [(); 2].map(|()| AgentAuthority::load(&AgentAuthority::generate().unwrap()).unwrap());
-    let register = stored_state();
-    let signed = String::from_utf8(own.sign(&register).unwrap()).unwrap();
-    assert_eq!(own.verify(signed.as_bytes()), Some(register));
+    let state = stored_state();
+    let signed = String::from_utf8(own.sign(&state).unwrap()).unwrap();
+    assert_eq!(own.verify(signed.as_bytes()), Some(state));
     assert_eq!(other.verify(signed.as_bytes()), None);
     for changed in [&signed.replace("10.0.0.1", "10.0.0.9"), &signed[..signed.len() - 64], ""] {
         assert_eq!(own.verify(changed.as_bytes()), None);
@@ -134,10 +133,9 @@ fn only_a_state_signed_by_an_agent_is_accepted() {
 #[test]
 fn a_host_is_identified_by_its_agent_id() {
     let members = |spec, agent| {
-        let mut register = stored_state();
-        let applied =
-            ChangeRequest::Apply(None, vec![host(spec, agent)]).apply(&mut register, Timestamp::now());
-        applied.map(|()| register.members.len()).map_err(|error| error.to_string())
+        let mut state = stored_state();
+        let applied = ChangeRequest::Apply(None, vec![host(spec, agent)]).apply(&mut state, Timestamp::now());
+        applied.map(|()| state.members.len()).map_err(|error| error.to_string())
     };
     assert_eq!(members("b=10.0.0.9", "b"), Ok(3), "another address");
     assert_eq!(members("b=10.0.0.2", "new"), Ok(2), "it was wiped");

@@ -27,17 +27,17 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
         auth: _,
         maintenance: _,
     } = spec;
-    let given = |side| Tls::external_source(tls.as_ref(), side).is_some();
+    let external = |side| Tls::external_source(tls.as_ref(), side).is_some();
     let of_backup = |has: fn(&BackupPolicy) -> bool| backup.as_ref().is_some_and(has);
     let no_secrets = "Secrets exist only on Kubernetes; use Managed or Disabled";
-    let storage_why = format!("the data is stored in {}", members.display());
+    let storage_reason = format!("the data is stored in {}", members.display());
     [
-        ("storage", storage.is_some(), storage_why.as_str()),
+        ("storage", storage.is_some(), storage_reason.as_str()),
         ("image", image.is_some(), "members run the etcd binary given to `quorate up --etcd`"),
         ("imagePullPolicy", image_pull_policy.is_some(), "no image is pulled"),
         ("podTemplate", pod_template.is_some(), "Pods exist only on Kubernetes"),
-        ("tls.peer.mode", given(Side::Peer), no_secrets),
-        ("tls.client.mode", given(Side::Client), no_secrets),
+        ("tls.peer.mode", external(Side::Peer), no_secrets),
+        ("tls.client.mode", external(Side::Client), no_secrets),
         (
             "services",
             services.is_some(),
@@ -72,7 +72,7 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
     ]
     .into_iter()
     .filter(|(_, set, _)| *set)
-    .map(|(field, _, why)| format!("spec.{field} is not applied {here}: {why}"))
+    .map(|(field, _, reason)| format!("spec.{field} is not applied {here}: {reason}"))
     .chain(unusable_schedule(spec))
     .collect()
 }

@@ -25,8 +25,8 @@ pub struct BackupsFile {
 impl BackupsFile {
     /// Reads the file. A read error is reported as a backup failure, because it must not stop reconciliation.
     /// The next backup overwrites the file.
-    pub fn read(folder: &ClusterDir) -> Self {
-        match files::read_yaml(&folder.backups()) {
+    pub fn read(dir: &ClusterDir) -> Self {
+        match files::read_yaml(&dir.backups()) {
             Ok(file) => file.unwrap_or_default(),
             Err(error) => Self { failure: Some(error.to_string()), ..Self::default() },
         }
@@ -36,21 +36,21 @@ impl BackupsFile {
     ///
     /// # Errors
     /// Returns an error if the file cannot be written.
-    pub fn edit(folder: &ClusterDir, edit: impl FnOnce(&mut Self)) -> Result<(), FileError> {
-        let mut file = Self::read(folder);
+    pub fn edit(dir: &ClusterDir, edit: impl FnOnce(&mut Self)) -> Result<(), FileError> {
+        let mut file = Self::read(dir);
         edit(&mut file);
-        files::write_yaml(&folder.backups(), &file)
+        files::write_yaml(&dir.backups(), &file)
     }
 
     /// Records the outcome of a backup.
     pub fn note(&mut self, outcome: Result<&Outcome, String>) {
         self.failure = outcome.as_ref().err().cloned();
-        if let Ok(Outcome { place, manifest, .. }) = outcome
+        if let Ok(Outcome { place: path, manifest, .. }) = outcome
             && manifest.verified.is_some()
         {
             let (bytes, time) = (manifest.size.cast_signed(), format!("{:.3}", manifest.time));
             self.newest = Some(VerifiedBackup {
-                place: place.clone(),
+                place: path.clone(),
                 revision: manifest.revision,
                 bytes,
                 time,

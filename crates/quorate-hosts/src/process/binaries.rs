@@ -163,9 +163,9 @@ impl Binaries {
     }
 }
 
-fn in_path(program: &str) -> Option<PathBuf> {
+fn in_path(binary: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| is_executable(file))
+    std::env::split_paths(&path).map(|dir| dir.join(binary)).find(|file| is_executable(file))
 }
 
 /// Returns whether the path is an executable file.

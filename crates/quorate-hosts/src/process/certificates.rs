@@ -60,9 +60,9 @@ impl Members {
             return None;
         }
         *last = Some((files.clone(), known.mark(), Instant::now()));
-        let (files, folder, life) = (files.clone(), self.dir.clone(), self.policy.leaf_life);
+        let (files, dir, lifetime) = (files.clone(), self.dir.clone(), self.policy.leaf_life);
         Some(move || {
-            if let Err(error) = files.keep(&folder, &known, life) {
+            if let Err(error) = files.keep(&dir, &known, lifetime) {
                 tracing::warn!(%error, "failed to write user credentials");
             }
         })
@@ -75,9 +75,10 @@ impl Members {
 
     /// Returns the credentials for connecting to the members.
     pub(super) fn credentials(&self) -> Result<Credentials, ProcessError> {
-        let own = tls::identities(&self.dir, self.authorities()?)?;
-        let made = self.certificates.credentials(&own, &Sides::default(), self.policy.leaf_life);
-        Ok(made.map_err(TlsError::from)?.with_password(tls::read_password(&self.dir)?))
+        let identities = tls::identities(&self.dir, self.authorities()?)?;
+        let credentials =
+            self.certificates.credentials(&identities, &Sides::default(), self.policy.leaf_life);
+        Ok(credentials.map_err(TlsError::from)?.with_password(tls::read_password(&self.dir)?))
     }
 
     /// Returns the state of the CAs and certificates for the planner.
@@ -87,8 +88,8 @@ impl Members {
         let mut observed = Sides { peer: known.peer.observed(), client: known.client.observed() };
         for side in Side::ALL {
             let leaves = &mut observed.get_mut(side).leaves;
-            for (folder, file) in members.iter().filter(|(_, file)| under_tls(file, side)) {
-                leaves.extend(tls::leaf(folder, &file.name, side, known.get(side))?);
+            for (dir, file) in members.iter().filter(|(_, file)| under_tls(file, side)) {
+                leaves.extend(tls::leaf(dir, &file.name, side, known.get(side))?);
             }
         }
         if !known.client.certificates().is_empty() {
@@ -107,8 +108,8 @@ impl Members {
 
     fn try_renew_certificates(&self) -> Result<(), TlsError> {
         let known = self.authorities()?;
-        for (folder, file) in readable_members(&self.dir)? {
-            self.renew_leaves(&folder, &file, &known)?;
+        for (dir, file) in readable_members(&self.dir)? {
+            self.renew_leaves(&dir, &file, &known)?;
         }
         if known.client.issuer().is_some() {
             tls::renew_client_leaf(&self.dir, &known.client, self.names.lock().admin, self.policy.leaf_life)?;
@@ -118,13 +119,13 @@ impl Members {
 
     fn renew_leaves(
         &self,
-        folder: &MemberDir,
+        member_dir: &MemberDir,
         file: &MemberFile,
         known: &Sides<Authorities>,
     ) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
             tls::renew_leaf(
-                folder,
+                member_dir,
                 file,
                 side,
                 known.get(side),
@@ -136,16 +137,20 @@ impl Members {
     }
 
     /// Writes the TLS files that etcd reads at startup: the member's certificates and the trusted CAs.
-    pub(super) fn prepare_certificates(&self, folder: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
+    pub(super) fn prepare_certificates(
+        &self,
+        member_dir: &MemberDir,
+        file: &MemberFile,
+    ) -> Result<(), TlsError> {
         let known = self.authorities()?;
-        self.renew_leaves(folder, file, &known)?;
+        self.renew_leaves(member_dir, file, &known)?;
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            tls::write_trust(folder, side, &file.transport.get(side).trust, known.get(side))?;
-            if tls::leaf(folder, &file.name, side, known.get(side))?.is_none() {
+            tls::write_trust(member_dir, side, &file.transport.get(side).trust, known.get(side))?;
+            if tls::leaf(member_dir, &file.name, side, known.get(side))?.is_none() {
                 return Err(TlsError::Authority(format!(
                     "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
                      issue a new one",
-                    folder.certificate(side).display()
+                    member_dir.certificate(side).display()
                 )));
             }
         }

@@ -105,14 +105,14 @@ pub fn find(name: &MemberName, dir: &Path) -> Option<i32> {
 /// other.
 pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Option<(i32, PathBuf)> {
     let pid = of_member(name).find(|pid| !has_working_dir(*pid, dir))?;
-    let place = working_dir(pid);
-    Some((pid, fs::read_link(&place).unwrap_or(place)))
+    let path = working_dir(pid);
+    Some((pid, fs::read_link(&path).unwrap_or(path)))
 }
 
 /// Returns whether this directory is the working directory of the process, even under a different path.
 pub fn has_working_dir(pid: i32, dir: &Path) -> bool {
-    let own = identity(fs::metadata(dir));
-    own.is_some() && own == identity(fs::metadata(working_dir(pid)))
+    let expected = identity(fs::metadata(dir));
+    expected.is_some() && expected == identity(fs::metadata(working_dir(pid)))
 }
 
 /// Returns the running processes whose `--data-dir` is inside a directory.
@@ -131,14 +131,14 @@ fn of_member(name: &MemberName) -> impl Iterator<Item = i32> {
     with_argument(move |argument| argument == flag.as_bytes())
 }
 
-fn with_argument(wanted: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = i32> {
+fn with_argument(desired: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = i32> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     processes
         .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
         .filter(|pid| start_ticks(*pid).is_some())
         .filter(move |pid| {
             fs::read(format!("/proc/{pid}/cmdline"))
-                .is_ok_and(|line| line.split(|byte| *byte == 0).any(&wanted))
+                .is_ok_and(|line| line.split(|byte| *byte == 0).any(&desired))
         })
 }
 
@@ -220,19 +220,19 @@ pub(super) mod tests {
     #[test]
     fn a_process_belongs_to_its_working_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let [own, copy, link] = ["own", "copy", "link"].map(|name| dir.path().join(name));
-        fs::create_dir(&own).unwrap();
+        let [expected, copy, link] = ["own", "copy", "link"].map(|name| dir.path().join(name));
+        fs::create_dir(&expected).unwrap();
         fs::create_dir(&copy).unwrap();
-        std::os::unix::fs::symlink(&own, &link).unwrap();
+        std::os::unix::fs::symlink(&expected, &link).unwrap();
         let name = MemberName(format!("test-{}", std::process::id()));
-        assert_eq!((find(&name, &own), find_elsewhere(&name, &own)), (None, None));
-        let mut child = stand_in(&name, &own);
+        assert_eq!((find(&name, &expected), find_elsewhere(&name, &expected)), (None, None));
+        let mut child = stand_in(&name, &expected);
         let pid = i32::try_from(child.id()).unwrap();
-        assert_eq!(find(&name, &own), Some(pid));
+        assert_eq!(find(&name, &expected), Some(pid));
         assert_eq!(find(&name, &link), Some(pid), "by another path");
-        assert_eq!(find_elsewhere(&name, &own), None);
+        assert_eq!(find_elsewhere(&name, &expected), None);
         assert_eq!(find(&name, &copy), None);
-        assert_eq!(find_elsewhere(&name, &copy), Some((pid, own.canonicalize().unwrap())));
+        assert_eq!(find_elsewhere(&name, &copy), Some((pid, expected.canonicalize().unwrap())));
         child.kill().unwrap();
         child.wait().unwrap();
         assert_eq!(find_elsewhere(&name, &copy), None);

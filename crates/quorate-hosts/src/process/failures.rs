@@ -15,13 +15,13 @@ impl Failures {
     pub fn set(&self, part: OptionalPart, task: &str, failure: Option<String>) -> bool {
         let (mut all, key) = (self.0.lock(), (part, task.to_owned()));
         let before = match &failure {
-            Some(why) => all.insert(key, why.clone()),
+            Some(reason) => all.insert(key, reason.clone()),
             None => all.remove(&key),
         };
         before != failure
     }
 
     pub(crate) fn all(&self) -> Vec<(OptionalPart, String)> {
-        self.0.lock().iter().map(|((part, _), why)| (*part, why.clone())).collect()
+        self.0.lock().iter().map(|((part, _), reason)| (*part, reason.clone())).collect()
     }
 }

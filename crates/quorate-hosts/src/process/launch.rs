@@ -47,10 +47,10 @@ impl Members {
         &self,
         first: u16,
         serial: u64,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
     ) -> Result<Ports, ProcessError> {
         let taken = self.used_ports()?;
-        let secured = Sides::each(|side| recipe.transport.get(side).listen == Listen::Tls);
+        let secured = Sides::each(|side| template.transport.get(side).listen == Listen::Tls);
         ports::choose(first, serial, secured, &taken).ok_or(ProcessError::NoPorts(first))
     }
 
@@ -59,17 +59,17 @@ impl Members {
         &self,
         name: &MemberName,
         ports: Ports,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
     ) -> Result<(), ProcessError> {
-        let folder = self.dir.member(name);
+        let member_dir = self.dir.member(name);
         let fresh = self.dir.members().join(format!(".{name}.new"));
         let file = MemberFile {
             name: name.clone(),
-            version: recipe.version,
+            version: template.version,
             created: Timestamp::now(),
             ports,
-            options: recipe.options.clone(),
-            transport: recipe.transport.clone(),
+            options: template.options.clone(),
+            transport: template.transport.clone(),
             admission: None,
             started: false,
             draining: None,
@@ -77,7 +77,7 @@ impl Members {
         };
         fs::create_dir_all(&fresh).map_err(|error| FileError::io("creating", &fresh, error))?;
         files::write_yaml(&fresh.join("member.yaml"), &file)?;
-        Ok(files::rename(&fresh, folder.root())?)
+        Ok(files::rename(&fresh, member_dir.root())?)
     }
 
     /// Returns the flags that a member would be started with if its peers are reachable. Returns `None` if
@@ -86,14 +86,14 @@ impl Members {
     /// # Errors
     /// Returns an error if `member.yaml` cannot be read.
     pub fn flags(&self, name: &MemberName) -> Result<Option<Vec<String>>, ProcessError> {
-        let (folder, file) = match self.member(name) {
+        let (dir, file) = match self.member(name) {
             Err(ProcessError::File(FileError::Content { .. }) | ProcessError::NoSuchMember(_)) => {
                 return Ok(None);
             }
             member => member?,
         };
-        let site = Site::of(&folder, &file)?;
-        let flags = |admission| arguments(&folder, &file, &site, admission, !file.started, true);
+        let site = Site::of(&dir, &file)?;
+        let flags = |admission| arguments(&dir, &file, &site, admission, !file.started, true);
         Ok(file.admission.as_ref().map(flags))
     }
 
@@ -109,44 +109,44 @@ impl Members {
 
     /// Starts a member's process if that is safe, or adopts the process if it is already running.
     pub(super) fn launch(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
-        let (folder, mut file) = self.member(name)?;
-        if let Some(process) = running(name, &folder) {
+        let (dir, mut file) = self.member(name)?;
+        if let Some(process) = running(name, &dir) {
             tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
             self.process_states.lock().insert(name.clone(), ProcessState::of(Some(process)));
             return Ok(());
         }
-        let refuse = |why: String| ProcessError::NotStarted { name: name.clone(), why };
+        let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), why: reason };
         let admission = file
             .admission
             .clone()
             .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
-        guard(&folder, &file).map_err(refuse)?;
+        guard(&dir, &file).map_err(refuse)?;
         let binaries = self.binaries.lock().clone();
-        let binary = binaries.for_member(file.version, &folder.data()).map_err(refuse)?;
-        setup::refuse_copy(name, &folder)?;
-        let site = Site::of(&folder, &file)?;
+        let binary = binaries.for_member(file.version, &dir.data()).map_err(refuse)?;
+        setup::refuse_copy(name, &dir)?;
+        let site = Site::of(&dir, &file)?;
         ports::check(&site, &file.transport).map_err(refuse)?;
-        self.prepare_certificates(&folder, &file).map_err(|error| refuse(error.to_string()))?;
-        crash::keep_stack(&folder);
-        let errors = File::create(folder.stderr())
-            .map_err(|error| FileError::io("creating", &folder.stderr(), error))?;
+        self.prepare_certificates(&dir, &file).map_err(|error| refuse(error.to_string()))?;
+        crash::keep_stack(&dir);
+        let errors =
+            File::create(dir.stderr()).map_err(|error| FileError::io("creating", &dir.stderr(), error))?;
         let first_start = !file.started;
         // Recorded before the start, so that whatever happens next, an empty data directory counts as lost
         // data.
         file.started = true;
-        files::write_yaml(&folder.file(), &file)?;
-        let arguments = arguments(&folder, &file, &site, &admission, first_start, check);
-        if let Err(source) = self.spawn(binary, &arguments, &folder, &file, errors) {
+        files::write_yaml(&dir.file(), &file)?;
+        let arguments = arguments(&dir, &file, &site, &admission, first_start, check);
+        if let Err(source) = self.spawn(binary, &arguments, &dir, &file, errors) {
             if first_start {
                 // etcd never ran, so it cannot have voted or acknowledged a write.
                 file.started = false;
-                files::write_yaml(&folder.file(), &file)?;
+                files::write_yaml(&dir.file(), &file)?;
             }
             return Err(refuse(format!("cannot run {}: {source}", binary.display())));
         }
-        if let Some(life) = self.process_states.lock().get_mut(name) {
-            life.unproven = first_start;
-            life.joins = first_start && admission.state == ClusterState::Existing;
+        if let Some(process_state) = self.process_states.lock().get_mut(name) {
+            process_state.unproven = first_start;
+            process_state.joins = first_start && admission.state == ClusterState::Existing;
         }
         Ok(())
     }
@@ -155,12 +155,12 @@ impl Members {
         &self,
         binary: &std::path::Path,
         arguments: &[String],
-        folder: &MemberDir,
+        member_dir: &MemberDir,
         file: &MemberFile,
         errors: File,
     ) -> std::io::Result<()> {
         let started = subprocess::command(binary, arguments)
-            .current_dir(folder.root())
+            .current_dir(member_dir.root())
             .stdout(Stdio::null())
             .stderr(errors)
             .envs(&file.options.extra_env)
@@ -170,51 +170,53 @@ impl Members {
         let process = ProcessId::of(pid, Timestamp::now()).ok();
         if let Some(process) = &process {
             // Without the PID file, the process is found by its name and working directory.
-            if let Err(error) = files::write_yaml(&folder.pid(), process) {
+            if let Err(error) = files::write_yaml(&member_dir.pid(), process) {
                 tracing::warn!(member = %file.name, %error, "failed to write the PID file");
             }
         }
-        let mut lives = self.process_states.lock();
-        let life = lives.entry(file.name.clone()).or_default();
-        life.process = Some(process.unwrap_or_else(|| ProcessId::exited(pid, Timestamp::now())));
-        life.blocked = None;
-        life.stopping = false;
-        let exit_requested = Arc::clone(life.exit_requested.insert(Arc::default()));
-        drop(lives);
+        let mut process_states = self.process_states.lock();
+        let process_state = process_states.entry(file.name.clone()).or_default();
+        process_state.process = Some(process.unwrap_or_else(|| ProcessId::exited(pid, Timestamp::now())));
+        process_state.blocked = None;
+        process_state.stopping = false;
+        let exit_requested = Arc::clone(process_state.exit_requested.insert(Arc::default()));
+        drop(process_states);
         self.reap(started, file.name.clone(), exit_requested);
         Ok(())
     }
 
     /// Waits for a child in the background, so that it does not remain a zombie and its exit is noticed.
     fn reap(&self, mut started: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
-        let (ended, folder) = (Arc::clone(&self.exited), self.dir.member(&name));
+        let (exited, dir) = (Arc::clone(&self.exited), self.dir.member(&name));
         tokio::spawn(async move {
             // The status is only logged. It decides nothing, because a removed member exits with 0, 1 or 2.
             let status = started.wait().await.ok();
             if !exit_requested.load(Ordering::Relaxed) {
-                crash::log_exit(&name, &folder, status);
+                crash::log_exit(&name, &dir, status);
             }
-            ended.notify_one();
+            exited.notify_one();
         });
     }
 
     /// Stops each joining member that has caught up but needs a restart before it accepts clients. The
     /// current pass then starts it again.
     pub(crate) async fn stop_stalled_joiners(&self) -> Result<(), ProcessError> {
-        let joining = |(name, life): (&MemberName, &ProcessState)| life.joins.then(|| name.clone());
+        let joining =
+            |(name, process_state): (&MemberName, &ProcessState)| process_state.joins.then(|| name.clone());
         let names: Vec<_> = self.process_states.lock().iter().filter_map(joining).collect();
         for name in names {
-            let Ok((folder, file)) = self.member(&name) else { continue };
-            let site = Site::of(&folder, &file)?;
+            let Ok((dir, file)) = self.member(&name) else { continue };
+            let site = Site::of(&dir, &file)?;
             let readyz = format!("{}/readyz", site.metrics_url());
-            let word = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
+            let readiness = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
             let credentials = self.credentials()?;
             let client_url = site.endpoint(&file.transport).client_url;
-            let unheard = is_unresponsive(word, || Http::with(credentials), &client_url).await;
-            if let (Some(_), Some(life)) = (unheard, self.process_states.lock().get_mut(&name)) {
-                life.joins = false;
+            let unresponsive = is_unresponsive(readiness, || Http::with(credentials), &client_url).await;
+            if let (Some(_), Some(process_state)) = (unresponsive, self.process_states.lock().get_mut(&name))
+            {
+                process_state.joins = false;
             }
-            if unheard == Some(true) {
+            if unresponsive == Some(true) {
                 tracing::info!(member = %name, "restarting etcd, which caught up but accepts no clients");
                 self.stop_process(&name).await?;
             }
@@ -227,16 +229,16 @@ impl Members {
     /// spend another second waiting for its peers to disconnect.
     pub(crate) async fn stop_process(&self, name: &MemberName) -> Result<(), ProcessError> {
         let process = {
-            let mut lives = self.process_states.lock();
-            let life = lives.entry(name.clone()).or_default();
-            life.request_exit();
-            life.process.clone()
+            let mut process_states = self.process_states.lock();
+            let process_state = process_states.entry(name.clone()).or_default();
+            process_state.request_exit();
+            process_state.process.clone()
         };
-        let folder = self.dir.member(name);
-        let found = || running(name, &folder);
+        let member_dir = self.dir.member(name);
+        let found = || running(name, &member_dir);
         let Some(process) = process.filter(ProcessId::is_alive).or_else(found) else { return Ok(()) };
         let failed = |source| ProcessError::NotStopped(name.clone(), source);
-        let data = folder.data();
+        let data = member_dir.data();
         let closing = Closing::of(&data);
         process.signal(Signal::TERM).map_err(failed)?;
         if !within(STOP_TIMEOUT, || !process.is_alive() || closing.done()).await {
@@ -261,12 +263,12 @@ async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
 /// Refuses to start a member on an empty data directory after its first start, or on existing data before its
 /// first start. A member that lost its data would vote again under its old ID, and acknowledged writes could
 /// be lost.
-fn guard(folder: &MemberDir, file: &MemberFile) -> Result<(), String> {
-    match (file.started, folder.data_present()) {
+fn guard(member_dir: &MemberDir, file: &MemberFile) -> Result<(), String> {
+    match (file.started, member_dir.data_present()) {
         (true, false) => Err("its data directory is empty, although it has been started before".into()),
         (false, true) => Err(format!(
             "its data directory {} contains data, although it has never been started; move the data away",
-            folder.data().display()
+            member_dir.data().display()
         )),
         (true, true) | (false, false) => Ok(()),
     }
@@ -292,7 +294,7 @@ fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses
 
 /// Returns the command-line flags of a member's etcd.
 fn arguments(
-    folder: &MemberDir,
+    member_dir: &MemberDir,
     file: &MemberFile,
     site: &Site,
     admission: &Admission,
@@ -305,9 +307,9 @@ fn arguments(
         options: &file.options,
         admission,
         addresses: &addresses(file, site, admission),
-        certificates: &tls::certificate_files(folder, file),
-        data_dir: &folder.data().display().to_string(),
-        log_file: Some(&folder.log().display().to_string()),
+        certificates: &tls::certificate_files(member_dir, file),
+        data_dir: &member_dir.data().display().to_string(),
+        log_file: Some(&member_dir.log().display().to_string()),
         first_start,
         initial_check,
     });
@@ -330,17 +332,20 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let members = Members::new(ClusterDir::new(dir.path()), Binaries::default());
         let name = MemberName(format!("taken-{}", std::process::id()));
-        let recipe = MemberTemplate {
+        let template = MemberTemplate {
             version: "3.6.16".parse().unwrap(),
             options: Default::default(),
             transport: Default::default(),
         };
-        members.create_member_dir(&name, members.choose_ports(2379, 1, &recipe).unwrap(), &recipe).unwrap();
+        members
+            .create_member_dir(&name, members.choose_ports(2379, 1, &template).unwrap(), &template)
+            .unwrap();
         // The member was observed earlier, without a process.
         members.process_states.lock().entry(name.clone()).or_default();
         let mut process = stand_in(&name, members.dir.member(&name).root());
         members.launch(&name, false).unwrap();
-        let known = members.process_states.lock().get(&name).and_then(|life| life.process.clone());
+        let known =
+            members.process_states.lock().get(&name).and_then(|process_state| process_state.process.clone());
         assert_eq!(known.map(|process| process.pid.unsigned_abs()), Some(process.id()));
         members.stop_all().await.unwrap();
         assert!(process.try_wait().unwrap().is_some(), "it is stopped with the others");

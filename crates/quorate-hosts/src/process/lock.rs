@@ -46,8 +46,8 @@ impl Lock {
     ///
     /// # Errors
     /// Returns an error if another process holds the lock or the directory is not writable.
-    pub fn take(folder: &ClusterDir) -> Result<Self, LockError> {
-        let path = folder.lock();
+    pub fn take(dir: &ClusterDir) -> Result<Self, LockError> {
+        let path = dir.lock();
         let refused = |source| FileError::io("opening", &path, source);
         let mut file = File::options()
             .read(true)
@@ -62,8 +62,8 @@ impl Lock {
                 let mut holder = String::new();
                 // The PID is optional. The message is still useful without it.
                 let _ = file.read_to_string(&mut holder);
-                let folder = folder.root().display().to_string();
-                return Err(LockError::Held { folder, holder: holder.trim().to_owned() });
+                let dir = dir.root().display().to_string();
+                return Err(LockError::Held { folder: dir, holder: holder.trim().to_owned() });
             }
             Err(TryLockError::Error(source)) => return Err(refused(source).into()),
         }
@@ -75,9 +75,9 @@ impl Lock {
         write_pid(&mut file).map_err(|source| FileError::io("writing", &path, source))?;
         // Opened after locking, so that a directory that was swapped in is never mistaken for the one it
         // replaced.
-        let root = folder.root();
-        let place = File::open(root).map_err(|source| FileError::io("opening", root, source))?;
-        Ok(Self { file, locked_dir: place })
+        let root = dir.root();
+        let locked_dir = File::open(root).map_err(|source| FileError::io("opening", root, source))?;
+        Ok(Self { file, locked_dir })
     }
 
     /// Checks that the directory is still the one that was locked, and locks it again if only the lock file
@@ -87,17 +87,17 @@ impl Lock {
     /// # Errors
     /// Returns an error if another process holds the current lock file, or if the directory is gone, replaced
     /// or not writable.
-    pub fn keep(&mut self, folder: &ClusterDir) -> Result<(), LockError> {
-        let root = folder.root();
-        let there = identity(fs::metadata(folder.lock()));
-        if there.is_some() && there == identity(self.file.metadata()) {
+    pub fn keep(&mut self, dir: &ClusterDir) -> Result<(), LockError> {
+        let root = dir.root();
+        let current = identity(fs::metadata(dir.lock()));
+        if current.is_some() && current == identity(self.file.metadata()) {
             return Ok(());
         }
         let gone = || LockError::Gone(root.display().to_string());
         if !root.exists() {
             return Err(gone());
         }
-        let relocked = Self::take(folder)?;
+        let relocked = Self::take(dir)?;
         if identity(relocked.locked_dir.metadata()) != identity(self.locked_dir.metadata()) {
             return Err(gone());
         }
@@ -106,8 +106,8 @@ impl Lock {
     }
 
     /// Returns whether a running `up` holds the lock on a directory.
-    pub fn is_held(folder: &ClusterDir) -> bool {
-        let Ok(file) = File::open(folder.lock()) else { return false };
+    pub fn is_held(dir: &ClusterDir) -> bool {
+        let Ok(file) = File::open(dir.lock()) else { return false };
         matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
     }
 }
@@ -131,35 +131,35 @@ mod tests {
     #[test]
     fn the_lock_follows_the_current_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = ClusterDir::new(dir.path().join("demo"));
-        fs::create_dir(folder.root()).unwrap();
-        let mut lock = Lock::take(&folder).unwrap();
-        lock.keep(&folder).unwrap();
-        fs::remove_file(folder.lock()).unwrap();
-        lock.keep(&folder).unwrap();
-        assert!(Lock::is_held(&folder), "the lock is acquired again");
-        fs::remove_dir_all(folder.root()).unwrap();
-        assert!(matches!(lock.keep(&folder), Err(LockError::Gone { .. })));
-        fs::create_dir(folder.root()).unwrap();
-        let _other = Lock::take(&folder).unwrap();
-        assert!(matches!(lock.keep(&folder), Err(LockError::Held { .. })));
+        let cluster_dir = ClusterDir::new(dir.path().join("demo"));
+        fs::create_dir(cluster_dir.root()).unwrap();
+        let mut lock = Lock::take(&cluster_dir).unwrap();
+        lock.keep(&cluster_dir).unwrap();
+        fs::remove_file(cluster_dir.lock()).unwrap();
+        lock.keep(&cluster_dir).unwrap();
+        assert!(Lock::is_held(&cluster_dir), "the lock is acquired again");
+        fs::remove_dir_all(cluster_dir.root()).unwrap();
+        assert!(matches!(lock.keep(&cluster_dir), Err(LockError::Gone { .. })));
+        fs::create_dir(cluster_dir.root()).unwrap();
+        let _other = Lock::take(&cluster_dir).unwrap();
+        assert!(matches!(lock.keep(&cluster_dir), Err(LockError::Held { .. })));
     }
 
     #[test]
     fn a_replaced_directory_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = ClusterDir::new(dir.path().join("demo"));
+        let cluster_dir = ClusterDir::new(dir.path().join("demo"));
         let copy = dir.path().join("copy");
-        for place in [folder.root(), &copy] {
-            fs::create_dir(place).unwrap();
+        for path in [cluster_dir.root(), &copy] {
+            fs::create_dir(path).unwrap();
         }
-        let mut lock = Lock::take(&folder).unwrap();
-        fs::copy(folder.lock(), copy.join("lock")).unwrap();
-        fs::remove_dir_all(folder.root()).unwrap();
-        fs::rename(&copy, folder.root()).unwrap();
+        let mut lock = Lock::take(&cluster_dir).unwrap();
+        fs::copy(cluster_dir.lock(), copy.join("lock")).unwrap();
+        fs::remove_dir_all(cluster_dir.root()).unwrap();
+        fs::rename(&copy, cluster_dir.root()).unwrap();
         for _ in 0..2 {
-            assert!(matches!(lock.keep(&folder), Err(LockError::Gone { .. })));
-            assert!(!Lock::is_held(&folder), "the lock stays free for the next process");
+            assert!(matches!(lock.keep(&cluster_dir), Err(LockError::Gone { .. })));
+            assert!(!Lock::is_held(&cluster_dir), "the lock stays free for the next process");
         }
     }
 }

@@ -79,8 +79,8 @@ impl Logins<Password> {
                 (Some(_), _) => Err("Secrets exist only on Kubernetes; use password.file".into()),
                 (None, file) => file.map(|file| read_password(file.as_ref())).transpose(),
             };
-            let password = password.unwrap_or_else(|why| {
-                problems.push(format!("EtcdUser {user:?}: {why}"));
+            let password = password.unwrap_or_else(|reason| {
+                problems.push(format!("EtcdUser {user:?}: {reason}"));
                 Some(Password::new(""))
             });
             let renamed = spec.secret.clone().unwrap_or_default().keys;
@@ -95,16 +95,20 @@ impl Logins<Password> {
     ///
     /// # Errors
     /// Returns an error if that password is unreadable.
-    pub fn sealed_for(&self, folder: &ClusterDir) -> Result<Logins, FileError> {
-        Ok(self.sealed(files::read(&folder.login().join("password"))?.as_deref().map(Password::new).as_ref()))
+    pub fn sealed_for(&self, dir: &ClusterDir) -> Result<Logins, FileError> {
+        Ok(self.sealed(files::read(&dir.login().join("password"))?.as_deref().map(Password::new).as_ref()))
     }
 
     /// Encrypts the own passwords. An empty password becomes unreadable, and so do all without the `admin` password.
     pub fn sealed(&self, admin: Option<&Password>) -> Logins {
         let sealed = |(user, login): (&String, &Login<Password>)| {
-            let sealed = |own: &Password| {
-                let admin = admin.filter(|_| !own.reveal().is_empty());
-                Sealed(admin.and_then(|admin| seal(admin.reveal(), user, own.reveal())).unwrap_or_default())
+            let sealed = |admin_password: &Password| {
+                let admin = admin.filter(|_| !admin_password.reveal().is_empty());
+                Sealed(
+                    admin
+                        .and_then(|admin| seal(admin.reveal(), user, admin_password.reveal()))
+                        .unwrap_or_default(),
+                )
             };
             let password = login.password.as_ref().map(sealed);
             (user.clone(), Login { logs_in: login.logs_in, password, renamed: login.renamed.clone() })
@@ -125,8 +129,8 @@ impl Logins {
     ///
     /// # Errors
     /// Returns an error if the file is unreadable.
-    pub fn read(folder: &ClusterDir) -> Result<Self, FileError> {
-        Ok(files::read_yaml(&folder.logins())?.unwrap_or_default())
+    pub fn read(dir: &ClusterDir) -> Result<Self, FileError> {
+        Ok(files::read_yaml(&dir.logins())?.unwrap_or_default())
     }
 
     /// Returns the password of a user that has `spec.password`, unless it was sealed with another admin password.
@@ -149,10 +153,10 @@ impl Logins {
 
     /// Adds the password marks to the desired users.
     pub(crate) fn mark(&self, users: &mut Option<Users>, admin: Option<&Password>) {
-        for (user, wanted) in users.iter_mut().flatten().filter(|(user, _)| self.logs_in(user)) {
+        for (user, desired) in users.iter_mut().flatten().filter(|(user, _)| self.logs_in(user)) {
             let mark =
                 admin.zip(self.password(user, admin)).map(|(admin, password)| admin.mark(user, &password));
-            wanted.push(mark.unwrap_or_else(Permission::unknown_password));
+            desired.push(mark.unwrap_or_else(Permission::unknown_password));
         }
     }
 

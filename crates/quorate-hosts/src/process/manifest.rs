@@ -68,8 +68,8 @@ impl ParseCache {
 
 /// Reads and checks the manifest. An invalid edit changes nothing: the last accepted spec stays in effect,
 /// and the problems are reported in the `SpecApplied` condition.
-pub(super) fn accept(folder: &ClusterDir, record: &StoredRecord, cache: &ParseCache) -> Accepted {
-    let path = folder.manifest();
+pub(super) fn accept(dir: &ClusterDir, record: &StoredRecord, cache: &ParseCache) -> Accepted {
+    let path = dir.manifest();
     let (text, problems) = match files::read(&path) {
         Ok(Some(text)) => match check_manifest(&text, record, cache) {
             Ok(accepted) => return accepted,
@@ -99,57 +99,57 @@ fn requests_other_encryption(text: &str, accepted: &EtcdClusterSpec, cache: &Par
     let recipients = |spec: &EtcdClusterSpec| spec.backup.as_ref()?.recipients().map(<[String]>::to_vec);
     match cache.parse(text) {
         Ok(parsed) => {
-            recipients(&parsed.manifest.spec).is_some_and(|asked| Some(asked) != recipients(accepted))
+            recipients(&parsed.manifest.spec).is_some_and(|requested| Some(requested) != recipients(accepted))
         }
         Err(_) => {
             let text = text.to_ascii_lowercase();
             recipients(accepted).is_none()
-                && ["encrypt", "recipient", "age1"].iter().any(|word| text.contains(word))
+                && ["encrypt", "recipient", "age1"].iter().any(|fragment| text.contains(fragment))
         }
     }
 }
 
 /// Returns the cluster record with the manifest's spec, which `up` may not have accepted yet, or else why no backup
 /// may be written.
-pub(crate) fn for_backups(folder: &ClusterDir, record: StoredRecord) -> Result<StoredRecord, String> {
-    let Accepted { renewed, stops_backups, .. } = accept(folder, &record, &ParseCache::default());
+pub(crate) fn for_backups(dir: &ClusterDir, record: StoredRecord) -> Result<StoredRecord, String> {
+    let Accepted { renewed, stops_backups, .. } = accept(dir, &record, &ParseCache::default());
     stops_backups.map_or(Ok(renewed.unwrap_or(record)), Err)
 }
 
 /// Returns the added fields of the manifest, which `up` may not have accepted yet, or else the accepted ones.
-pub(super) fn added_fields(folder: &ClusterDir) -> Result<added::Manifest, FileError> {
-    let Some(record) = files::read_yaml(&folder.record())? else { return Ok(added::Manifest::default()) };
-    Ok(accept(folder, &record, &ParseCache::default()).renewed.unwrap_or(record).added)
+pub(super) fn added_fields(dir: &ClusterDir) -> Result<added::Manifest, FileError> {
+    let Some(record) = files::read_yaml(&dir.record())? else { return Ok(added::Manifest::default()) };
+    Ok(accept(dir, &record, &ParseCache::default()).renewed.unwrap_or(record).added)
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
 pub(super) fn desired(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     record: &RecordFile,
     binaries: &Binaries,
     problems: Vec<String>,
 ) -> Result<Desired, FileError> {
     let spec = &record.spec;
-    let members: Vec<_> = readable_members(folder)?.into_iter().map(|(_, file)| file.transport).collect();
+    let members: Vec<_> = readable_members(dir)?.into_iter().map(|(_, file)| file.transport).collect();
     let mut desired =
-        effective_spec(record, &members).map_err(|why| FileError::Invalid(folder.record(), why))?;
+        effective_spec(record, &members).map_err(|error| FileError::Invalid(dir.record(), error))?;
     desired.not_applied = problems;
-    match Logins::read(folder) {
-        Ok(logins) => logins.mark(&mut desired.users, tls::read_password(folder)?.as_ref()),
+    match Logins::read(dir) {
+        Ok(logins) => logins.mark(&mut desired.users, tls::read_password(dir)?.as_ref()),
         Err(error) => {
             // The users in etcd stay as they are.
             desired.users = None;
             desired.not_applied.push(error.to_string());
         }
     }
-    desired.rotate = requests::rotation_requested(folder);
-    desired.join_request = files::read_yaml(&folder.join_request()).ok().flatten();
+    desired.rotate = requests::rotation_requested(dir);
+    desired.join_request = files::read_yaml(&dir.join_request()).ok().flatten();
     // A read-only command has no binaries, so it never reports a missing one.
     if binaries.lacks(desired.version) && record.record.cluster_id.is_some() {
         desired.unfit.push(binaries.missing(desired.version));
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
-    desired.not_applied.extend(not_applied(spec, &folder.members(), "in local mode"));
+    desired.not_applied.extend(not_applied(spec, &dir.members(), "in local mode"));
     Ok(desired)
 }
 
@@ -160,9 +160,9 @@ pub(crate) fn effective_spec(record: &RecordFile, members: &[Transport]) -> Resu
     desired.tls = Sides::each(|side| {
         let listen: Vec<_> = members.iter().map(|transport| transport.get(side).listen).collect();
         // Only Kubernetes has Secrets to take certificates from.
-        let asked =
-            Tls::requested_source(record.spec.tls.as_ref(), side).filter(|asked| *asked != Source::Given);
-        Source::of(asked, record.record.cluster_id.is_some(), &listen, &[])
+        let requested = Tls::requested_source(record.spec.tls.as_ref(), side)
+            .filter(|requested| *requested != Source::Given);
+        Source::of(requested, record.record.cluster_id.is_some(), &listen, &[])
     });
     // A restore creates the seed member before the first reconcile pass.
     desired.restores = false;
@@ -187,18 +187,18 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
             let file = RecordFile { spec, users, generation, ..record.file.clone() };
             StoredRecord { file, added: added.clone(), lineage: record.lineage }
         });
-    let problems = unreadable.iter().map(|why| format!("cluster.yaml: {why}")).collect();
+    let problems = unreadable.iter().map(|reason| format!("cluster.yaml: {reason}")).collect();
     Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })
 }
 
 /// Stores the accepted logins, and returns whether they have changed.
-pub(super) fn store_logins(folder: &ClusterDir, logins: &Logins<Password>) -> Result<bool, FileError> {
-    let admin = logins.has_passwords().then(|| tls::ensure_password(folder)).transpose()?;
+pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Result<bool, FileError> {
+    let admin = logins.has_passwords().then(|| tls::ensure_password(dir)).transpose()?;
     let sealed = logins.sealed(admin.as_ref());
-    if Logins::read(folder).is_ok_and(|stored| stored == sealed) {
+    if Logins::read(dir).is_ok_and(|stored| stored == sealed) {
         return Ok(false);
     }
-    files::write_yaml(&folder.logins(), &sealed).map(|()| true)
+    files::write_yaml(&dir.logins(), &sealed).map(|()| true)
 }
 
 /// Validates a manifest as an update of the last accepted spec, and returns the spec to accept.
@@ -210,8 +210,9 @@ pub(super) fn store_logins(folder: &ClusterDir, logins: &Logins<Password>) -> Re
 /// Returns all problems with the manifest and with the change.
 pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let formed = record.record.cluster_id.is_some();
-    let kept = if formed { PinnedDefaults::of_spec(&record.spec) } else { PinnedDefaults::of_new_cluster() };
-    let spec = manifest.spec.completed(kept);
+    let pinned =
+        if formed { PinnedDefaults::of_spec(&record.spec) } else { PinnedDefaults::of_new_cluster() };
+    let spec = manifest.spec.completed(pinned);
     let last = formed.then_some(&record.spec);
     let mut problems = validate::check_update(&record.name, last, &manifest.name, &spec);
     if let Err(more) = validate::check(&manifest.name, &spec) {

@@ -42,10 +42,10 @@ pub struct Members {
 
 impl Members {
     /// Creates a manager for the members in a directory, which starts them with `binaries`.
-    pub fn new(folder: ClusterDir, binaries: Binaries) -> Self {
+    pub fn new(dir: ClusterDir, binaries: Binaries) -> Self {
         Self {
-            snapshots: Arc::new(Snapshots::new(folder.snapshots())),
-            dir: folder,
+            snapshots: Arc::new(Snapshots::new(dir.snapshots())),
+            dir,
             binaries: Mutex::new(binaries),
             process_states: Mutex::default(),
             exited: Arc::default(),
@@ -57,10 +57,10 @@ impl Members {
     }
 
     pub(crate) fn member(&self, name: &MemberName) -> Result<(MemberDir, MemberFile), ProcessError> {
-        let folder = self.dir.member(name);
+        let member_dir = self.dir.member(name);
         let file =
-            files::read_yaml(&folder.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
-        Ok((folder, file))
+            files::read_yaml(&member_dir.file())?.ok_or_else(|| ProcessError::NoSuchMember(name.clone()))?;
+        Ok((member_dir, file))
     }
 
     /// Edits a member's `member.yaml`.
@@ -69,21 +69,21 @@ impl Members {
         name: &MemberName,
         edit: impl FnOnce(&mut MemberFile),
     ) -> Result<(), ProcessError> {
-        let (folder, mut file) = self.member(name)?;
+        let (dir, mut file) = self.member(name)?;
         edit(&mut file);
-        Ok(files::write_yaml(&folder.file(), &file)?)
+        Ok(files::write_yaml(&dir.file(), &file)?)
     }
 
     /// Starts a member's process. On failure, records the reason for the status.
     pub(crate) fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
         let result = self.launch(name, check);
         if let Err(error) = &result {
-            let why = match error {
-                ProcessError::NotStarted { why, .. } => why.clone(),
+            let reason = match error {
+                ProcessError::NotStarted { why: reason, .. } => reason.clone(),
                 other => other.to_string(),
             };
             self.process_states.lock().entry(name.clone()).or_default().blocked =
-                Some((why, Timestamp::now()));
+                Some((reason, Timestamp::now()));
         }
         result
     }
@@ -93,13 +93,13 @@ impl Members {
     pub(crate) async fn recreate(
         &self,
         name: &MemberName,
-        recipe: &MemberTemplate,
+        template: &MemberTemplate,
     ) -> Result<(), ProcessError> {
         self.stop_process(name).await?;
         self.edit_member(name, |file| {
-            file.version = recipe.version;
-            file.options = recipe.options.clone();
-            file.transport = recipe.transport.clone();
+            file.version = template.version;
+            file.options = template.options.clone();
+            file.transport = template.transport.clone();
             // The member stays drained until it serves with the new template.
             file.draining = file.draining.or_else(|| Some(Timestamp::now()));
         })?;
@@ -109,11 +109,10 @@ impl Members {
 
     /// Starts taking the snapshot that precedes a minor version change.
     pub(crate) fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
-        let (folder, file) = self.member(name)?;
-        let url = Site::of(&folder, &file)?.endpoint(&file.transport).client_url;
-        let precheck = self
-            .program(name)
-            .and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, folder.data()));
+        let (dir, file) = self.member(name)?;
+        let url = Site::of(&dir, &file)?.endpoint(&file.transport).client_url;
+        let precheck =
+            self.program(name).and_then(|etcd| Precheck::of(file.version, &file.options, &etcd, dir.data()));
         self.snapshots.begin_after(precheck, url, self.credentials()?, to);
         Ok(())
     }

@@ -92,10 +92,10 @@ pub struct ProcessPlatform {
 impl ProcessPlatform {
     /// Creates the platform for a directory prepared by [`setup`]. New members get ports starting at
     /// `first_port`.
-    pub fn new(folder: ClusterDir, binaries: Binaries, first_port: u16) -> Self {
-        let members = Members::new(folder.clone(), binaries);
+    pub fn new(dir: ClusterDir, binaries: Binaries, first_port: u16) -> Self {
+        let members = Members::new(dir.clone(), binaries);
         Self {
-            dir: folder,
+            dir,
             members,
             first_port,
             seen: Mutex::default(),
@@ -240,16 +240,16 @@ impl Platform for ProcessPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &MemberTemplate,
-        _told_at_once: Option<&Admission>,
+        template: &MemberTemplate,
+        _reported_immediately: Option<&Admission>,
     ) -> Result<(), ProcessError> {
-        let ports = self.members.choose_ports(self.first_port, serial, recipe)?;
+        let ports = self.members.choose_ports(self.first_port, serial, template)?;
         // Write the record first. A crash in between then wastes a name instead of allocating it twice.
         self.edit_record(|record| {
             record.serial = record.serial.max(serial);
             record.newest = ports.urls(Side::Peer, Listen::Both);
         })?;
-        self.members.create_member_dir(name, ports, recipe)
+        self.members.create_member_dir(name, ports, template)
     }
 
     /// Always fails. Every member in the directory belongs to its cluster, so there are no orphans to adopt.
@@ -269,8 +269,8 @@ impl Platform for ProcessPlatform {
         self.members.stop_process(name).await
     }
 
-    async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<(), ProcessError> {
-        self.members.recreate(name, recipe).await
+    async fn recreate(&self, name: &MemberName, template: &MemberTemplate) -> Result<(), ProcessError> {
+        self.members.recreate(name, template).await
     }
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), ProcessError> {
@@ -287,11 +287,11 @@ impl Platform for ProcessPlatform {
 
     async fn discard(&self, name: &MemberName) -> Result<(), ProcessError> {
         self.members.stop_process(name).await?;
-        let folder = self.dir.member(name);
+        let member_dir = self.dir.member(name);
         let trash = self.dir.members().join(format!(".{name}.gone"));
-        match fs::rename(folder.root(), &trash) {
+        match fs::rename(member_dir.root(), &trash) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(FileError::io("deleting", folder.root(), error).into());
+                return Err(FileError::io("deleting", member_dir.root(), error).into());
             }
             _ => {}
         }

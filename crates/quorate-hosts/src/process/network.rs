@@ -65,8 +65,8 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub fn of(folder: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
-        Ok(Self { ports: file.ports, network: Network::read(folder)? })
+    pub fn of(member_dir: &MemberDir, file: &MemberFile) -> Result<Self, FileError> {
+        Ok(Self { ports: file.ports, network: Network::read(member_dir)? })
     }
 
     /// Returns the DNS name or the IP address in the member's URLs.

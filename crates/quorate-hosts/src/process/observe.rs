@@ -24,21 +24,21 @@ pub(super) struct Fingerprint {
 }
 
 /// Returns the names of the existing members.
-pub(super) fn member_names(folder: &ClusterDir) -> Result<Vec<MemberName>, FileError> {
-    let place = folder.members();
+pub(super) fn member_names(dir: &ClusterDir) -> Result<Vec<MemberName>, FileError> {
+    let path = dir.members();
     // A leading dot marks a directory that is being created or deleted. See `setup::remove_partial_dirs`.
-    let is_member = |name: &String| !name.starts_with('.') && place.join(name).is_dir();
-    Ok(files::names(&place)?.into_iter().filter(is_member).map(MemberName).collect())
+    let is_member = |name: &String| !name.starts_with('.') && path.join(name).is_dir();
+    Ok(files::names(&path)?.into_iter().filter(is_member).map(MemberName).collect())
 }
 
 /// Returns the members whose `member.yaml` is readable. [`Members::observe_members`] reports the others.
-pub(super) fn readable_members(folder: &ClusterDir) -> Result<Vec<(MemberDir, MemberFile)>, FileError> {
-    let folders = member_names(folder)?.into_iter().map(|name| folder.member(&name));
-    let read = |folder: MemberDir| {
-        let file = files::read_yaml(&folder.file()).ok()??;
-        Some((folder, file))
+pub(super) fn readable_members(dir: &ClusterDir) -> Result<Vec<(MemberDir, MemberFile)>, FileError> {
+    let dirs = member_names(dir)?.into_iter().map(|name| dir.member(&name));
+    let read = |member_dir: MemberDir| {
+        let file = files::read_yaml(&member_dir.file()).ok()??;
+        Some((member_dir, file))
     };
-    Ok(folders.filter_map(read).collect())
+    Ok(dirs.filter_map(read).collect())
 }
 
 impl Members {
@@ -50,20 +50,20 @@ impl Members {
         let mut incarnations = Vec::new();
         let mut endpoints = BTreeMap::new();
         for name in member_names(&self.dir)? {
-            let folder = self.dir.member(&name);
-            let present = folder.data_present();
-            let mut file = match files::read_yaml::<MemberFile>(&folder.file()) {
+            let member_dir = self.dir.member(&name);
+            let present = member_dir.data_present();
+            let mut file = match files::read_yaml::<MemberFile>(&member_dir.file()) {
                 Ok(Some(file)) => file,
                 // Neither a record nor data: the member is being deleted manually, or has been.
                 Ok(None) if !present => continue,
                 unreadable => {
-                    incarnations.push(unknown(&folder, name, desired, unreadable.err(), now));
+                    incarnations.push(unknown(&member_dir, name, desired, unreadable.err(), now));
                     continue;
                 }
             };
             let (process, data) = self.state(&mut file, now)?;
             endpoints.insert(name, file.ports.endpoint(&file.transport));
-            incarnations.push(incarnation(&folder, file, process, data));
+            incarnations.push(incarnation(&member_dir, file, process, data));
         }
         Ok((incarnations, endpoints))
     }
@@ -74,18 +74,22 @@ impl Members {
         file: &mut MemberFile,
         now: Timestamp,
     ) -> Result<(Process, Data), ProcessError> {
-        let folder = self.dir.member(&file.name);
-        let present = folder.data_present();
-        let mut lives = self.process_states.lock();
-        let life =
-            lives.entry(file.name.clone()).or_insert_with(|| ProcessState::of(running(&file.name, &folder)));
-        if life.record_exit(&file.name, &folder, now, present) && file.started {
+        let member_dir = self.dir.member(&file.name);
+        let present = member_dir.data_present();
+        let mut process_states = self.process_states.lock();
+        let process_state = process_states
+            .entry(file.name.clone())
+            .or_insert_with(|| ProcessState::of(running(&file.name, &member_dir)));
+        if process_state.record_exit(&file.name, &member_dir, now, present) && file.started {
             file.started = false;
-            files::write_yaml(&folder.file(), file)?;
+            files::write_yaml(&member_dir.file(), file)?;
         }
         // An empty directory does not mean data loss until the member's first process has been seen to write
         // data.
-        Ok((life.state(&folder, file, now), Data { started: file.started && !life.unproven, present }))
+        Ok((
+            process_state.state(&member_dir, file, now),
+            Data { started: file.started && !process_state.unproven, present },
+        ))
     }
 
     /// Returns the start time of a member's running process, even if its directory is gone.
@@ -103,14 +107,18 @@ impl Members {
             modified(&self.dir.join_request()),
             modified(&self.dir.restore_request()),
         ];
-        let lives = self.process_states.lock();
-        let members = lives
+        let process_states = self.process_states.lock();
+        let members = process_states
             .iter()
-            .map(|(name, life)| {
-                let folder = self.dir.member(name);
-                files.push(modified(&folder.restart_request()));
-                files.push(modified(&folder.replace_request()));
-                (name.clone(), life.process.as_ref().is_some_and(ProcessId::is_alive), folder.data_present())
+            .map(|(name, process_state)| {
+                let member_dir = self.dir.member(name);
+                files.push(modified(&member_dir.restart_request()));
+                files.push(modified(&member_dir.replace_request()));
+                (
+                    name.clone(),
+                    process_state.process.as_ref().is_some_and(ProcessId::is_alive),
+                    member_dir.data_present(),
+                )
             })
             .collect();
         Fingerprint { files, members }
@@ -123,19 +131,19 @@ fn client_url(file: &MemberFile) -> String {
 }
 
 /// Returns the running process of a member, regardless of which `up` started it.
-pub(super) fn running(name: &MemberName, folder: &MemberDir) -> Option<ProcessId> {
+pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Option<ProcessId> {
     // A corrupt PID file is ignored, and the process is then found by its command line.
-    let recorded = files::read_yaml::<ProcessId>(&folder.pid()).ok().flatten();
-    let own =
-        recorded.filter(|process| process.is_alive() && child::has_working_dir(process.pid, folder.root()));
-    own.or_else(|| ProcessId::of(child::find(name, folder.root())?, Timestamp::now()).ok())
+    let recorded = files::read_yaml::<ProcessId>(&member_dir.pid()).ok().flatten();
+    let owned = recorded
+        .filter(|process| process.is_alive() && child::has_working_dir(process.pid, member_dir.root()));
+    owned.or_else(|| ProcessId::of(child::find(name, member_dir.root())?, Timestamp::now()).ok())
 }
 
 /// Returns the observed state of a member whose `member.yaml` is unreadable. Its data may be intact, so the
 /// member is reported as unable to start and is replaced only on request. The other members are still
 /// managed.
 fn unknown(
-    folder: &MemberDir,
+    member_dir: &MemberDir,
     name: MemberName,
     desired: &Desired,
     error: Option<FileError>,
@@ -145,36 +153,36 @@ fn unknown(
         || {
             format!(
                 "{} is missing, although the member's data exists; restore the file from a copy",
-                folder.file().display()
+                member_dir.file().display()
             )
         },
         |error| error.to_string(),
     );
     // Blocked as of `now`, so that a start is never due.
-    let why = format!("{problem}, or replace the member with `quorate replace {name}`");
-    let process = Process::Blocked { why, at: now };
-    let data = Data { started: false, present: folder.data_present() };
+    let reason = format!("{problem}, or replace the member with `quorate replace {name}`");
+    let process = Process::Blocked { why: reason, at: now };
+    let data = Data { started: false, present: member_dir.data_present() };
     // The template is unknown. Assume that it matches the spec, so that no difference is reported.
-    let recipe = desired.template(Transport::default());
+    let template = desired.template(Transport::default());
     Incarnation {
         blocker: Some(Blocker::Manual),
-        replace_requested: folder.replace_request().exists(),
-        ..Incarnation::new(name, recipe, Timestamp::UNIX_EPOCH, process, data)
+        replace_requested: member_dir.replace_request().exists(),
+        ..Incarnation::new(name, template, Timestamp::UNIX_EPOCH, process, data)
     }
 }
 
-fn incarnation(folder: &MemberDir, file: MemberFile, process: Process, data: Data) -> Incarnation {
+fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data: Data) -> Incarnation {
     let mut peer_urls = file.ports.urls(Side::Peer, file.transport.peer.listen).into_iter();
-    let (client_url, recipe) = (client_url(&file), file.template());
+    let (client_url, template) = (client_url(&file), file.template());
     Incarnation {
-        restart_requested: requests::restart_requested(folder),
-        replace_requested: folder.replace_request().exists(),
+        restart_requested: requests::restart_requested(member_dir),
+        replace_requested: member_dir.replace_request().exists(),
         client_url,
         peer_url: peer_urls.next().unwrap_or_default(),
         second_peer_url: peer_urls.next(),
         admission: file.admission,
         draining: file.draining.map(Draining::seen),
         returned: file.returned,
-        ..Incarnation::new(file.name, recipe, file.created, process, data)
+        ..Incarnation::new(file.name, template, file.created, process, data)
     }
 }

@@ -63,7 +63,7 @@ impl ProcessState {
     pub(super) fn record_exit(
         &mut self,
         name: &MemberName,
-        folder: &MemberDir,
+        member_dir: &MemberDir,
         now: Timestamp,
         data_present: bool,
     ) -> bool {
@@ -72,7 +72,7 @@ impl ProcessState {
             return false;
         };
         if self.exit_requested.take().is_none() && !self.stopping {
-            crash::log_exit(name, folder, None);
+            crash::log_exit(name, member_dir, None);
         }
         self.failures = match (self.stopping, elapsed(process.started(now), now) >= STABLE_UPTIME) {
             (true, _) => 0,
@@ -92,12 +92,12 @@ impl ProcessState {
     }
 
     /// Returns the state of the process for the planner.
-    pub(super) fn state(&self, folder: &MemberDir, file: &MemberFile, now: Timestamp) -> Process {
+    pub(super) fn state(&self, member_dir: &MemberDir, file: &MemberFile, now: Timestamp) -> Process {
         if let Some(process) = &self.process {
             return Process::Running { since: process.started(now) };
         }
-        if let Some((why, at)) = &self.blocked {
-            return Process::Blocked { why: why.clone(), at: *at };
+        if let Some((reason, at)) = &self.blocked {
+            return Process::Blocked { why: reason.clone(), at: *at };
         }
         if !file.started && self.exited_at.is_none() {
             return Process::NotStarted;
@@ -105,15 +105,15 @@ impl ProcessState {
         Process::Exited {
             at: self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH),
             failures: self.failures,
-            last_words: if self.failures == 0 { String::new() } else { last_output(folder) },
+            last_words: if self.failures == 0 { String::new() } else { last_output(member_dir) },
         }
     }
 }
 
 /// Returns the end of etcd's output. Panics and flag errors occur after the last log line, so they come last.
-fn last_output(folder: &MemberDir) -> String {
-    let mut text = tail(&folder.log());
-    let errors = tail(&folder.stderr());
+fn last_output(member_dir: &MemberDir) -> String {
+    let mut text = tail(&member_dir.log());
+    let errors = tail(&member_dir.stderr());
     let errors = without_boilerplate(&errors);
     if !errors.is_empty() {
         text.push('\n');

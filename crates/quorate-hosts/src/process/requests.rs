@@ -22,24 +22,24 @@ pub fn write_request(request: &Path, now: Timestamp) -> Result<(), FileError> {
 }
 
 /// Returns when a restart was last requested. A file that does not contain a timestamp is ignored.
-pub(super) fn restart_requested(folder: &MemberDir) -> Option<Timestamp> {
-    read_timestamp(&folder.restart_request())
+pub(super) fn restart_requested(member_dir: &MemberDir) -> Option<Timestamp> {
+    read_timestamp(&member_dir.restart_request())
 }
 
 /// Returns when a CA rotation was last requested.
-pub(super) fn rotation_requested(folder: &ClusterDir) -> Option<Timestamp> {
-    read_timestamp(&folder.rotation_request())
+pub(super) fn rotation_requested(dir: &ClusterDir) -> Option<Timestamp> {
+    read_timestamp(&dir.rotation_request())
 }
 
 fn read_timestamp(request: &Path) -> Option<Timestamp> {
     files::read(request).ok().flatten()?.trim().parse().ok()
 }
 
-/// Returns whether a member's process started after `asked` and is still running.
-pub fn restarted_since(folder: &ClusterDir, name: &MemberName, asked: Timestamp) -> bool {
-    let recorded = files::read_yaml::<super::child::ProcessId>(&folder.member(name).pid());
+/// Returns whether a member's process started after `requested_at` and is still running.
+pub fn restarted_since(dir: &ClusterDir, name: &MemberName, requested_at: Timestamp) -> bool {
+    let recorded = files::read_yaml::<super::child::ProcessId>(&dir.member(name).pid());
     recorded
         .ok()
         .flatten()
-        .is_some_and(|process| process.started(Timestamp::now()) > asked && process.is_alive())
+        .is_some_and(|process| process.started(Timestamp::now()) > requested_at && process.is_alive())
 }

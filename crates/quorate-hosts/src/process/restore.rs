@@ -80,26 +80,26 @@ pub enum LoadError {
 /// # Errors
 /// Returns an error if the member cannot be created or its data is unusable.
 pub async fn load(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     record: &RecordFile,
-    Request { origin, programs, binaries, first_port, seen }: Request<'_>,
+    Request { origin, programs: executables, binaries, first_port, seen }: Request<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
-    let (work, fresh) = prepare(folder, record)?;
+    let (work, fresh) = prepare(dir, record)?;
     let is_new = record.record.cluster_id.is_none();
     let credentials =
         if is_new { origin.credentials(&record.name).await.map_err(RestoreError::from)? } else { None };
     if let Some(credentials) = &credentials {
-        import(folder, credentials).map_err(ProcessError::from)?;
+        import(dir, credentials).map_err(ProcessError::from)?;
     }
     let platform = ProcessPlatform::new(fresh, binaries, first_port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
     let name = first_member(&mut engine).await?;
-    let (place, peer_url) = engine.platform().place(&name)?;
+    let (path, peer_url) = engine.platform().place(&name)?;
     let token = format!("{}-{name}", record.uid);
-    let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &place };
+    let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
-    let (mut restored, parent) = origin.restore_with_parent(&programs, &seed, seen, on_progress).await?;
+    let (mut restored, parent) = origin.restore_with_parent(&executables, &seed, seen, on_progress).await?;
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
     let lineage = Lineage { parent, replaces: record.record.cluster_id.map(Into::into) };
@@ -108,45 +108,45 @@ pub async fn load(
 }
 
 /// Gives a cluster that has never formed the CAs and the admin password from its backup.
-fn import(folder: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
-    credentials.sides().try_for_each(|(side, entries)| tls::mirror_authorities(folder, side, entries))?;
-    credentials.password.iter().try_for_each(|password| import_password(folder, password))
+fn import(dir: &ClusterDir, credentials: &ClusterCredentials) -> Result<(), FileError> {
+    credentials.sides().try_for_each(|(side, entries)| tls::mirror_authorities(dir, side, entries))?;
+    credentials.password.iter().try_for_each(|password| import_password(dir, password))
 }
 
 /// Stores the admin password from a backup or from the agents. A different password is kept, because other backups
 /// may depend on it.
-pub(crate) fn import_password(folder: &ClusterDir, password: &Password) -> Result<(), FileError> {
-    if let Some(former) = tls::read_password(folder)?.filter(|former| former != password) {
-        let file = folder.root().join(format!("replaced-password-{}", former.fingerprint()));
+pub(crate) fn import_password(dir: &ClusterDir, password: &Password) -> Result<(), FileError> {
+    if let Some(former) = tls::read_password(dir)?.filter(|former| former != password) {
+        let file = dir.root().join(format!("replaced-password-{}", former.fingerprint()));
         files::write_private(&file, former.reveal())?;
     }
-    tls::store_password(folder, password)
+    tls::store_password(dir, password)
 }
 
 /// Returns the `--port` that the cluster's members were created with, as far as their ports show it.
-pub fn first_port(folder: &ClusterDir, record: &RecordFile) -> Option<u16> {
+pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
     let names =
         (1..=record.record.serial).map(|serial| (serial, MemberName::nth(&record.name, &record.uid, serial)));
     let files = names.filter_map(|(serial, name)| {
-        Some((serial, files::read_yaml::<MemberFile>(&folder.member(&name).file()).ok()??))
+        Some((serial, files::read_yaml::<MemberFile>(&dir.member(&name).file()).ok()??))
     });
     files.filter_map(|(serial, file)| ports::base(file.ports.client, serial)).min()
 }
 
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
-pub fn clear_abandoned(folder: &ClusterDir) {
-    [folder.restoring(), folder.verifying()].into_iter().for_each(WorkDir::clear_if_abandoned);
+pub fn clear_abandoned(dir: &ClusterDir) {
+    [dir.restoring(), dir.verifying()].into_iter().for_each(WorkDir::clear_if_abandoned);
 }
 
 /// Returns whether the last restore replaced members that were all [exposed](server_only::is_exposed), and the spec
 /// has not changed since.
-pub(super) fn replaced_exposed_members(folder: &ClusterDir) -> Option<bool> {
-    let former = ClusterDir::new(folder.replaced().join(files::names(&folder.replaced()).ok()?.pop()?));
-    let spec = |folder: &ClusterDir| Some(files::read_yaml::<RecordFile>(&folder.record()).ok()??.spec);
+pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
+    let former = ClusterDir::new(dir.replaced().join(files::names(&dir.replaced()).ok()?.pop()?));
+    let spec = |dir: &ClusterDir| Some(files::read_yaml::<RecordFile>(&dir.record()).ok()??.spec);
     let members = readable_members(&former).ok().filter(|members| !members.is_empty())?;
     let is_exposed =
         members.iter().all(|(_, file)| server_only::is_exposed(file.version, file.options.is_server_only()));
-    Some(is_exposed && spec(&former)? == spec(folder)?)
+    Some(is_exposed && spec(&former)? == spec(dir)?)
 }
 
 /// Reserves the first member by running the planner as for a new cluster.
@@ -171,18 +171,18 @@ async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName
 ///
 /// # Errors
 /// Returns an error if another restore of this cluster is in progress, or if a file operation fails.
-pub fn prepare(folder: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
-    let work = WorkDir::begin(folder.restoring())?;
+pub fn prepare(dir: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, ClusterDir), ProcessError> {
+    let work = WorkDir::begin(dir.restoring())?;
     let fresh = ClusterDir::new(work.path());
-    for place in [folder.tls(), fresh.members()] {
-        fs::create_dir_all(&place).map_err(|error| FileError::io("creating", &place, error))?;
+    for path in [dir.tls(), fresh.members()] {
+        fs::create_dir_all(&path).map_err(|error| FileError::io("creating", &path, error))?;
     }
     symlink("../tls", fresh.tls()).map_err(|error| FileError::io("creating", &fresh.tls(), error))?;
     let mut first = record.clone();
     first.record.cluster_id = None;
     // To its clients this is the same cluster, so a cluster without TLS stays that way unless the spec says
     // otherwise.
-    let members = readable_members(folder)?;
+    let members = readable_members(dir)?;
     let plain = |side| {
         !members.is_empty()
             && members.iter().all(|(_, file)| file.transport.get(side).listen == Listen::Plain)
@@ -196,7 +196,7 @@ pub fn prepare(folder: &ClusterDir, record: &RecordFile) -> Result<(WorkDir, Clu
         let tls = first.spec.tls.get_or_insert_default();
         tls.client.get_or_insert_default().mode.get_or_insert_with(disabled);
     }
-    let first = StoredRecord { added: added_fields(folder)?, ..first.into() };
+    let first = StoredRecord { added: added_fields(dir)?, ..first.into() };
     files::write_yaml(&fresh.record(), &first)?;
     Ok((work, fresh))
 }
@@ -207,9 +207,9 @@ impl ProcessPlatform {
     /// # Errors
     /// Returns an error if the member does not exist.
     pub fn place(&self, name: &MemberName) -> Result<(PathBuf, String), ProcessError> {
-        let (folder, file) = self.members.member(name)?;
+        let (dir, file) = self.members.member(name)?;
         let peer_url = file.ports.urls(Side::Peer, file.transport.peer.listen).pop().unwrap_or_default();
-        Ok((folder.root().to_owned(), peer_url))
+        Ok((dir.root().to_owned(), peer_url))
     }
 
     /// Records that a member holds the restored data and is the only member of the cluster.
@@ -261,9 +261,9 @@ pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf
 /// # Errors
 /// Returns an error if a file operation fails. Either nothing has changed, or the next [`finish`] completes
 /// the restore.
-pub fn commit(folder: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
-    files::rename(&folder.restoring(), &folder.restored())?;
-    finish(folder)
+pub fn commit(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
+    files::rename(&dir.restoring(), &dir.restored())?;
+    finish(dir)
 }
 
 /// Completes a committed restore from wherever it was interrupted. Returns the new location of the previous
@@ -271,35 +271,35 @@ pub fn commit(folder: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
 ///
 /// # Errors
 /// Returns an error if a file operation fails.
-pub fn finish(folder: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
-    let restored = folder.restored();
+pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
+    let restored = dir.restored();
     if !restored.exists() {
         return Ok(None);
     }
     let former = restored.join("former");
     fs::create_dir_all(&former).map_err(|error| FileError::io("creating", &former, error))?;
     for name in REPLACED {
-        let (fresh, place) = (restored.join(name), folder.root().join(name));
+        let (fresh, path) = (restored.join(name), dir.root().join(name));
         // If the new entry is no longer in `restored/`, it is already in place.
         if fresh.exists() {
-            if place.exists() {
-                files::rename(&place, &former.join(name))?;
+            if path.exists() {
+                files::rename(&path, &former.join(name))?;
             }
-            files::rename(&fresh, &place)?;
+            files::rename(&fresh, &path)?;
         }
     }
     // The status describes the cluster before the restore.
-    files::remove(&folder.status())?;
-    let mut kept = None;
+    files::remove(&dir.status())?;
+    let mut retained = None;
     if !files::names(&former.join("members"))?.is_empty() {
         let time = format!("{:.3}", Timestamp::now()).replace(':', "-");
-        let place = folder.replaced().join(time);
-        fs::create_dir_all(folder.replaced()).map_err(|error| FileError::io("creating", &place, error))?;
-        files::rename(&former, &place)?;
-        kept = Some(place);
+        let path = dir.replaced().join(time);
+        fs::create_dir_all(dir.replaced()).map_err(|error| FileError::io("creating", &path, error))?;
+        files::rename(&former, &path)?;
+        retained = Some(path);
     }
     files::remove_dir(&restored)?;
-    Ok(kept)
+    Ok(retained)
 }
 
 #[cfg(test)]
@@ -319,7 +319,7 @@ mod tests {
     fn a_committed_restore_is_completed_after_any_interruption() {
         for done in 0..=MOVES.len() {
             let dir = tempfile::tempdir().unwrap();
-            let folder = ClusterDir::new(dir.path());
+            let cluster_dir = ClusterDir::new(dir.path());
             let write = |path: &str, text: &str| {
                 let path = dir.path().join(path);
                 fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -329,24 +329,24 @@ mod tests {
             old.iter().for_each(|path| write(path, "old"));
             let new = ["restored/members/demo-b/member.yaml", "restored/record.yaml"];
             new.iter().for_each(|path| write(path, "new"));
-            for place in ["restored/former", "replaced"] {
-                fs::create_dir_all(dir.path().join(place)).unwrap();
+            for path in ["restored/former", "replaced"] {
+                fs::create_dir_all(dir.path().join(path)).unwrap();
             }
             for (from, to) in &MOVES[..done] {
                 fs::rename(dir.path().join(from), dir.path().join(to)).unwrap();
             }
-            finish(&folder).unwrap();
+            finish(&cluster_dir).unwrap();
             let read = |path: &std::path::Path| fs::read_to_string(path).ok();
-            assert_eq!(files::names(&folder.members()).unwrap(), ["demo-b"], "after {done} renames");
-            assert_eq!(read(&folder.record()).as_deref(), Some("new"), "after {done} renames");
-            let [kept] = &files::names(&folder.replaced()).unwrap()[..] else {
+            assert_eq!(files::names(&cluster_dir.members()).unwrap(), ["demo-b"], "after {done} renames");
+            assert_eq!(read(&cluster_dir.record()).as_deref(), Some("new"), "after {done} renames");
+            let [retained] = &files::names(&cluster_dir.replaced()).unwrap()[..] else {
                 panic!("after {done} renames")
             };
-            let kept = folder.replaced().join(kept);
-            assert_eq!(files::names(&kept.join("members")).unwrap(), ["demo-a"]);
-            assert_eq!(read(&kept.join("record.yaml")).as_deref(), Some("old"));
-            assert!(!folder.restored().exists() && !folder.status().exists());
-            assert_eq!(finish(&folder).unwrap(), None, "a second call does nothing");
+            let retained = cluster_dir.replaced().join(retained);
+            assert_eq!(files::names(&retained.join("members")).unwrap(), ["demo-a"]);
+            assert_eq!(read(&retained.join("record.yaml")).as_deref(), Some("old"));
+            assert!(!cluster_dir.restored().exists() && !cluster_dir.status().exists());
+            assert_eq!(finish(&cluster_dir).unwrap(), None, "a second call does nothing");
         }
     }
 }

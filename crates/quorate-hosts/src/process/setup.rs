@@ -18,9 +18,9 @@ use super::{
 /// Returns an error if the member is already running in another directory. Two instances with the same member
 /// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
 /// own.
-pub(super) fn refuse_copy(name: &MemberName, folder: &MemberDir) -> Result<(), ProcessError> {
-    child::find_elsewhere(name, folder.root()).map_or(Ok(()), |(process, place)| {
-        Err(ProcessError::RunsElsewhere { name: name.clone(), process, place })
+pub(super) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
+    child::find_elsewhere(name, member_dir.root()).map_or(Ok(()), |(process, path)| {
+        Err(ProcessError::RunsElsewhere { name: name.clone(), process, place: path })
     })
 }
 
@@ -30,23 +30,23 @@ pub(super) fn refuse_copy(name: &MemberName, folder: &MemberDir) -> Result<(), P
 /// # Errors
 /// Returns an error if a file operation fails, if the directory has members but no record, or if its members
 /// are running in another directory.
-pub fn prepare(folder: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
-    restore::finish(folder)?;
-    let members = folder.members();
+pub fn prepare(dir: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
+    restore::finish(dir)?;
+    let members = dir.members();
     fs::create_dir_all(&members).map_err(|error| FileError::io("creating", &members, error))?;
-    remove_partial_dirs(folder)?;
-    let found = files::read_yaml::<RecordFile>(&folder.record())?;
-    let names = observe::member_names(folder)?;
-    names.iter().try_for_each(|name| refuse_copy(name, &folder.member(name)))?;
+    remove_partial_dirs(dir)?;
+    let found = files::read_yaml::<RecordFile>(&dir.record())?;
+    let names = observe::member_names(dir)?;
+    names.iter().try_for_each(|name| refuse_copy(name, &dir.member(name)))?;
     let none_exists = names.is_empty();
     if let Some(record) = found.filter(|found| found.record != Record::default() || !none_exists) {
         return Ok(record);
     }
     if !none_exists {
-        return Err(ProcessError::RecordMissing(folder.record().display().to_string()));
+        return Err(ProcessError::RecordMissing(dir.record().display().to_string()));
     }
     let record = RecordFile::new(manifest, PinnedDefaults::of_new_cluster());
-    files::write_yaml(&folder.record(), &record)?;
+    files::write_yaml(&dir.record(), &record)?;
     Ok(record)
 }
 
@@ -55,25 +55,25 @@ pub fn prepare(folder: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, P
 /// # Errors
 /// Returns an error if a file operation fails.
 pub fn record_join(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     authorities: &[(Side, Entries)],
     record: &RecordFile,
 ) -> Result<(), FileError> {
     // Any existing requests were meant for a previous cluster in this directory.
-    files::remove(&folder.join_request())?;
-    files::remove(&folder.rotation_request())?;
+    files::remove(&dir.join_request())?;
+    files::remove(&dir.rotation_request())?;
     for (side, entries) in authorities {
-        tls::change_authorities(folder, *side, entries)?;
+        tls::change_authorities(dir, *side, entries)?;
     }
-    files::write_yaml(&folder.record(), record)
+    files::write_yaml(&dir.record(), record)
 }
 
 /// Deletes the member directories that a crash left partly created or partly deleted. Their names start with
 /// a dot.
-pub(super) fn remove_partial_dirs(folder: &ClusterDir) -> Result<(), FileError> {
-    let place = folder.members();
-    for name in files::names(&place)?.iter().filter(|name| name.starts_with('.')) {
-        files::remove_dir(&place.join(name))?;
+pub(super) fn remove_partial_dirs(dir: &ClusterDir) -> Result<(), FileError> {
+    let path = dir.members();
+    for name in files::names(&path)?.iter().filter(|name| name.starts_with('.')) {
+        files::remove_dir(&path.join(name))?;
     }
     Ok(())
 }
@@ -83,21 +83,16 @@ pub(super) fn remove_partial_dirs(folder: &ClusterDir) -> Result<(), FileError> 
 ///
 /// # Errors
 /// Returns an error if a file operation fails.
-pub fn wipe(folder: &ClusterDir) -> Result<(), FileError> {
-    let restores = [folder.restoring(), folder.restored(), folder.replaced(), folder.verifying()];
-    for path in restores.into_iter().chain([folder.members(), folder.snapshots(), folder.tls()]) {
+pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
+    let restores = [dir.restoring(), dir.restored(), dir.replaced(), dir.verifying()];
+    for path in restores.into_iter().chain([dir.members(), dir.snapshots(), dir.tls()]) {
         files::remove_dir(&path)?;
     }
-    tls::remove_users(folder, |_| true)?;
+    tls::remove_users(dir, |_| true)?;
     // The record is deleted last, because it identifies the cluster of any remaining members.
-    for path in [
-        folder.status(),
-        folder.backups(),
-        folder.backup_attempts(),
-        folder.logins(),
-        folder.down_request(),
-        folder.record(),
-    ] {
+    for path in
+        [dir.status(), dir.backups(), dir.backup_attempts(), dir.logins(), dir.down_request(), dir.record()]
+    {
         files::remove(&path)?;
     }
     Ok(())

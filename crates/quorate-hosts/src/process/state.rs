@@ -95,12 +95,12 @@ impl RecordFile {
     }
 
     /// Creates the record for a new cluster from its manifest.
-    pub fn new(manifest: &Manifest, kept: PinnedDefaults) -> Self {
+    pub fn new(manifest: &Manifest, pinned: PinnedDefaults) -> Self {
         Self {
             name: manifest.name.clone(),
             uid: uuid::Uuid::new_v4().to_string(),
             generation: 1,
-            spec: manifest.spec.completed(kept),
+            spec: manifest.spec.completed(pinned),
             users: manifest.users.clone(),
             restored: None,
             record: Record::default(),

@@ -36,43 +36,44 @@ impl WorkDir {
     ///
     /// # Errors
     /// Returns an error if another command holds the lock or a file operation fails.
-    pub fn begin(folder: PathBuf) -> Result<Self, ProcessError> {
-        let failed = |doing| {
-            let folder = folder.clone();
-            move |error| FileError::io(doing, &folder, error)
+    pub fn begin(dir: PathBuf) -> Result<Self, ProcessError> {
+        let failed = |action| {
+            let dir = dir.clone();
+            move |error| FileError::io(action, &dir, error)
         };
-        fs::create_dir_all(&folder).map_err(failed("creating"))?;
-        let place = File::open(&folder).map_err(failed("opening"))?;
-        match place.try_lock() {
+        fs::create_dir_all(&dir).map_err(failed("creating"))?;
+        let locked_dir = File::open(&dir).map_err(failed("opening"))?;
+        match locked_dir.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(ProcessError::AtWork(folder)),
+            Err(TryLockError::WouldBlock) => return Err(ProcessError::AtWork(dir)),
             Err(TryLockError::Error(error)) => return Err(failed("locking")(error).into()),
         }
         // This fails on a file system without permissions, and for a directory that another user left.
-        let _ = place.set_permissions(Permissions::from_mode(0o700));
-        clear(&folder).map_err(failed("clearing"))?;
-        Ok(Self { dir: folder, _locked_dir: place, done: false })
+        let _ = locked_dir.set_permissions(Permissions::from_mode(0o700));
+        clear(&dir).map_err(failed("clearing"))?;
+        Ok(Self { dir, _locked_dir: locked_dir, done: false })
     }
 
     /// Like [`Self::begin`], but waits until no other command holds the lock.
     ///
     /// # Errors
     /// Returns an error if a file operation fails.
-    pub async fn begin_when_unlocked(folder: PathBuf) -> Result<Self, ProcessError> {
+    pub async fn begin_when_unlocked(dir: PathBuf) -> Result<Self, ProcessError> {
         loop {
-            match Self::begin(folder.clone()) {
+            match Self::begin(dir.clone()) {
                 Err(ProcessError::AtWork(_)) => tokio::time::sleep(TURN_INTERVAL).await,
-                begun => return begun,
+                result => return result,
             }
         }
     }
 
     /// Deletes a work directory of this user and ends its processes, unless a command is working in it.
-    pub fn clear_if_abandoned(folder: PathBuf) {
-        let Ok(place) = File::open(&folder) else { return };
-        let is_own = place.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
-        if is_own && place.try_lock().is_ok() {
-            drop(Self { dir: folder, _locked_dir: place, done: false });
+    pub fn clear_if_abandoned(dir: PathBuf) {
+        let Ok(locked_dir) = File::open(&dir) else { return };
+        let is_own =
+            locked_dir.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw());
+        if is_own && locked_dir.try_lock().is_ok() {
+            drop(Self { dir, _locked_dir: locked_dir, done: false });
         }
     }
 
@@ -98,15 +99,15 @@ impl Drop for WorkDir {
 }
 
 /// Kills the processes whose data is in the directory, and deletes its contents.
-fn clear(folder: &Path) -> std::io::Result<()> {
-    for pid in child::on_data_below(folder) {
+fn clear(dir: &Path) -> std::io::Result<()> {
+    for pid in child::on_data_below(dir) {
         let Ok(process) = ProcessId::of(pid, Timestamp::now()) else { continue };
         process.signal(Signal::KILL)?;
         while process.is_alive() {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         match entry.file_type()?.is_dir() {
             true => fs::remove_dir_all(entry.path())?,

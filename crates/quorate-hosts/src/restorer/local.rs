@@ -72,7 +72,7 @@ impl Cluster<'_> {
         for name in losses.survivors {
             // A killed `quorate up` leaves its members running.
             let (revision, data) =
-                match world.incarnations.iter().find(|one| one.name == name && one.running()) {
+                match world.incarnations.iter().find(|member| member.name == name && member.running()) {
                     Some(member) => {
                         (member.report.as_ref().map(|report| report.revision), Data::Running(name.clone()))
                     }
@@ -111,10 +111,10 @@ impl Cluster<'_> {
         work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Salvaged> {
-        let programs = etcd_binaries(self.record, &Binaries::find(self.etcd).await?)?;
+        let binaries = etcd_binaries(self.record, &Binaries::find(self.etcd).await?)?;
         let copy = work.path().join(&name.0);
         fs::create_dir_all(&copy).map_err(|error| FileError::io("creating", &copy, error))?;
-        Ok(salvage(&programs, &self.dir.member(name).data(), &copy, on_progress).await?)
+        Ok(salvage(&binaries, &self.dir.member(name).data(), &copy, on_progress).await?)
     }
 
     /// Loads the data into a work directory. The cluster is not affected.

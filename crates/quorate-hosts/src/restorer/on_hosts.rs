@@ -119,10 +119,10 @@ impl<'a> Cluster<'a> {
                 (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))], None)
             }
             Data::Backup(origin) => {
-                let programs = etcd_binaries(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
+                let binaries = etcd_binaries(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
                 let work = WorkDir::begin(admin.folder.scratch())?;
                 let (Fetched { file, mut notes, newest }, parent) =
-                    origin.fetch_with_parent(&programs, work.path(), on_progress).await?;
+                    origin.fetch_with_parent(&binaries, work.path(), on_progress).await?;
                 if replica.register.cluster.record.cluster_id.is_none()
                     && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
                 {

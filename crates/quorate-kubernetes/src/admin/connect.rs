@@ -46,21 +46,21 @@ async fn config(Connection { kubeconfig, context, .. }: Connection<'_>) -> Resul
     let config = match kubeconfig {
         Some(file) => {
             let read = async { client::config(Kubeconfig::read_from(file)?, &options).await };
-            let describe = |why| format!("cannot load --kubeconfig {}: {why}", file.display());
+            let describe = |reason| format!("cannot load --kubeconfig {}: {reason}", file.display());
             read.await.map_err(|error| describe(chain(&error)))
         }
         None if context.is_none() && !set("KUBECONFIG") && set("KUBERNETES_SERVICE_HOST") => {
-            let describe = |why| {
+            let describe = |reason| {
                 format!(
-                    "cannot use this Pod's service account: {why}; specify a kubeconfig with --kubeconfig"
+                    "cannot use this Pod's service account: {reason}; specify a kubeconfig with --kubeconfig"
                 )
             };
             Config::incluster().map_err(|error| describe(chain(&error)))
         }
         None => {
-            let describe = |why| {
+            let describe = |reason| {
                 format!(
-                    "cannot load a kubeconfig: {why}; specify a file with --kubeconfig or KUBECONFIG, and a context \
+                    "cannot load a kubeconfig: {reason}; specify a file with --kubeconfig or KUBECONFIG, and a context \
                      with --context"
                 )
             };

@@ -38,10 +38,10 @@ convert!(Failed: CallError, ConnectError, CredentialsError, hyper::http::Error, 
 
 /// Returns the error for a failed API call.
 ///
-/// `what` starts the message and names the action and its object, as in `cannot read EtcdCluster x`.
-pub(super) fn of_call(server: &str, what: &str, error: &kube::Error) -> AdminError {
+/// `description` starts the message and names the action and its object, as in `cannot read EtcdCluster x`.
+pub(super) fn of_call(server: &str, description: &str, error: &kube::Error) -> AdminError {
     // Match on the status code, because the response for an unknown path has no reason.
-    let (kind, why): (fn(String) -> AdminError, _) = match error {
+    let (kind, reason): (fn(String) -> AdminError, _) = match error {
         kube::Error::Api(status) if status.code == 403 => (
             AdminError::Failed,
             format!(
@@ -85,7 +85,7 @@ pub(super) fn of_call(server: &str, what: &str, error: &kube::Error) -> AdminErr
             ),
         ),
     };
-    kind(format!("{what}: {why}"))
+    kind(format!("{description}: {reason}"))
 }
 
 #[cfg(test)]

@@ -16,17 +16,17 @@ pub fn deployment(member: &EtcdMember, status: &ClusterStatus, pod: Pod) -> Opti
     let flags = flags::of_member(member, status, Some(&pod))?;
     let (name, mut spec) = (member.name_any(), pod.spec?);
     (spec.node_name, spec.readiness_gates, spec.ephemeral_containers) = (None, None, None);
-    spec.init_containers.as_mut()?.retain(|one| one.name != labels::INIT_CONTAINER);
-    let etcd = spec.containers.iter_mut().find(|one| one.name == labels::CONTAINER)?;
+    spec.init_containers.as_mut()?.retain(|container| container.name != labels::INIT_CONTAINER);
+    let etcd = spec.containers.iter_mut().find(|container| container.name == labels::CONTAINER)?;
     etcd.command = Some(vec![render::etcd_path(member).unwrap_or("etcd").to_owned()]);
     etcd.args = Some(flags.iter().map(|flag| render::literal(flag)).collect());
-    etcd.env.as_mut()?.retain(|one| one.name != ASSIGNMENT);
-    etcd.ports.as_mut()?.retain(|one| one.container_port != i32::from(GUARD_PORT));
+    etcd.env.as_mut()?.retain(|variable| variable.name != ASSIGNMENT);
+    etcd.ports.as_mut()?.retain(|port| port.container_port != i32::from(GUARD_PORT));
     etcd.liveness_probe = None;
     let ready = etcd.readiness_probe.as_mut()?.http_get.as_mut()?;
     (ready.path, ready.port) = (Some("/readyz".into()), IntOrString::Int(METRICS_PORT.into()));
-    let mut kept = pod.metadata.labels?;
-    kept.retain(|label, _| ![labels::APP_MANAGED_BY, labels::CLUSTER_UID].contains(&label.as_str()));
+    let mut retained = pod.metadata.labels?;
+    retained.retain(|label, _| ![labels::APP_MANAGED_BY, labels::CLUSTER_UID].contains(&label.as_str()));
     Some(json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -36,7 +36,7 @@ pub fn deployment(member: &EtcdMember, status: &ClusterStatus, pod: Pod) -> Opti
             "minReadySeconds": 3,
             "strategy": {"type": "Recreate"},
             "selector": {"matchLabels": {labels::MEMBER: name}},
-            "template": {"metadata": {"labels": kept}, "spec": spec},
+            "template": {"metadata": {"labels": retained}, "spec": spec},
         },
     }))
 }

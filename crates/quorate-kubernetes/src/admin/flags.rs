@@ -37,7 +37,7 @@ pub fn of_member(object: &EtcdMember, status: &ClusterStatus, pod: Option<&Pod>)
 
 /// Extracts the members' DNS domain from their peer URLs, since only the operator knows the cluster domain.
 fn domain(object: &EtcdMember, status: &ClusterStatus) -> Option<String> {
-    let listed = status.members.iter().map(|one| (&one.name, &one.peer_url));
+    let listed = status.members.iter().map(|member| (&member.name, &member.peer_url));
     let known = object.spec.admission.iter().flat_map(|known| &known.initial_cluster);
     let mut urls = listed.chain(known.map(|peer| (&peer.name, &peer.url)));
     urls.find_map(|(name, url)| {

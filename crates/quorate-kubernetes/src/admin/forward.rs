@@ -32,7 +32,8 @@ impl Forwarder {
 
     /// Opens a connection. If nothing listens on the port, the connection closes right away.
     pub async fn connect(&self, pod: &str, port: u16) -> Result<DuplexStream, AdminError> {
-        let failed = |why: &str| AdminError::Failed(format!("cannot forward a port of Pod {pod}: {why}"));
+        let failed =
+            |reason: &str| AdminError::Failed(format!("cannot forward a port of Pod {pod}: {reason}"));
         // The task that relays the data ends when the stream is dropped.
         let mut forwarder = self.0.portforward(pod, &[port]).await.map_err(|error| match error {
             kube::Error::UpgradeConnection(ProtocolSwitch(StatusCode::FORBIDDEN)) => failed(
@@ -70,8 +71,8 @@ impl Server {
         let name = cluster.name_any();
         let tls = self.secret(&labels::client_secret(&name)).await?;
         let login = self.secret(&labels::login_secret(&name)).await?;
-        let own = tls.get("tls.crt").zip(tls.get("tls.key").map(SecretKey::new));
-        let own = own.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
+        let key_pair = tls.get("tls.crt").zip(tls.get("tls.key").map(SecretKey::new));
+        let own = key_pair.as_ref().map(|(certificate, key)| (certificate.as_str(), key));
         let client = tls.get("ca.crt").map(|authorities| tls_config(authorities, own)).transpose()?;
         let password = Password::of_login(login.get("username"), login.get("password"));
         Ok(Credentials { client: client.map(Arc::new), ..Credentials::default() }.with_password(password))

@@ -53,14 +53,14 @@ impl Server {
     pub async fn operator(&self) -> OperatorState {
         let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", "Deployment"));
         let api = Api::<Object<Value, Value>>::all_with(self.client.clone(), &kind);
-        let own = ListParams::default().labels(&format!("{}=quorate", labels::APP_NAME));
-        let Ok(found) = api.list(&own).await else { return OperatorState::Unknown };
+        let selector = ListParams::default().labels(&format!("{}=quorate", labels::APP_NAME));
+        let Ok(found) = api.list(&selector).await else { return OperatorState::Unknown };
         let ready = |one: &Object<Value, Value>| one.status.as_ref()?.get("readyReplicas")?.as_i64();
-        if found.iter().any(|one| ready(one).is_some_and(|ready| ready > 0)) {
+        if found.iter().any(|item| ready(item).is_some_and(|ready| ready > 0)) {
             return OperatorState::Running;
         }
-        let wanted = found.iter().find(|one| one.spec.get("replicas").and_then(Value::as_i64) != Some(0));
-        match (wanted, found.items.first()) {
+        let desired = found.iter().find(|item| item.spec.get("replicas").and_then(Value::as_i64) != Some(0));
+        match (desired, found.items.first()) {
             (Some(one), _) => OperatorState::NotReady(one.namespace().unwrap_or_default()),
             (None, Some(one)) => OperatorState::ScaledToZero(one.namespace().unwrap_or_default()),
             (None, None) => OperatorState::NotInstalled,

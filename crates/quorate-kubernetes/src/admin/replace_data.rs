@@ -38,13 +38,13 @@ pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<Bac
                 .members
                 .iter()
                 .find(|member| member.name == name.0)
-                .and_then(|one| one.raft_index),
+                .and_then(|member| member.raft_index),
             data: BackupSource { store, ..BackupSource::default() },
             name,
         }
     };
     let candidates: Vec<_> = survivors.into_iter().map(candidate).collect();
-    if candidates.len() != 1 && candidates.iter().all(|one| one.revision.or(one.raft_index).is_none()) {
+    if candidates.len() != 1 && candidates.iter().all(|item| item.revision.or(item.raft_index).is_none()) {
         let is_offered =
             |name: &&str| revisions.is_empty() || revisions.keys().any(|survivor| survivor.0 == *name);
         let names: Vec<_> =
@@ -61,7 +61,7 @@ pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<Bac
 /// the final decision.
 fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<(), AdminError> {
     let name = cluster.name_any();
-    let why = if status.holds(ConditionType::Available) {
+    let reason = if status.holds(ConditionType::Available) {
         return Err(Refusal::Serving(name).into());
     } else if status.joining().is_some() {
         return Err(Refusal::Migrating.into());
@@ -80,7 +80,7 @@ fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<(), Admin
     } else {
         return Ok(());
     };
-    Err(AdminError::Refused(format!("cannot recover EtcdCluster {name}: {why}")))
+    Err(AdminError::Refused(format!("cannot recover EtcdCluster {name}: {reason}")))
 }
 
 /// The progress of a request to replace the data.
@@ -101,15 +101,15 @@ pub enum Stage {
 /// Returns an error if the request was withdrawn or canceled.
 pub fn stage(before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
     let (name, annotations) = (now.name_any(), now.annotations());
-    if let Some(why) = annotations.get(labels::REPLACE_DATA_REFUSED) {
+    if let Some(reason) = annotations.get(labels::REPLACE_DATA_REFUSED) {
         let message =
-            format!("{why}\nthe operator withdrew the request, and did not change EtcdCluster {name}");
+            format!("{reason}\nthe operator withdrew the request, and did not change EtcdCluster {name}");
         return Err(AdminError::Refused(message));
     }
     let status = now.status.clone().unwrap_or_default();
     if annotations.contains_key(labels::REPLACE_DATA) {
         let refused =
-            decision(now).map_or_else(|| compat::restore_refused(&status), |one| one.restore_refused);
+            decision(now).map_or_else(|| compat::restore_refused(&status), |item| item.restore_refused);
         return Ok(refused.map_or(Stage::InProgress, Stage::Refused));
     }
     // The operator removes the request in the same write that records the new cluster ID.

@@ -45,13 +45,16 @@ struct ContainerRun {
 
 impl ContainerRun {
     fn of(pod: &Pod) -> Self {
-        Self { pod: pod.uid(), restarts: etcd(pod).map(|one| one.restart_count).unwrap_or_default() }
+        Self {
+            pod: pod.uid(),
+            restarts: etcd(pod).map(|container| container.restart_count).unwrap_or_default(),
+        }
     }
 }
 
 fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
-    statuses.iter().find(|one| one.name == labels::CONTAINER)
+    statuses.iter().find(|container| container.name == labels::CONTAINER)
 }
 
 /// Returns whether the Pod receives client traffic. The cluster status may still describe the member before
@@ -59,7 +62,9 @@ fn etcd(pod: &Pod) -> Option<&ContainerStatus> {
 fn serves(pod: &Pod) -> bool {
     let conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
-        && conditions.filter(|one| one.type_ == "Ready").any(|one| one.status == "True")
+        && conditions
+            .filter(|condition| condition.type_ == "Ready")
+            .any(|condition| condition.status == "True")
 }
 
 #[cfg(test)]
@@ -89,8 +94,9 @@ mod tests {
         assert_ne!(before, ContainerRun::of(&pod("a", 2, "True")));
         assert_ne!(before, ContainerRun::of(&pod("b", 1, "True")));
         assert!(serves(&pod("b", 0, "True")) && !serves(&pod("b", 0, "False")));
-        let mut ending = pod("b", 0, "True");
-        ending.metadata.deletion_timestamp = serde_json::from_value(json!("2026-11-22T15:00:00Z")).unwrap();
-        assert!(!serves(&ending));
+        let mut terminating = pod("b", 0, "True");
+        terminating.metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-11-22T15:00:00Z")).unwrap();
+        assert!(!serves(&terminating));
     }
 }

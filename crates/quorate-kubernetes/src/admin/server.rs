@@ -52,8 +52,8 @@ impl Server {
         Api::namespaced_with(self.client.clone(), &self.namespace, &kind)
     }
 
-    fn failed(&self, what: &str) -> impl Fn(kube::Error) -> AdminError {
-        move |error| of_call(&self.url, what, &error)
+    fn failed(&self, description: &str) -> impl Fn(kube::Error) -> AdminError {
+        move |error| of_call(&self.url, description, &error)
     }
 
     /// Lists the clusters in all namespaces.
@@ -67,15 +67,16 @@ impl Server {
     pub async fn cluster(&self, name: Option<&str>) -> Result<Cluster, AdminError> {
         let namespace = &self.namespace;
         if let Some(name) = name.filter(|name| is_name(name)) {
-            let what = format!("cannot read EtcdCluster {name} in namespace {namespace}");
-            if let Some(found) = self.clusters().get_opt(name).await.map_err(self.failed(&what))? {
+            let description = format!("cannot read EtcdCluster {name} in namespace {namespace}");
+            if let Some(found) = self.clusters().get_opt(name).await.map_err(self.failed(&description))? {
                 return Ok(found);
             }
         }
-        let what = format!("cannot list EtcdClusters in namespace {namespace}");
-        let mut found = self.clusters().list(&ListParams::default()).await.map_err(self.failed(&what))?.items;
+        let description = format!("cannot list EtcdClusters in namespace {namespace}");
+        let mut found =
+            self.clusters().list(&ListParams::default()).await.map_err(self.failed(&description))?.items;
         match (name, found.len()) {
-            (None, 1) => found.pop().ok_or_else(|| AdminError::Failed(what)),
+            (None, 1) => found.pop().ok_or_else(|| AdminError::Failed(description)),
             (_, 0) => Err(self.no_cluster_error(name).await),
             (name, _) => Err(AdminError::NotFound(choice(namespace, name, &found))),
         }
@@ -109,11 +110,12 @@ impl Server {
     /// Lists the members of a cluster, sorted by name.
     pub async fn members(&self, cluster: &Cluster) -> Result<Vec<EtcdMember>, AdminError> {
         let (name, uid) = (cluster.name_any(), cluster.uid());
-        let what = format!("cannot list the EtcdMembers of cluster {name} in namespace {}", self.namespace);
+        let description =
+            format!("cannot list the EtcdMembers of cluster {name} in namespace {}", self.namespace);
         let only = ListParams::default().labels(&format!("{}={name}", labels::CLUSTER));
-        let list = self.api::<EtcdMember>().list(&only).await.map_err(self.failed(&what))?;
+        let list = self.api::<EtcdMember>().list(&only).await.map_err(self.failed(&description))?;
         let mut members = list.items;
-        members.retain(|one| Some(&one.spec.cluster_uid) == uid.as_ref());
+        members.retain(|member| Some(&member.spec.cluster_uid) == uid.as_ref());
         members.sort_by_key(ResourceExt::name_any);
         Ok(members)
     }
@@ -124,10 +126,10 @@ impl Server {
         if let Some(found) = self.member_opt(name).await? {
             return Ok(found);
         }
-        let what = format!("cannot list EtcdMembers in namespace {namespace}");
+        let description = format!("cannot list EtcdMembers in namespace {namespace}");
         let list = self.api::<EtcdMember>().list_metadata(&ListParams::default()).await;
         let names: Vec<_> =
-            list.map_err(self.failed(&what))?.items.iter().map(ResourceExt::name_any).collect();
+            list.map_err(self.failed(&description))?.items.iter().map(ResourceExt::name_any).collect();
         let others = match names.is_empty() {
             true => "the namespace has no members, so select another with -n".to_owned(),
             false => format!("the members are {}", names.join(", ")),
@@ -140,14 +142,14 @@ impl Server {
         if !is_name(name) {
             return Ok(None);
         }
-        let what = format!("cannot read EtcdMember {name} in namespace {}", self.namespace);
-        self.api::<EtcdMember>().get_opt(name).await.map_err(self.failed(&what))
+        let description = format!("cannot read EtcdMember {name} in namespace {}", self.namespace);
+        self.api::<EtcdMember>().get_opt(name).await.map_err(self.failed(&description))
     }
 
     /// Returns the Pod called `name`, if it exists.
     pub async fn pod(&self, name: &str) -> Result<Option<Pod>, AdminError> {
-        let what = format!("cannot read Pod {name} in namespace {}", self.namespace);
-        self.api::<Pod>().get_opt(name).await.map_err(self.failed(&what))
+        let description = format!("cannot read Pod {name} in namespace {}", self.namespace);
+        self.api::<Pod>().get_opt(name).await.map_err(self.failed(&description))
     }
 
     /// Returns a container's last log line, or `None` if it has not started or the user cannot read logs.
@@ -159,9 +161,9 @@ impl Server {
 
     /// Returns a container's whole log.
     pub async fn log(&self, pod: &str, container: &str) -> Result<String, AdminError> {
-        let what = format!("cannot read the log of Pod {pod} in namespace {}", self.namespace);
+        let description = format!("cannot read the log of Pod {pod} in namespace {}", self.namespace);
         let all = LogParams { container: Some(container.to_owned()), ..LogParams::default() };
-        self.api::<Pod>().logs(pod, &all).await.map_err(self.failed(&what))
+        self.api::<Pod>().logs(pod, &all).await.map_err(self.failed(&description))
     }
 
     /// Returns the end of the log of a container's current or `previous` run: all of it, or at least `limit` bytes.
@@ -172,13 +174,13 @@ impl Server {
         previous: bool,
         limit: usize,
     ) -> Result<String, AdminError> {
-        let what = format!("cannot read the log of Pod {pod} in namespace {namespace}");
+        let description = format!("cannot read the log of Pod {pod} in namespace {namespace}");
         // `limit_bytes` would drop the newest lines.
         let (container, tail_lines) = (Some(container.to_owned()), Some(TAIL_LINES));
         let end = LogParams { container, previous, tail_lines, ..LogParams::default() };
         let api = Api::<Pod>::namespaced(self.client.clone(), namespace);
-        let mut stream = Box::pin(api.log_stream(pod, &end).await.map_err(self.failed(&what))?);
-        let (mut bytes, broken) = (Vec::new(), |error| AdminError::Failed(format!("{what}: {error}")));
+        let mut stream = Box::pin(api.log_stream(pod, &end).await.map_err(self.failed(&description))?);
+        let (mut bytes, broken) = (Vec::new(), |error| AdminError::Failed(format!("{description}: {error}")));
         while (&mut stream).take(limit as u64).read_to_end(&mut bytes).await.map_err(broken)? > 0 {
             bytes.drain(..bytes.len().saturating_sub(limit));
         }
@@ -188,12 +190,12 @@ impl Server {
     /// Returns `/metrics` of a Pod, through the API server's proxy.
     pub async fn metrics(&self, pod: &str, port: u16) -> Result<String, AdminError> {
         let namespace = &self.namespace;
-        let what = format!("cannot read the metrics of Pod {pod} in namespace {namespace}");
+        let description = format!("cannot read the metrics of Pod {pod} in namespace {namespace}");
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
         self.client
             .request_text(hyper::Request::get(path).body(Vec::new())?)
             .await
-            .map_err(self.failed(&what))
+            .map_err(self.failed(&description))
     }
 
     /// Lists the objects that match a label selector, in one namespace or in all. They are untyped, so that invalid
@@ -204,12 +206,13 @@ impl Server {
         selector: &str,
     ) -> Result<Vec<Value>, AdminError> {
         let (client, kind) = (self.client.clone(), ApiResource::erase::<K>(&()));
-        let (api, place): (Api<DynamicObject>, _) = match namespace {
+        let (api, location): (Api<DynamicObject>, _) = match namespace {
             Some(name) => (Api::namespaced_with(client, name, &kind), format!("namespace {name}")),
             None => (Api::all_with(client, &kind), "all namespaces".to_owned()),
         };
-        let what = format!("cannot list {}s in {place}", kind.kind);
-        let found = api.list(&ListParams::default().labels(selector)).await.map_err(self.failed(&what))?;
+        let description = format!("cannot list {}s in {location}", kind.kind);
+        let found =
+            api.list(&ListParams::default().labels(selector)).await.map_err(self.failed(&description))?;
         Ok(found.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?)
     }
 
@@ -220,24 +223,26 @@ impl Server {
 
     /// Creates an EtcdBackup.
     pub async fn create_backup(&self, backup: &EtcdBackup) -> Result<(), AdminError> {
-        let what = format!("cannot create EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
-        self.api().create(&PostParams::default(), backup).await.map(drop).map_err(self.failed(&what))
+        let description =
+            format!("cannot create EtcdBackup {} in namespace {}", backup.name_any(), self.namespace);
+        self.api().create(&PostParams::default(), backup).await.map(drop).map_err(self.failed(&description))
     }
 
     /// Returns the EtcdBackup called `name`.
     pub async fn backup(&self, name: &str) -> Result<EtcdBackup, AdminError> {
-        let what = format!("cannot read EtcdBackup {name} in namespace {}", self.namespace);
-        self.api().get(name).await.map_err(self.failed(&what))
+        let description = format!("cannot read EtcdBackup {name} in namespace {}", self.namespace);
+        self.api().get(name).await.map_err(self.failed(&description))
     }
 
     /// Sets `spec.size`.
     pub async fn resize(&self, cluster: &Cluster, size: i64) -> Result<(), AdminError> {
         let name = cluster.name_any();
-        let what = format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
+        let description =
+            format!("cannot update spec.size of EtcdCluster {name} in namespace {}", self.namespace);
         // The UID is a precondition, so that a cluster that was recreated in the meantime is not changed.
         let change = json!({ "metadata": { "uid": cluster.uid() }, "spec": { "size": size } });
         let patched = self.clusters().patch(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
-        patched.map(drop).map_err(self.failed(&what))
+        patched.map(drop).map_err(self.failed(&description))
     }
 
     /// Sets the annotation `request` on a cluster to the current time.
@@ -266,8 +271,8 @@ impl Server {
 
     /// Returns the contents of a Secret, which are empty if the Secret does not exist.
     pub async fn secret(&self, name: &str) -> Result<SecretData, AdminError> {
-        let what = format!("cannot read Secret {name} in namespace {}", self.namespace);
-        let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&what))?;
+        let description = format!("cannot read Secret {name} in namespace {}", self.namespace);
+        let found = self.api::<Secret>().get_opt(name).await.map_err(self.failed(&description))?;
         Ok(found.map(|secret| SecretView::of(secret).held).unwrap_or_default())
     }
 
@@ -277,19 +282,19 @@ impl Server {
         annotations: Value,
     ) -> Result<(), AdminError> {
         let (name, kind) = (object.name_any(), ApiResource::erase::<K>(&()));
-        let what = format!("cannot annotate {} {name} in namespace {}", kind.kind, self.namespace);
+        let description = format!("cannot annotate {} {name} in namespace {}", kind.kind, self.namespace);
         let change = json!({ "metadata": { "uid": object.uid(), "annotations": annotations } });
         let api = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
         let patched = api.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(&change)).await;
-        patched.map(drop).map_err(self.failed(&what))
+        patched.map(drop).map_err(self.failed(&description))
     }
 }
 
 /// Returns whether `text` can be an object name. Other input must not reach the request URL, where it could
 /// address a different resource.
 pub fn is_name(text: &str) -> bool {
-    let allowed = |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || one == '-' || one == '.';
-    text.starts_with(|one: char| one.is_ascii_alphanumeric()) && text.chars().all(allowed)
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
+    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(allowed)
 }
 
 fn choice(namespace: &str, name: Option<&str>, found: &[Cluster]) -> String {

@@ -45,13 +45,13 @@ pub async fn newest_backup(
     let task = StoreTask::Check { cluster_id, expected: shown.as_ref().map(|backup| backup.place.as_str()) };
     // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
     let mut pod = StorePod::new(server);
-    let ended = timeout(CHECK_TIMEOUT, async {
+    let finished = timeout(CHECK_TIMEOUT, async {
         pod.start(cluster, task, &policy.store, policy.pod_template.as_ref(), on_progress).await?;
         pod.wait_for_exit(on_progress).await
     });
-    let ended = ended.await;
+    let finished = finished.await;
     pod.delete(warn).await;
-    let check = match ended {
+    let check = match finished {
         Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("no result within {} s", CHECK_TIMEOUT.as_secs())),
@@ -63,8 +63,8 @@ pub async fn newest_backup(
             checked.failure.iter().for_each(|problem| warn(problem));
             checked.newest
         }
-        Err(why) => {
-            warn(&format!("cannot check the backup store, which may have more than is shown: {why}"));
+        Err(error) => {
+            warn(&format!("cannot check the backup store, which may have more than is shown: {error}"));
             shown
         }
     }
@@ -112,21 +112,21 @@ impl<'s> StorePod<'s> {
         };
         let member_image = self.operator_image(cluster, &members).await?.ok_or_else(unknown)?;
         // The Pod connects to no member, so it needs no DNS domain.
-        let around =
+        let context =
             RenderContext { namespace: namespace.clone(), cluster_domain: String::new(), member_image };
         let members: Vec<_> = members.iter().collect();
-        let pod = render::store_pod(task, store, template, &members, &around).ok_or_else(unknown)?;
+        let pod = render::store_pod(task, store, template, &members, &context).ok_or_else(unknown)?;
         let mut pod = pod.map_err(|error| AdminError::Refused(error.to_string()))?;
         let containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
         for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
             container.command.get_or_insert_default().extend_from_slice(&self.extra_arguments);
         }
         let name = self.name.insert(writer.create_backup_pod(&pod).await?.name_any()).clone();
-        let began = Instant::now();
+        let start = Instant::now();
         on_progress(format!("reading the backup store in Pod {name}"));
-        while let PodProgress::Starts(why) = self.progress().await? {
-            if began.elapsed() > START_TIMEOUT {
-                return Err(AdminError::TimedOut(self.describe_failure(&why)));
+        while let PodProgress::Starts(reason) = self.progress().await? {
+            if start.elapsed() > START_TIMEOUT {
+                return Err(AdminError::TimedOut(self.describe_failure(&reason)));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -157,15 +157,15 @@ impl<'s> StorePod<'s> {
             .pod(&self.server.namespace, self.name.as_deref().unwrap_or_default())
             .await?;
         match pod.as_ref().map(progress) {
-            Some(PodProgress::Lost(why)) => Err(AdminError::Failed(self.describe_failure(&why))),
+            Some(PodProgress::Lost(reason)) => Err(AdminError::Failed(self.describe_failure(&reason))),
             Some(progress) => Ok(progress),
             None => Err(AdminError::Failed(self.describe_failure("it was deleted"))),
         }
     }
 
-    fn describe_failure(&self, why: &str) -> String {
+    fn describe_failure(&self, reason: &str) -> String {
         let name = self.name.as_deref().unwrap_or_default();
-        format!("Pod {name} cannot read the backup store: {why}")
+        format!("Pod {name} cannot read the backup store: {reason}")
     }
 
     /// Returns the image that has the binary: the one that the operator names, or else that of the newest member Pod.
@@ -183,7 +183,10 @@ impl<'s> StorePod<'s> {
         }
         let newest = pods.into_iter().max_by_key(|pod| pod.creation_timestamp().map(|time| time.0));
         let containers = newest.and_then(|pod| pod.spec?.init_containers).unwrap_or_default();
-        Ok(containers.into_iter().find(|one| one.name == labels::INIT_CONTAINER).and_then(|one| one.image))
+        Ok(containers
+            .into_iter()
+            .find(|container| container.name == labels::INIT_CONTAINER)
+            .and_then(|container| container.image))
     }
 
     /// Deletes the Pod. A failure is only reported, because the operator deletes the Pod later.

@@ -57,16 +57,16 @@ impl ClusterObjects {
         if view.identity.deleting {
             return Err(KubernetesError::Gone(self.name.clone()));
         }
-        let malformed = |kind, name: &str, why: &String| KubernetesError::Malformed {
+        let malformed = |kind, name: &str, reason: &String| KubernetesError::Malformed {
             kind,
             name: name.to_owned(),
-            why: why.clone(),
+            why: reason.clone(),
         };
-        let object = view.object.as_ref().map_err(|why| malformed(KIND, &self.name, why))?;
+        let object = view.object.as_ref().map_err(|error| malformed(KIND, &self.name, error))?;
         // Skipping an EtcdMember that cannot be parsed would make that member appear lost.
         for member in self.writer.stores.members.of_cluster(&self.namespace, &self.name) {
-            if let Err(why) = &member.view {
-                return Err(malformed("EtcdMember", &member.identity.name, why));
+            if let Err(error) = &member.view {
+                return Err(malformed("EtcdMember", &member.identity.name, error));
             }
         }
         Ok(Arc::clone(object))

@@ -120,7 +120,8 @@ impl PodView {
             unschedulable: unschedulable.map(|condition| condition.message.clone()),
             unresized: unresized.map(|condition| (condition.reason.clone(), condition.message.clone())),
             ready: ready.unwrap_or_default(),
-            in_service_since: condition(labels::IN_SERVICE).and_then(|one| one.last_transition_time),
+            in_service_since: condition(labels::IN_SERVICE)
+                .and_then(|candidate| candidate.last_transition_time),
             in_service: condition(labels::IN_SERVICE).map(|condition| condition.status == "True"),
             container: container(&pod.status),
             node: pod.spec.node_name,
@@ -137,19 +138,23 @@ fn container(status: &PodStatus) -> ContainerView {
     let stuck = status
         .init_container_statuses
         .iter()
-        .find(|one| !one.ready && one.state.running.is_none())
+        .find(|container| !container.ready && container.state.running.is_none())
         .map(view)
         .filter(|view| view.waiting.as_ref().is_some_and(|(reason, _)| reason != "PodInitializing"));
-    let etcd = status.container_statuses.iter().find(|one| one.name == labels::CONTAINER);
+    let etcd = status.container_statuses.iter().find(|container| container.name == labels::CONTAINER);
     stuck.or_else(|| etcd.map(view)).unwrap_or_default()
 }
 
 fn view(status: &ContainerStatus) -> ContainerView {
-    let ended = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref());
+    let termination = status.state.terminated.as_ref().or(status.last_state.terminated.as_ref());
     ContainerView {
         running: status.state.running.as_ref().and_then(|running| running.started_at),
-        waiting: status.state.waiting.as_ref().map(|one| (one.reason.clone(), one.message.clone())),
-        ended: ended.map(|end| Termination {
+        waiting: status
+            .state
+            .waiting
+            .as_ref()
+            .map(|condition| (condition.reason.clone(), condition.message.clone())),
+        ended: termination.map(|end| Termination {
             at: end.finished_at,
             code: end.exit_code,
             reason: end.reason.clone(),
@@ -212,26 +217,26 @@ impl PvcView {
     }
 
     /// Builds the view of a PVC.
-    pub(crate) fn of(mut claim: PersistentVolumeClaim) -> Self {
-        let annotation = |name: &str| claim.annotations().get(name).cloned();
+    pub(crate) fn of(mut pvc: PersistentVolumeClaim) -> Self {
+        let annotation = |name: &str| pvc.annotations().get(name).cloned();
         Self {
-            identity: Identity::of(&claim.metadata),
-            cluster_uid: claim.labels().get(labels::CLUSTER_UID).cloned(),
-            created: claim.metadata.creation_timestamp.as_ref().map(|time| time.0),
-            goes_with_cluster: claim.owner_references().iter().any(|owner| owner.kind == KIND),
+            identity: Identity::of(&pvc.metadata),
+            cluster_uid: pvc.labels().get(labels::CLUSTER_UID).cloned(),
+            created: pvc.metadata.creation_timestamp.as_ref().map(|time| time.0),
+            goes_with_cluster: pvc.owner_references().iter().any(|owner| owner.kind == KIND),
             serial: annotation(labels::SERIAL).and_then(|text| text.parse().ok()),
             transport: annotation(labels::TRANSPORT)
                 .and_then(|text| serde_json::from_str(&text).ok())
                 .unwrap_or_default(),
             version: annotation(labels::VERSION),
             fingerprint: annotation(labels::FINGERPRINT),
-            requested_by_operator: owns_requested_size(&claim.metadata),
-            phase: claim.status.phase,
-            volume: claim.spec.volume_name,
-            class: claim.spec.storage_class_name,
-            access_modes: claim.spec.access_modes,
-            requested: claim.spec.resources.requests.remove("storage"),
-            capacity: claim.status.capacity.remove("storage"),
+            requested_by_operator: owns_requested_size(&pvc.metadata),
+            phase: pvc.status.phase,
+            volume: pvc.spec.volume_name,
+            class: pvc.spec.storage_class_name,
+            access_modes: pvc.spec.access_modes,
+            requested: pvc.spec.resources.requests.remove("storage"),
+            capacity: pvc.status.capacity.remove("storage"),
         }
     }
 }

@@ -23,9 +23,9 @@ pub fn owned(meta: &ObjectMeta) -> Option<usize> {
 /// autoscaler may also increase the size.
 pub fn owns_requested_size(meta: &ObjectMeta) -> bool {
     let size = "/f:spec/f:resources/f:requests/f:storage";
-    let mut own =
+    let mut owned =
         meta.managed_fields.iter().flatten().filter(|entry| entry.manager.as_deref() == Some(MANAGER));
-    own.any(|entry| entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(size).is_some()))
+    owned.any(|entry| entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(size).is_some()))
 }
 
 /// Returns the number of spec fields that the operator owns right after it applies `object`.

@@ -142,9 +142,9 @@ impl UserStore {
         }
         let key = Key::new(&cluster.namespace()?, &cluster.name_any());
         let all = self.all.lock();
-        let own = all
+        let owned = all
             .values()
             .filter(|user| user.cluster == key && !user.identity.deleting && user.is_allowed(cluster));
-        Some(own.map(|user| (user.name(), user.permissions.clone())).collect())
+        Some(owned.map(|user| (user.name(), user.permissions.clone())).collect())
     }
 }

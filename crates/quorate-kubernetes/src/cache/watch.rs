@@ -103,14 +103,16 @@ pub fn start(
         let clusters = |object: DeserializeGuard<Extended<EtcdCluster, added::Cluster>>| {
             Entry::of_parsed(object.0, ClusterView::of)
         };
-        let (all, own) = (None, Some(labels::CLUSTER));
+        let (all, selector) = (None, Some(labels::CLUSTER));
         tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
-        tasks.spawn(of_member().follow("Pod", own, PodView::of, |stores| &stores.pods));
-        tasks.spawn(of_member().follow("PersistentVolumeClaim", own, PvcView::of, |stores| &stores.claims));
+        tasks.spawn(of_member().follow("Pod", selector, PodView::of, |stores| &stores.pods));
+        tasks.spawn(
+            of_member().follow("PersistentVolumeClaim", selector, PvcView::of, |stores| &stores.claims),
+        );
         let services = ObjectView::of::<Service>;
-        tasks.spawn(of_cluster().follow("Service", own, services, |stores| &stores.services));
+        tasks.spawn(of_cluster().follow("Service", selector, services, |stores| &stores.services));
         let budgets = ObjectView::of::<PodDisruptionBudget>;
-        tasks.spawn(of_cluster().follow("PodDisruptionBudget", own, budgets, |stores| &stores.budgets));
+        tasks.spawn(of_cluster().follow("PodDisruptionBudget", selector, budgets, |stores| &stores.budgets));
         let scope = scope(Watched::Cluster, synced);
         let clusters = scope.follow("EtcdCluster", all, clusters, |stores| &stores.clusters);
         drop(listed);
@@ -207,7 +209,7 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
     let label_selector = label.map(str::to_owned);
     let config = watcher::Config { label_selector, page_size: Some(PAGE_SIZE), ..watcher::Config::default() };
     let mut events = watcher(api, config).default_backoff().boxed();
-    let (mut list, mut listed, mut complaint) = (Vec::new(), false, LastError::default());
+    let (mut list, mut listed, mut last_error) = (Vec::new(), false, LastError::default());
     while let Some(event) = events.next().await {
         match event {
             Ok(watcher::Event::Init) => {
@@ -238,7 +240,7 @@ pub(crate) async fn follow<K, V: View + Clone, E: Into<Entry<V>>>(
                     InitialListFailed(kube::Error::SerdeError(_)) | WatchFailed(kube::Error::SerdeError(_))
                 );
                 // After the initial list, interrupted watches are routine.
-                if (!listed || unparsable) && complaint.is_new(&error.to_string()) {
+                if (!listed || unparsable) && last_error.is_new(&error.to_string()) {
                     warn!(%kind, namespace, %error, "failed to list objects, which blocks their reconciliation; retrying");
                 } else {
                     debug!(%kind, namespace, %error, "watch failed; restarting");

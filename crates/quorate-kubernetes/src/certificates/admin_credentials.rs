@@ -27,9 +27,10 @@ impl ClusterCertificates<'_> {
                 self.secret(&name, PASS_MAX_AGE).await?.and_then(|secret| entries.of(&secret.held)),
             )
         };
-        let own = read(labels::member_secret(member), EntryNames::of_member(Side::Client)).await?;
-        let kept = read(labels::client_secret(&self.cluster.name_any()), CLIENT_ENTRIES).await?;
-        let lent = match self.source(Side::Client, PASS_MAX_AGE).await.operator_identity(kept) {
+        let member_certificate =
+            read(labels::member_secret(member), EntryNames::of_member(Side::Client)).await?;
+        let stored = read(labels::client_secret(&self.cluster.name_any()), CLIENT_ENTRIES).await?;
+        let credentials = match self.source(Side::Client, PASS_MAX_AGE).await.operator_identity(stored) {
             OperatorIdentity::Signed(authorities) => authorities.issuer().and_then(|issuer| {
                 let request = Request { common_name: OPERATOR.into(), names: Vec::new() };
                 issuer
@@ -37,12 +38,14 @@ impl ClusterCertificates<'_> {
                     .ok()
                     .map(|issued| (issued.certificate, issued.key))
             }),
-            OperatorIdentity::Kept(kept) => Some((kept.certificate, kept.key)),
+            OperatorIdentity::Kept(stored) => Some((stored.certificate, stored.key)),
             OperatorIdentity::Nothing => None,
         };
-        let sealed = own.zip(lent).and_then(|(own, (certificate, key))| {
-            SnapshotCredentials { certificate, key: key.reveal().into(), password }.seal(&own.key)
-        });
+        let sealed =
+            member_certificate.zip(credentials).and_then(|(member_certificate, (certificate, key))| {
+                SnapshotCredentials { certificate, key: key.reveal().into(), password }
+                    .seal(&member_certificate.key)
+            });
         sealed.ok_or_else(|| KubernetesError::Refused {
             name: self.cluster.name_any(),
             why: format!(
@@ -69,8 +72,8 @@ impl ClusterCertificates<'_> {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
         let password = known.unwrap_or_else(Password::generate);
-        let held = [("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())];
-        self.secrets.create(&render::login_secret(self.cluster, name, held.into())).await?;
+        let data = [("username".into(), ADMIN.into()), ("password".into(), password.reveal().into())];
+        self.secrets.create(&render::login_secret(self.cluster, name, data.into())).await?;
         Ok(password)
     }
 }

@@ -33,10 +33,11 @@ impl ClusterCertificates<'_> {
         let (name, found) = self.authority_secret(side).await?;
         let known = found.as_ref().map(|secret| Authorities::of(&secret.held)).unwrap_or_default();
         let common_name = format!("{} {side} authority", self.cluster.name_any());
-        let life = Policy::kubernetes().authority_life;
-        let entries = known.with_another(&common_name, Timestamp::now(), life).map_err(LeafError::from)?;
-        let make = |held| render::authority_secret(self.cluster, name.clone(), held);
-        match self.write(found.as_ref(), entries, make).await {
+        let lifetime = Policy::kubernetes().authority_life;
+        let entries =
+            known.with_another(&common_name, Timestamp::now(), lifetime).map_err(LeafError::from)?;
+        let create = |data| render::authority_secret(self.cluster, name.clone(), data);
+        match self.write(found.as_ref(), entries, create).await {
             // An earlier attempt created the Secret and its response was lost. The next pass observes it.
             Err(KubernetesError::Call(error)) if error.already_exists() => Ok(()),
             result => result,
@@ -50,7 +51,7 @@ impl ClusterCertificates<'_> {
         entries: Entries,
     ) -> Result<(), KubernetesError> {
         let (name, found) = self.authority_secret(side).await?;
-        self.write(found.as_ref(), entries, |held| render::authority_secret(self.cluster, name, held)).await
+        self.write(found.as_ref(), entries, |data| render::authority_secret(self.cluster, name, data)).await
     }
 
     /// Applies `entries` to the CA Secret, which must exist.

@@ -140,10 +140,10 @@ mod tests {
         let path = uri.path().to_owned();
         if method == Method::POST {
             let name = body["metadata"]["name"].as_str().unwrap();
-            let mut made = body.clone();
-            made["metadata"]["uid"] = json!(format!("uid-of-{name}"));
-            objects.insert(format!("{path}/{name}"), made.clone());
-            return (StatusCode::CREATED, made.to_string());
+            let mut created = body.clone();
+            created["metadata"]["uid"] = json!(format!("uid-of-{name}"));
+            objects.insert(format!("{path}/{name}"), created.clone());
+            return (StatusCode::CREATED, created.to_string());
         }
         let Some(found) = objects.get_mut(&path) else {
             let status = json!({ "status": "Failure", "reason": "NotFound", "message": "none", "code": 404 });
@@ -180,8 +180,8 @@ mod tests {
             assert_eq!(requests.problem(), None);
         };
         reconcile().await;
-        let made = json!({ "metadata": { "name": "demo-peer-issued", "namespace": "ns", "uid": "s" } });
-        objects.lock().insert(secret.to_owned(), made);
+        let created = json!({ "metadata": { "name": "demo-peer-issued", "namespace": "ns", "uid": "s" } });
+        objects.lock().insert(secret.to_owned(), created);
         reconcile().await;
         let owner = owners(&objects)[0].clone();
         assert_eq!(

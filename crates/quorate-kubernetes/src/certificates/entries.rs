@@ -22,11 +22,11 @@ impl EntryNames {
     }
 
     /// Reads the three entries. Returns `None` if any is missing.
-    pub(super) fn of(self, held: &SecretData) -> Option<Identity> {
+    pub(super) fn of(self, data: &SecretData) -> Option<Identity> {
         Some(Identity {
-            certificate: held.get(self.certificate)?.clone(),
-            key: SecretKey::new(held.get(self.key)?.as_str()),
-            authorities: held.get(self.authorities)?.clone(),
+            certificate: data.get(self.certificate)?.clone(),
+            key: SecretKey::new(data.get(self.key)?.as_str()),
+            authorities: data.get(self.authorities)?.clone(),
         })
     }
 }

@@ -16,51 +16,51 @@ use crate::{
 
 impl ClusterCertificates<'_> {
     /// Reads the external peer or client certificates from Secrets that were cached at most `age` ago.
-    pub(super) async fn external(&self, side: Side, place: &Place, age: Duration) -> CertificateSource {
+    pub(super) async fn external(&self, side: Side, location: &Place, age: Duration) -> CertificateSource {
         let name = self.cluster.name_any();
-        let (members, clients) = match place {
+        let (members, clients) = match location {
             Place::Secrets { members, clients } => (members.clone(), clients.clone()),
             Place::Issuer(_) if side == Side::Client => {
                 (labels::issued_secret(&name, side), labels::issued_client_secret(&name))
             }
             Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_secret(&name, side)),
         };
-        let remedy = |secret: &str| match place {
+        let remedy = |secret: &str| match location {
             Place::Secrets { .. } => "create it with the keys ca.crt, tls.crt and tls.key".to_owned(),
             Place::Issuer(_) => {
                 format!("cert-manager creates it; check `kubectl describe certificate {secret}`")
             }
         };
         let now = Timestamp::now();
-        let unusable = |why| CertificateSource {
-            authorities: Authorities::unusable(why),
+        let unusable = |reason| CertificateSource {
+            authorities: Authorities::unusable(reason),
             is_external: true,
             ..CertificateSource::default()
         };
-        let held = match self.external_secret(&members, age).await {
-            Ok(Some(held)) => held,
+        let data = match self.external_secret(&members, age).await {
+            Ok(Some(data)) => data,
             Ok(None) => return unusable(format!("Secret {members} is missing: {}", remedy(&members))),
-            Err(why) => return unusable(why),
+            Err(error) => return unusable(error),
         };
-        let found = ExternalCertificate::of(&held, now);
+        let found = ExternalCertificate::of(&data, now);
         let names = render::shared_names(self.cluster, self.cluster_domain, side);
         let mut problem = found.lacks(&names, true, side == Side::Peer);
-        if let Some(why) = &problem {
-            problem = Some(format!("Secret {members}: {why}"));
+        if let Some(reason) = &problem {
+            problem = Some(format!("Secret {members}: {reason}"));
         }
         let mut source = CertificateSource { is_external: true, ..CertificateSource::default() };
         if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
-            match self.external_clients(&clients, &held, &remedy(&clients), age).await {
+            match self.external_clients(&clients, &data, &remedy(&clients), age).await {
                 Ok(leaf) => source.clients = Some(leaf),
-                Err(why) => _ = problem.get_or_insert(why),
+                Err(error) => _ = problem.get_or_insert(error),
             }
         }
         if problem.is_none() {
             // Clients can still connect, so the certificate is used. Rejecting a renewal would cut them off
             // when the current certificate expires.
-            source.warning = found.lacks(&[], true, true).map(|why| {
+            source.warning = found.lacks(&[], true, true).map(|reason| {
                 format!(
-                    "Secret {members}: {why}; until then, etcd's JSON gateway and etcdctl in member Pods do \
+                    "Secret {members}: {reason}; until then, etcd's JSON gateway and etcdctl in member Pods do \
                      not work"
                 )
             });
@@ -68,7 +68,7 @@ impl ClusterCertificates<'_> {
         }
         let authorities = found.authorities.kept_in(&format!("Secret {members}"));
         source.authorities = match problem {
-            Some(why) => authorities.or_problem(why),
+            Some(reason) => authorities.or_problem(reason),
             None => authorities,
         };
         source
@@ -82,8 +82,8 @@ impl ClusterCertificates<'_> {
         remedy: &str,
         age: Duration,
     ) -> Result<(LeafFacts, Issued), String> {
-        let own = self.external_secret(name, age).await?;
-        let mut entries = own.ok_or_else(|| format!("Secret {name} is missing: {remedy}"))?;
+        let own_secret = self.external_secret(name, age).await?;
+        let mut entries = own_secret.ok_or_else(|| format!("Secret {name} is missing: {remedy}"))?;
         // Only the members' Secret defines which CAs are trusted.
         entries.remove("ca.crt");
         entries.extend(members.get("ca.crt").map(|text| ("ca.crt".to_owned(), text.clone())));
@@ -91,7 +91,7 @@ impl ClusterCertificates<'_> {
         let problem = found.authorities.observed().problem.or_else(|| found.lacks(&[], false, true));
         match (problem, found.leaf) {
             (None, Some(leaf)) => Ok(leaf),
-            (Some(why), _) => Err(format!("Secret {name}: {why}")),
+            (Some(reason), _) => Err(format!("Secret {name}: {reason}")),
             (None, None) => {
                 Err(format!("Secret {name}: tls.crt is a CA certificate, not a client certificate"))
             }
@@ -103,13 +103,13 @@ impl ClusterCertificates<'_> {
         let cluster = self.cluster.name_any();
         let issued = Side::ALL.map(|side| labels::issued_secret(&cluster, side));
         // The Secrets that cert-manager issues carry the cluster's UID label too.
-        let given =
+        let external =
             issued.iter().any(|secret| secret == name) || name == labels::issued_client_secret(&cluster);
         match self.secret(name, age).await {
             // Only the label counts. Users may make the cluster the owner of their own Secrets, so that
             // they are deleted with it.
             Ok(Some(secret))
-                if !given && secret.cluster_uid.is_some() && secret.cluster_uid == self.cluster.uid() =>
+                if !external && secret.cluster_uid.is_some() && secret.cluster_uid == self.cluster.uid() =>
             {
                 Err(format!("Secret {name} is managed by the operator; name a different Secret in spec.tls"))
             }
@@ -153,7 +153,7 @@ mod tests {
         let authority = Authority::generate("ours", Timestamp::now(), YEAR).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let client = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
-        let kept = [("my-server", for_servers(&authority)), ("my-client", client)].map(|(name, issued)| {
+        let stored = [("my-server", for_servers(&authority)), ("my-client", client)].map(|(name, issued)| {
             let entries = [
                 ("ca.crt", authority.certificate()),
                 ("tls.crt", &*issued.certificate),
@@ -164,8 +164,8 @@ mod tests {
             secret.metadata.name = Some(name.to_owned());
             (name.to_owned(), secret)
         });
-        let kept = Arc::new(BTreeMap::from(kept));
-        let read = async move |Path(name): Path<String>| json!(kept[&name]).to_string();
+        let stored = Arc::new(BTreeMap::from(stored));
+        let read = async move |Path(name): Path<String>| json!(stored[&name]).to_string();
         let routes = Router::new().route("/api/v1/namespaces/ns/secrets/{name}", get(read));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
@@ -178,8 +178,8 @@ mod tests {
         let cluster = cluster.unwrap();
         let certificates =
             ClusterCertificates { secrets: &secrets, cluster: &cluster, cluster_domain: "cluster.local" };
-        let place = Place::Secrets { members: "my-server".into(), clients: "my-client".into() };
-        let source = certificates.external(Side::Client, &place, Duration::ZERO).await;
+        let location = Place::Secrets { members: "my-server".into(), clients: "my-client".into() };
+        let source = certificates.external(Side::Client, &location, Duration::ZERO).await;
         assert_eq!(source.authorities.observed().problem, None);
         assert!(source.members.is_some() && source.clients.is_some());
         let warning = source.warning.unwrap();

@@ -31,11 +31,11 @@ pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
 /// the same bundle as before.
 pub(super) fn of_member(
     member: &EtcdMember,
-    held: &SecretData,
+    data: &SecretData,
     known: &Sides<CertificateSource>,
     names: impl Fn(Side) -> Vec<String>,
     now: Timestamp,
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<Entries, LeafError> {
     let mut entries = Entries::new();
     let holder = member.metadata.name.clone().unwrap_or_default();
@@ -43,15 +43,15 @@ pub(super) fn of_member(
         let source = known.get(side);
         let files = EntryNames::of_member(side);
         let trust = &member.spec.transport.get(side).trust;
-        let bundle = bundle(side, trust, &source.authorities, held.get(files.authorities))?;
-        if held.get(files.authorities) != Some(&bundle) {
+        let bundle = bundle(side, trust, &source.authorities, data.get(files.authorities))?;
+        if data.get(files.authorities) != Some(&bundle) {
             entries.insert(files.authorities.to_owned(), Some(bundle));
         }
         entries.extend(match &source.members {
-            Some(leaf) => copy_external(side, files, held, source, leaf)?,
+            Some(leaf) => copy_external(side, files, data, source, leaf)?,
             None => {
                 let request = Request { common_name: holder.clone(), names: names(side) };
-                issue_if_due(side, files, held, source, &request, now, life)?
+                issue_if_due(side, files, data, source, &request, now, lifetime)?
             }
         });
     }
@@ -60,31 +60,31 @@ pub(super) fn of_member(
 
 /// Returns the entries to write to the client Secret. The result is empty if the Secret is up to date.
 pub(super) fn of_clients(
-    held: &SecretData,
+    data: &SecretData,
     source: &CertificateSource,
     now: Timestamp,
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<Entries, LeafError> {
     let mut entries = match &source.clients {
-        Some(leaf) => copy_external(Side::Client, CLIENT_ENTRIES, held, source, leaf)?,
+        Some(leaf) => copy_external(Side::Client, CLIENT_ENTRIES, data, source, leaf)?,
         None => {
             let request = Request { common_name: CLIENT.to_owned(), names: Vec::new() };
-            issue_if_due(Side::Client, CLIENT_ENTRIES, held, source, &request, now, life)?
+            issue_if_due(Side::Client, CLIENT_ENTRIES, data, source, &request, now, lifetime)?
         }
     };
     let bundle = match source.is_external {
         false => source.authorities.bundle(),
         // The external Secret may have dropped a CA that signed certificates which members still present.
         true => {
-            let known = held.get(CLIENT_ENTRIES.authorities).and_then(|pem| pki::bundle(pem).ok());
+            let known = data.get(CLIENT_ENTRIES.authorities).and_then(|pem| pki::bundle(pem).ok());
             let former = known.into_iter().flatten().map(|ca| ca.id);
             let former = former.filter(|id| source.trusted_by_any.contains(id));
-            let given = source.authorities.certificates().into_iter().map(|ca| ca.id);
-            let all: BTreeSet<_> = given.chain(former).collect();
-            bundle(Side::Client, &all, &source.authorities, held.get(CLIENT_ENTRIES.authorities))?
+            let external = source.authorities.certificates().into_iter().map(|ca| ca.id);
+            let all: BTreeSet<_> = external.chain(former).collect();
+            bundle(Side::Client, &all, &source.authorities, data.get(CLIENT_ENTRIES.authorities))?
         }
     };
-    if held.get(CLIENT_ENTRIES.authorities) != Some(&bundle) {
+    if data.get(CLIENT_ENTRIES.authorities) != Some(&bundle) {
         entries.insert(CLIENT_ENTRIES.authorities.to_owned(), Some(bundle));
     }
     Ok(entries)
@@ -94,25 +94,25 @@ pub(super) fn of_clients(
 fn issue_if_due(
     side: Side,
     files: EntryNames,
-    held: &SecretData,
+    data: &SecretData,
     source: &CertificateSource,
     request: &Request,
     now: Timestamp,
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<Entries, LeafError> {
-    let kept = stored_certificate(held, files, &source.authorities);
+    let stored = stored_certificate(data, files, &source.authorities);
     let Some(issuer) = source.authorities.issuer() else {
-        return match kept {
+        return match stored {
             StoredCertificate::Leaf(_) => Ok(Entries::new()),
             _ => Err(LeafError::NobodySigns(side)),
         };
     };
-    let Some(why) = issuer.renews(&kept, request, now) else { return Ok(Entries::new()) };
+    let Some(reason) = issuer.renews(&stored, request, now) else { return Ok(Entries::new()) };
     if !source.all_members_trust(issuer.id()) {
-        return keep_until_trusted(&kept, side, issuer.id());
+        return keep_until_trusted(&stored, side, issuer.id());
     }
-    let issued = issuer.issue(request, now, life)?;
-    tracing::info!(holder = request.common_name, usage = side.name(), reason = why, "issued certificate");
+    let issued = issuer.issue(request, now, lifetime)?;
+    tracing::info!(holder = request.common_name, usage = side.name(), reason, "issued certificate");
     Ok(certificate_entries(files, &issued))
 }
 
@@ -120,18 +120,18 @@ fn issue_if_due(
 fn copy_external(
     side: Side,
     files: EntryNames,
-    held: &SecretData,
+    data: &SecretData,
     source: &CertificateSource,
     (facts, issued): &(LeafFacts, Issued),
 ) -> Result<Entries, LeafError> {
     let key = issued.key.reveal();
-    let same = held.get(files.certificate) == Some(&issued.certificate);
-    if same && held.get(files.key).is_some_and(|own| own == key) {
+    let same = data.get(files.certificate) == Some(&issued.certificate);
+    if same && data.get(files.key).is_some_and(|current| current == key) {
         return Ok(Entries::new());
     }
     if !source.all_members_trust(&facts.issuer) {
         return keep_until_trusted(
-            &stored_certificate(held, files, &source.authorities),
+            &stored_certificate(data, files, &source.authorities),
             side,
             &facts.issuer,
         );
@@ -142,11 +142,11 @@ fn copy_external(
 
 /// Keeps the current certificate until every member trusts `issuer`. Fails if there is no usable one.
 fn keep_until_trusted(
-    kept: &StoredCertificate,
+    stored: &StoredCertificate,
     side: Side,
     issuer: &AuthorityId,
 ) -> Result<Entries, LeafError> {
-    match kept {
+    match stored {
         StoredCertificate::Leaf(_) => Ok(Entries::new()),
         _ => Err(LeafError::NotTrusted { side, id: issuer.clone() }),
     }
@@ -159,12 +159,12 @@ fn certificate_entries(files: EntryNames, issued: &Issued) -> Entries {
     ])
 }
 
-fn stored_certificate(held: &SecretData, files: EntryNames, authorities: &Authorities) -> StoredCertificate {
-    let key = held.get(files.key).map(|text| SecretKey::new(text.as_str()));
+fn stored_certificate(data: &SecretData, files: EntryNames, authorities: &Authorities) -> StoredCertificate {
+    let key = data.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
-    let former = held.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
+    let former = data.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
     let known: Vec<_> = authorities.certificates().into_iter().chain(former).collect();
-    pki::stored_certificate(held.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
+    pki::stored_certificate(data.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
 }
 
 /// Builds the PEM bundle of the CAs in `trust`. Each CA is taken from `authorities` or, failing that, from
@@ -173,16 +173,16 @@ fn bundle<'a>(
     side: Side,
     trust: impl IntoIterator<Item = &'a AuthorityId>,
     authorities: &Authorities,
-    held: Option<&String>,
+    data: Option<&String>,
 ) -> Result<String, LeafError> {
-    let blocks = held.map(|text| pki::blocks(text)).unwrap_or_default();
+    let blocks = data.map(|text| pki::blocks(text)).unwrap_or_default();
     let mut all = String::new();
     for id in trust {
-        let own = || {
+        let current = || {
             let is = |pem: &&String| pki::Certificate::read(pem).is_ok_and(|facts| facts.id == *id);
             blocks.iter().find(is).map(String::as_str)
         };
-        let pem = authorities.certificate(id).or_else(own);
+        let pem = authorities.certificate(id).or_else(current);
         all.push_str(pem.ok_or_else(|| LeafError::Unknown { side, id: id.clone() })?);
     }
     Ok(all)
@@ -191,16 +191,16 @@ fn bundle<'a>(
 /// Returns a member's peer or client certificate as the planner sees it.
 pub(super) fn observe_member_leaf(
     holder: &str,
-    held: &SecretData,
+    data: &SecretData,
     side: Side,
     authorities: &Authorities,
 ) -> Option<Leaf> {
-    pki::in_use(&stored_certificate(held, EntryNames::of_member(side), authorities), holder)
+    pki::in_use(&stored_certificate(data, EntryNames::of_member(side), authorities), holder)
 }
 
 /// Returns the certificate in the client Secret as the planner sees it.
-pub(super) fn observe_client_leaf(held: &SecretData, authorities: &Authorities) -> Option<Leaf> {
-    pki::in_use(&stored_certificate(held, CLIENT_ENTRIES, authorities), CLIENT)
+pub(super) fn observe_client_leaf(data: &SecretData, authorities: &Authorities) -> Option<Leaf> {
+    pki::in_use(&stored_certificate(data, CLIENT_ENTRIES, authorities), CLIENT)
 }
 
 #[cfg(test)]

@@ -117,7 +117,7 @@ impl ClusterCertificates<'_> {
         if found.as_ref().is_some_and(|secret| !is_of_member(secret, member)) {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
-        let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let (cluster, namespace) = (&member.object.spec.cluster, &member.identity.namespace);
         let outside = self.external_names().await?;
         let names = |side| {
@@ -125,10 +125,10 @@ impl ClusterCertificates<'_> {
             names.extend(outside.iter().filter(|_| side == Side::Client).cloned());
             names
         };
-        let life = Policy::kubernetes().leaf_life;
-        let entries = leaves::of_member(&member.object, &held, &known, names, Timestamp::now(), life)?;
-        let make = |held| render::member_secret(&member.object, name.clone(), held);
-        self.write(found.as_ref(), entries, make).await
+        let lifetime = Policy::kubernetes().leaf_life;
+        let entries = leaves::of_member(&member.object, &data, &known, names, Timestamp::now(), lifetime)?;
+        let create = |data| render::member_secret(&member.object, name.clone(), data);
+        self.write(found.as_ref(), entries, create).await
     }
 
     /// Returns the spec's extra certificate names, and the addresses of the client Service's load balancer.
@@ -157,10 +157,10 @@ impl ClusterCertificates<'_> {
         if no_certificate || found.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid())) {
             return Ok(());
         }
-        let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let entries = leaves::of_clients(&held, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
-        let make = |held| render::client_secret(self.cluster, name.clone(), held);
-        self.write(found.as_ref(), entries, make).await
+        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+        let entries = leaves::of_clients(&data, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
+        let create = |data| render::client_secret(self.cluster, name.clone(), data);
+        self.write(found.as_ref(), entries, create).await
     }
 
     /// Writes entries to a Secret, and creates the Secret if it does not exist.
@@ -168,14 +168,14 @@ impl ClusterCertificates<'_> {
         &self,
         found: Option<&SecretView>,
         entries: Entries,
-        make: impl FnOnce(SecretData) -> Secret,
+        create: impl FnOnce(SecretData) -> Secret,
     ) -> Result<(), KubernetesError> {
         match found {
             _ if entries.is_empty() => Ok(()),
             Some(secret) => Ok(self.secrets.change(&secret.identity, &entries).await?),
             None => {
-                let held = entries.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-                Ok(self.secrets.create(&make(held)).await?)
+                let data = entries.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+                Ok(self.secrets.create(&create(data)).await?)
             }
         }
     }
@@ -192,9 +192,9 @@ impl ClusterCertificates<'_> {
         for side in Side::ALL {
             self.observe_side(desired, members, side, &mut known).await;
         }
-        if let Some(why) = requests.problem().filter(|_| !self.cluster.spec.paused) {
+        if let Some(reason) = requests.problem().filter(|_| !self.cluster.spec.paused) {
             for side in render::issued_sides(self.cluster) {
-                known.certificates.get_mut(side).problem = Some(why.clone());
+                known.certificates.get_mut(side).problem = Some(reason.clone());
             }
         }
         known
@@ -215,7 +215,7 @@ impl ClusterCertificates<'_> {
         let source = self.source(side, PASS_MAX_AGE).await;
         let mut certificates = source.authorities.observed();
         certificates.shortcoming.clone_from(&source.warning);
-        let mut kept = None;
+        let mut stored = None;
         for member in listening {
             let holder = &member.identity.name;
             let name = labels::member_secret(holder);
@@ -224,14 +224,14 @@ impl ClusterCertificates<'_> {
                     certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
                 }
                 Ok(secret) => {
-                    let held = secret.map(|secret| secret.held).unwrap_or_default();
-                    let leaf = leaves::observe_member_leaf(holder, &held, side, &source.authorities);
-                    if leaf.is_none() || source.needs_external_copy(&held, side) {
+                    let data = secret.map(|secret| secret.held).unwrap_or_default();
+                    let leaf = leaves::observe_member_leaf(holder, &data, side, &source.authorities);
+                    if leaf.is_none() || source.needs_external_copy(&data, side) {
                         known.outdated.push(member.identity.key());
                     }
                     certificates.leaves.extend(leaf);
                     if side == Side::Peer {
-                        kept = kept.or_else(|| EntryNames::of_member(side).of(&held));
+                        stored = stored.or_else(|| EntryNames::of_member(side).of(&data));
                     }
                 }
                 Err(error) => {
@@ -246,28 +246,28 @@ impl ClusterCertificates<'_> {
                     certificates
                         .leaves
                         .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
-                    kept = CLIENT_ENTRIES.of(&secret.held);
+                    stored = CLIENT_ENTRIES.of(&secret.held);
                 } else {
                     certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
                 }
             }
         }
-        *known.operator_identities.get_mut(side) = source.operator_identity(kept);
+        *known.operator_identities.get_mut(side) = source.operator_identity(stored);
         *known.certificates.get_mut(side) = certificates;
     }
 
     /// Returns the TLS credentials with which the operator connects to members.
     pub(super) fn credentials(
         &self,
-        made: &OperatorCredentials,
-        own: &Sides<OperatorIdentity>,
+        credentials: &OperatorCredentials,
+        identities: &Sides<OperatorIdentity>,
     ) -> Result<Credentials, KubernetesError> {
         let (name, namespace, domain) = (self.cluster.name_any(), self.namespace(), self.cluster_domain);
         let names = Sides {
             peer: render::peer_domain(&name, &namespace, domain),
             client: format!("{}.{namespace}.svc.{domain}", labels::client_service(&name)),
         };
-        Ok(made.credentials(own, &names, Policy::kubernetes().leaf_life)?)
+        Ok(credentials.credentials(identities, &names, Policy::kubernetes().leaf_life)?)
     }
 }
 

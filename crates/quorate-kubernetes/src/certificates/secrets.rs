@@ -113,8 +113,8 @@ impl Secrets {
     pub async fn create(&self, secret: &Secret) -> Result<(), CallError> {
         let metadata = &secret.metadata;
         let key = Identity::of(metadata).key();
-        let made = self.writer.create_secret(secret).await;
-        self.cache_write(key, made)
+        let created = self.writer.create_secret(secret).await;
+        self.cache_write(key, created)
     }
 
     /// Updates entries of a Secret, provided that it has not changed since it was read.
@@ -151,8 +151,8 @@ impl Secrets {
         let (namespace, uid) = (cluster.namespace().unwrap_or_default(), cluster.uid().unwrap_or_default());
         let orphaned = |secret: &SecretView| {
             let free = secret.owner.as_ref().is_none_or(|uid| *uid == owner.uid);
-            let meant = from.is_none() || from == secret.cluster_uid.as_deref();
-            free && meant && secret.identity.cluster == cluster.metadata.name && !is_owned(secret, &uid)
+            let is_intended = from.is_none() || from == secret.cluster_uid.as_deref();
+            free && is_intended && secret.identity.cluster == cluster.metadata.name && !is_owned(secret, &uid)
         };
         match self.get(&namespace, name, PASS_MAX_AGE).await?.filter(orphaned) {
             Some(secret) => self.set_owner(&secret.identity, &uid, owner).await,

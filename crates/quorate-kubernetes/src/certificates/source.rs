@@ -42,20 +42,21 @@ impl CertificateSource {
     }
 
     /// Returns whether a member's Secret lacks the external certificate although every member trusts its CA.
-    pub(super) fn needs_external_copy(&self, held: &SecretData, side: Side) -> bool {
+    pub(super) fn needs_external_copy(&self, data: &SecretData, side: Side) -> bool {
         let Some((facts, issued)) = &self.members else { return false };
-        let same =
-            EntryNames::of_member(side).of(held).is_some_and(|own| own.certificate == issued.certificate);
+        let same = EntryNames::of_member(side)
+            .of(data)
+            .is_some_and(|current| current.certificate == issued.certificate);
         !same && self.all_members_trust(&facts.issuer)
     }
 
     /// Returns the identity with which the operator connects to members. Falls back to the stored identity,
-    /// `kept`, if the source is external or some member does not trust the signing CA yet.
-    pub(super) fn operator_identity(self, kept: Option<Identity>) -> OperatorIdentity {
+    /// `stored`, if the source is external or some member does not trust the signing CA yet.
+    pub(super) fn operator_identity(self, stored: Option<Identity>) -> OperatorIdentity {
         let signs = self.authorities.issuer().is_some_and(|issuer| self.all_members_trust(issuer.id()));
-        match kept {
+        match stored {
             _ if signs && !self.is_external => OperatorIdentity::Signed(Box::new(self.authorities)),
-            Some(kept) => OperatorIdentity::Kept(kept),
+            Some(stored) => OperatorIdentity::Kept(stored),
             None => OperatorIdentity::Nothing,
         }
     }
@@ -84,7 +85,7 @@ impl ClusterCertificates<'_> {
     /// source.
     pub(super) async fn source(&self, side: Side, age: Duration) -> CertificateSource {
         let source = match Tls::external_source(self.cluster.spec.tls.as_ref(), side) {
-            Some(place) => self.external(side, &place, age).await,
+            Some(location) => self.external(side, &location, age).await,
             None => {
                 let authorities = self.authorities(side, age).await;
                 CertificateSource { authorities, ..CertificateSource::default() }

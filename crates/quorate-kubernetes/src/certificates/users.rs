@@ -63,8 +63,8 @@ impl UserSource {
     /// Returns whether Velero restored a Secret that the operator wrote for `user`. A user's Secret has no
     /// labels of its own, so the proof is that it holds this cluster's credentials for that user.
     fn is_restored(&self, secret: &Secret, user: &UserCredentials<'_>) -> bool {
-        let held = SecretView::of(secret.clone()).held;
-        let entry = |file: &str| held.get(user.name_of(file)).map_or("", String::as_str);
+        let data = SecretView::of(secret.clone()).held;
+        let entry = |file: &str| data.get(user.name_of(file)).map_or("", String::as_str);
         let authorities = self.authorities.certificates();
         let leaf = in_use(
             &stored_certificate(Some((entry("tls.crt"), &SecretKey::new(entry("tls.key")))), &authorities),
@@ -133,9 +133,9 @@ impl ClusterCertificates<'_> {
         let user = source.credentials(&in_etcd, form, password);
         let mut found = writer.secret(&owner.namespace, &name).await.map_err(|error| error.to_string())?;
         if let Some(restored) = found.as_ref().filter(|secret| source.is_restored(secret, &user)) {
-            let own =
+            let rendered =
                 render::user_secret(&owner.namespace, name.clone(), (&owner.name, &owner.uid), [].into());
-            let adopted = writer.set_secret_owners(restored, own.owner_references()).await;
+            let adopted = writer.set_secret_owners(restored, rendered.owner_references()).await;
             found = Some(adopted.map_err(|error| error.to_string())?);
         }
         let is_tls =
@@ -147,12 +147,12 @@ impl ClusterCertificates<'_> {
                  delete the Secret or set spec.secret.name"
             ));
         }
-        let held = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let desired =
-            source.authorities.files_of(&user, &held, Timestamp::now(), Policy::kubernetes().leaf_life);
+            source.authorities.files_of(&user, &data, Timestamp::now(), Policy::kubernetes().leaf_life);
         let desired = desired.map_err(|error| error.to_string())?;
         let certificate = desired.get(user.name_of("tls.crt")).and_then(|pem| Certificate::read(pem).ok());
-        let written = match found.map(|secret| (secret, changes(&user, &held, desired.clone(), is_tls))) {
+        let written = match found.map(|secret| (secret, changes(&user, &data, desired.clone(), is_tls))) {
             None => writer
                 .create_secret(&render::user_secret(
                     &owner.namespace,
@@ -171,16 +171,16 @@ impl ClusterCertificates<'_> {
 }
 
 /// Returns the changes that update a user's Secret. Keys that someone else may have added are kept.
-fn changes(user: &UserCredentials<'_>, held: &SecretData, mut desired: SecretData, is_tls: bool) -> Entries {
+fn changes(user: &UserCredentials<'_>, data: &SecretData, mut desired: SecretData, is_tls: bool) -> Entries {
     // The type of a Secret is immutable, and this type requires both keys.
     for file in ["tls.crt", "tls.key"].into_iter().filter(|_| is_tls) {
-        if let Some(text) = desired.get(user.name_of(file)).or(held.get(file)).cloned() {
+        if let Some(text) = desired.get(user.name_of(file)).or(data.get(file)).cloned() {
             desired.entry(file.to_owned()).or_insert(text);
         }
     }
-    let own = user.renamed.keys().map(String::as_str).chain([user.name_of("password")]);
-    let removed = own.filter(|name| held.contains_key(*name) && !desired.contains_key(*name));
-    let changed = desired.iter().filter(|(name, text)| held.get(*name) != Some(text));
+    let rendered = user.renamed.keys().map(String::as_str).chain([user.name_of("password")]);
+    let removed = rendered.filter(|name| data.contains_key(*name) && !desired.contains_key(*name));
+    let changed = desired.iter().filter(|(name, text)| data.get(*name) != Some(text));
     let changed = changed.map(|(name, text)| (name.clone(), Some(text.clone())));
     changed.chain(removed.map(|name| (name.to_owned(), None))).collect()
 }
@@ -193,35 +193,35 @@ mod tests {
 
     fn source(tls: bool) -> UserSource {
         let entries = Authorities::default().with_another("demo", Timestamp::now(), LIFETIME).unwrap();
-        let held =
+        let data =
             entries.into_iter().filter_map(|(name, text)| Some((name, text.filter(|_| tls)?))).collect();
         let password = (!tls).then(Password::generate);
-        UserSource { authorities: Authorities::of(&held), password, endpoints: String::new() }
+        UserSource { authorities: Authorities::of(&data), password, endpoints: String::new() }
     }
 
     #[test]
     fn only_a_restored_secret_with_the_users_credentials_is_adopted() {
         for tls in [true, false] {
-            let (own, form) = (source(tls), UserSecret::default());
+            let (rendered, form) = (source(tls), UserSecret::default());
             let is_restored = |source: &UserSource, secret: &Secret, user| {
                 source.is_restored(secret, &source.credentials(user, &form, None))
             };
-            let UserSource { authorities, password, .. } = &own;
-            let held =
+            let UserSource { authorities, password, .. } = &rendered;
+            let data =
                 authorities.user_files("app", "", password.as_ref(), &[].into(), Timestamp::now(), LIFETIME);
-            let mut secret = render::user_secret("prod", "app-etcd".into(), ("app", "old"), held.unwrap());
+            let mut secret = render::user_secret("prod", "app-etcd".into(), ("app", "old"), data.unwrap());
             let ownerless = |secret: &Secret| {
                 let mut secret = secret.clone();
                 secret.metadata.owner_references = None;
                 secret
             };
-            assert!(!is_restored(&own, &ownerless(&secret), "app"), "somebody made a copy");
+            assert!(!is_restored(&rendered, &ownerless(&secret), "app"), "somebody made a copy");
             let velero = ["velero.io/backup-name", "velero.io/restore-name"];
             secret.labels_mut().extend(velero.map(|name| (name.to_owned(), "nightly".to_owned())));
-            assert!(!is_restored(&own, &secret, "app"), "it has an owner");
+            assert!(!is_restored(&rendered, &secret, "app"), "it has an owner");
             let restored = ownerless(&secret);
-            assert!(is_restored(&own, &restored, "app"));
-            assert!(!is_restored(&own, &restored, "billing"), "it is another user's");
+            assert!(is_restored(&rendered, &restored, "app"));
+            assert!(!is_restored(&rendered, &restored, "billing"), "it is another user's");
             assert!(!is_restored(&source(tls), &restored, "app"), "it is for another cluster");
         }
     }

@@ -21,11 +21,11 @@ impl BackOff {
     /// the maximum, so that objects that failed together in an API server outage do not retry together.
     pub(crate) fn after(self, failures: u32, key: &Key) -> Duration {
         let doublings = failures.saturating_sub(1).min(16);
-        let whole = self.first.saturating_mul(1 << doublings).min(self.longest);
+        let delay = self.first.saturating_mul(1 << doublings).min(self.longest);
         let mut hasher = DefaultHasher::new();
         (failures, key).hash(&mut hasher);
         let [share, ..] = hasher.finish().to_le_bytes();
-        whole - whole / 4 * u32::from(share) / 255
+        delay - delay / 4 * u32::from(share) / 255
     }
 }
 
@@ -43,12 +43,12 @@ mod tests {
 
     #[test]
     fn delays_grow_up_to_a_limit() {
-        for (failures, whole) in
+        for (failures, delay) in
             [(0, 400), (1, 400), (2, 800), (4, 3200), (7, 25_600), (8, 30_000), (u32::MAX, 30_000)]
         {
             let pause = BACKOFF.after(failures, &key("demo"));
-            let whole = Duration::from_millis(whole);
-            assert!(pause <= whole && pause >= whole * 3 / 4, "{failures}: {pause:?}");
+            let delay = Duration::from_millis(delay);
+            assert!(pause <= delay && pause >= delay * 3 / 4, "{failures}: {pause:?}");
         }
     }
 

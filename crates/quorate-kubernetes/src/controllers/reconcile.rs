@@ -108,9 +108,9 @@ impl<'c> Controller<'c> {
                         delay
                     }
                     Err(error) => {
-                        let (count, complaint) = failures.entry(key.clone()).or_default();
+                        let (count, last_error) = failures.entry(key.clone()).or_default();
                         *count += 1;
-                        if complaint.is_new(&error.to_string()) {
+                        if last_error.is_new(&error.to_string()) {
                             warn!(object = %key, %error, "failed to reconcile; retrying");
                         }
                         Some(BACKOFF.after(*count, &key))

@@ -135,8 +135,8 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
     Err(task_error(tasks.join_next().await))
 }
 
-fn task_error(ended: Option<Result<&'static str, JoinError>>) -> RunError {
-    match ended {
+fn task_error(result: Option<Result<&'static str, JoinError>>) -> RunError {
+    match result {
         Some(Ok(name)) => RunError::TaskEnded(name),
         Some(Err(_)) => RunError::TaskEnded("panic"),
         None => RunError::TaskEnded("no tasks left"),

@@ -97,7 +97,9 @@ impl Reported {
             let before = previous.and_then(|status| status.get(kind));
             let reported = status.get(kind).and_then(|now| self.condition(before, now, decision));
             // Quorum loss changes three conditions but is reported once.
-            events.extend(reported.filter(|one| events.iter().all(|other| other.reason != one.reason)));
+            events.extend(
+                reported.filter(|condition| events.iter().all(|other| other.reason != condition.reason)),
+            );
         }
         self.settled |= status.holds(Ready);
         events
@@ -107,7 +109,7 @@ impl Reported {
     fn remember(&mut self, previous: Option<&ClusterStatus>) {
         let Some(status) = previous else { return };
         let forming =
-            status.operation.as_ref().is_some_and(|one| one.kind() == Some(OperationKind::Bootstrap));
+            status.operation.as_ref().is_some_and(|item| item.kind() == Some(OperationKind::Bootstrap));
         self.settled = status.cluster_id.is_some();
         self.bootstrap_started = forming || self.settled;
         self.degraded = self.settled && status.holds(Degraded);
@@ -115,7 +117,8 @@ impl Reported {
 
     fn act(&mut self, decision: &Decision, outcomes: &[Outcome]) -> Option<EventDraft> {
         let operation = decision.operation()?.kind;
-        let mut steps = outcomes.iter().filter(|one| one.error.is_none()).map(|one| &one.step).peekable();
+        let mut steps =
+            outcomes.iter().filter(|outcome| outcome.error.is_none()).map(|outcome| &outcome.step).peekable();
         steps.peek()?;
         let reported: Vec<_> = steps.filter(|step| is_reported(operation, step)).collect();
         let first =
@@ -123,7 +126,7 @@ impl Reported {
         if reported.is_empty() && !first {
             return None;
         }
-        let failed = outcomes.iter().find_map(|one| one.error.as_deref());
+        let failed = outcomes.iter().find_map(|outcome| outcome.error.as_deref());
         // The reconciler appends a failed step's error to the reason. That error gets its own Event.
         let reason = failed.and_then(|error| decision.reason().strip_suffix(error)?.strip_suffix("; "));
         let mut note = reason.unwrap_or(decision.reason()).to_owned();
@@ -146,7 +149,8 @@ impl Reported {
     }
 
     fn failure(&mut self, outcomes: &[Outcome]) -> Option<EventDraft> {
-        let Some((step, error)) = outcomes.iter().find_map(|one| Some((&one.step, one.error.as_ref()?)))
+        let Some((step, error)) =
+            outcomes.iter().find_map(|outcome| Some((&outcome.step, outcome.error.as_ref()?)))
         else {
             if !outcomes.is_empty() {
                 self.failure = None;
@@ -171,15 +175,15 @@ impl Reported {
         if before.is_some_and(|old| old.status == now.status && old.reason == now.reason) {
             return None;
         }
-        let was = |status| before.is_some_and(|old| old.status() == Some(status));
+        let previous = |status| before.is_some_and(|old| old.status() == Some(status));
         let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
-        let restarting = decision.operation().is_some_and(|one| one.kind == OperationKind::Restart);
+        let restarting = decision.operation().is_some_and(|item| item.kind == OperationKind::Restart);
         let kind = match (now.kind()?, now.status()) {
             (Asleep, _) => Kind::Normal,
             _ if now.reason() == Some(Reason::Asleep) => return None,
             (AuthReady, Some(false)) if now.reason() == Some(Reason::NameTaken) => Kind::Warning,
             (QuorumLost | AtRisk, Some(true)) => Kind::Warning,
-            (QuorumLost, Some(false)) if was(true) => Kind::Normal,
+            (QuorumLost, Some(false)) if previous(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,
             (Available, Some(false) | None) if self.settled => Kind::Warning,
             (Degraded, Some(true)) => {
@@ -195,11 +199,11 @@ impl Reported {
             }
             (Degraded, Some(false)) if std::mem::take(&mut self.degraded) => Kind::Normal,
             (CertificatesReady | SpecApplied | BackedUp | Recording, Some(false)) => Kind::Warning,
-            (CertificatesReady | SpecApplied | BackedUp | Recording, Some(true)) if was(false) => {
+            (CertificatesReady | SpecApplied | BackedUp | Recording, Some(true)) if previous(false) => {
                 Kind::Normal
             }
             (Paused | Restored, Some(true)) => Kind::Normal,
-            (Paused, Some(false)) if was(true) => Kind::Normal,
+            (Paused, Some(false)) if previous(true) => Kind::Normal,
             _ => return None,
         };
         let (reason, note, action) = (now.reason.clone(), now.message.clone(), now.kind.clone());

@@ -53,7 +53,7 @@ fn done(steps: &[Step]) -> Vec<Outcome> {
 }
 
 fn reasons(events: &[EventDraft]) -> Vec<&str> {
-    events.iter().map(|one| &*one.reason).collect()
+    events.iter().map(|condition| &*condition.reason).collect()
 }
 
 const SERVING: [&str; 4] = [
@@ -94,14 +94,14 @@ fn creating_a_cluster_produces_two_events() {
         (Decision::Settled, status(true, None, &SERVING)),
         (Decision::Settled, status(true, None, &SERVING)),
     ];
-    let (mut told, mut before, mut events) = (Reported::default(), None, Vec::new());
+    let (mut reported, mut before, mut events) = (Reported::default(), None, Vec::new());
     for (decision, after) in passes {
-        events.extend(told.events(before.as_ref(), &after, &decision, &done(decision.steps())));
+        events.extend(reported.events(before.as_ref(), &after, &decision, &done(decision.steps())));
         before = Some(after);
     }
     assert_eq!(reasons(&events), ["Bootstrap", "QuorumServes"], "{events:#?}");
     assert_eq!(events[0].note, "3 members form the cluster together");
-    assert!(events.iter().all(|one| one.kind == Kind::Normal));
+    assert!(events.iter().all(|event| event.kind == Kind::Normal));
 }
 
 /// The conditions before and after a change, and the expected Events.
@@ -134,7 +134,7 @@ fn a_condition_change_is_reported_once() {
     for (before, after, expected) in cases {
         let (before, after) = (status(true, None, before), status(true, None, after));
         let events = Reported::default().events(Some(&before), &after, &Decision::Settled, &[]);
-        let events: Vec<_> = events.iter().map(|one| (one.kind, &*one.reason)).collect();
+        let events: Vec<_> = events.iter().map(|condition| (condition.kind, &*condition.reason)).collect();
         assert_eq!(events, expected, "{before:#?} -> {after:#?}");
     }
 }
@@ -164,7 +164,7 @@ fn significant_steps_are_reported_and_preparations_are_not() {
     ] {
         let decision = act(kind, "because", &steps);
         let events = Reported::default().events(Some(&serving), &serving, &decision, &done(&steps));
-        let notes: Vec<_> = events.iter().map(|one| (&*one.reason, &*one.note)).collect();
+        let notes: Vec<_> = events.iter().map(|condition| (&*condition.reason, &*condition.note)).collect();
         assert_eq!(notes, note.map(|note| (kind.name(), note)).into_iter().collect::<Vec<_>>());
     }
 }
@@ -186,7 +186,7 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
     let serving = status(true, None, &SERVING);
     let (remove, discard) =
         (Step::Remove { id: MemberId(1), name: "demo-x".into() }, Step::Discard { name: name() });
-    let mut told = Reported::default();
+    let mut reported = Reported::default();
     let mut pass = |error: Option<&str>| {
         let outcomes = [
             Outcome { step: remove.clone(), error: None },
@@ -197,9 +197,10 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
             None => act(OperationKind::ScaleIn, "because", &[]),
         };
         let outcomes = if error.is_some() { &outcomes[..] } else { &outcomes[1..] };
-        told.events(Some(&serving), &serving, &decision, outcomes)
+        reported
+            .events(Some(&serving), &serving, &decision, outcomes)
             .into_iter()
-            .map(|one| format!("{} {}: {}", one.kind.name(), one.reason, one.note))
+            .map(|condition| format!("{} {}: {}", condition.kind.name(), condition.reason, condition.note))
             .collect::<Vec<_>>()
     };
     let act = "Normal ScaleIn: because (Remove demo-x)";

@@ -128,8 +128,8 @@ impl Elector {
                 Ok(Err(lost)) => break lost,
                 Ok(Ok(())) if !late => {}
                 _ => {
-                    let why = self.last_error.settle().unwrap_or_else(|| "no response".to_owned());
-                    break LeadershipLost::NotRenewed { lease: self.label(), why };
+                    let reason = self.last_error.settle().unwrap_or_else(|| "no response".to_owned());
+                    break LeadershipLost::NotRenewed { lease: self.label(), why: reason };
                 }
             }
         };

@@ -47,12 +47,12 @@ pub enum Verdict {
 
 /// Determines who holds a Lease. `observed_at` is the local time at which the record was first seen in its
 /// current state. The timestamps in the Lease are ignored because they come from another machine's clock.
-pub fn evaluate(record: Option<&Record>, me: &str, observed_at: Instant, now: Instant) -> Verdict {
+pub fn evaluate(record: Option<&Record>, identity: &str, observed_at: Instant, now: Instant) -> Verdict {
     let Some(record) = record else { return Verdict::Free };
     if record.holder().is_empty() {
         return Verdict::Free;
     }
-    if record.holder() == me {
+    if record.holder() == identity {
         return Verdict::Mine;
     }
     match observed_at.checked_add(record.term()) {
@@ -70,7 +70,7 @@ mod tests {
     fn a_table_of_verdicts() {
         let start = Instant::now();
         let after = |seconds: u64| start + Duration::from_secs(seconds);
-        let held = |holder: &str, seconds: Option<i32>| {
+        let held_by = |holder: &str, seconds: Option<i32>| {
             let holder_identity = Some(holder.to_owned());
             let spec = LeaseSpec { holder_identity, lease_duration_seconds: seconds, ..LeaseSpec::default() };
             Some(Record { uid: "1".into(), spec })
@@ -80,23 +80,23 @@ mod tests {
         for (record, now, verdict) in [
             (None, 0, Verdict::Free),
             (nobody, 0, Verdict::Free),
-            (held("", Some(1)), 0, Verdict::Free),
-            (held("a", Some(15)), 0, Verdict::Mine),
+            (held_by("", Some(1)), 0, Verdict::Free),
+            (held_by("a", Some(15)), 0, Verdict::Mine),
             // Another replica cannot acquire the Lease without changing the holder.
-            (held("a", Some(15)), 99, Verdict::Mine),
-            (held("b", Some(15)), 0, theirs(15)),
-            (held("b", Some(15)), 14, theirs(15)),
-            (held("b", Some(15)), 15, Verdict::Free),
-            (held("b", Some(60)), 59, theirs(60)),
-            (held("b", Some(60)), 60, Verdict::Free),
-            (held("b", Some(1)), 14, theirs(15)),
-            (held("b", Some(-7)), 14, theirs(15)),
-            (held("b", None), 14, theirs(15)),
-            (held("b", None), 15, Verdict::Free),
-            (held("b", Some(i32::MAX)), 99, theirs(i32::MAX as u64)),
+            (held_by("a", Some(15)), 99, Verdict::Mine),
+            (held_by("b", Some(15)), 0, theirs(15)),
+            (held_by("b", Some(15)), 14, theirs(15)),
+            (held_by("b", Some(15)), 15, Verdict::Free),
+            (held_by("b", Some(60)), 59, theirs(60)),
+            (held_by("b", Some(60)), 60, Verdict::Free),
+            (held_by("b", Some(1)), 14, theirs(15)),
+            (held_by("b", Some(-7)), 14, theirs(15)),
+            (held_by("b", None), 14, theirs(15)),
+            (held_by("b", None), 15, Verdict::Free),
+            (held_by("b", Some(i32::MAX)), 99, theirs(i32::MAX as u64)),
         ] {
-            let said = evaluate(record.as_ref(), "a", start, after(now));
-            assert_eq!(said, verdict, "{record:?} after {now} s");
+            let output = evaluate(record.as_ref(), "a", start, after(now));
+            assert_eq!(output, verdict, "{record:?} after {now} s");
         }
     }
 }

@@ -5,13 +5,13 @@ use k8s_openapi::{api::coordination::v1::LeaseSpec, apimachinery::pkg::apis::met
 
 use super::{TERM, verdict::Record};
 
-/// Returns the spec with which `me` acquires the Lease, or renews it if `me` is already the holder.
-pub(super) fn claim(before: Option<&Record>, me: &str, now: Timestamp) -> LeaseSpec {
-    let mine = before.is_some_and(|record| record.holder() == me);
+/// Returns the spec with which `identity` acquires the Lease, or renews it if `identity` is already the holder.
+pub(super) fn claim(before: Option<&Record>, identity: &str, now: Timestamp) -> LeaseSpec {
+    let mine = before.is_some_and(|record| record.holder() == identity);
     let old = before.map(|record| &record.spec);
     let transitions = old.map(|spec| spec.lease_transitions.unwrap_or_default());
     LeaseSpec {
-        holder_identity: Some(me.to_owned()),
+        holder_identity: Some(identity.to_owned()),
         lease_duration_seconds: i32::try_from(TERM.as_secs()).ok(),
         acquire_time: old
             .filter(|_| mine)
@@ -72,9 +72,9 @@ mod tests {
         let taken = record(claim(Some(&renewed), "b", at(20)));
         assert_eq!((taken.spec.lease_transitions, taken.holder()), (Some(1), "b"));
         assert_eq!(taken.spec.acquire_time, Some(MicroTime(at(20))));
-        let given = record(release(&taken, at(21)));
-        assert_eq!((given.holder(), given.spec.lease_duration_seconds), ("", Some(1)));
-        assert_eq!(claim(Some(&given), "b", at(22)).lease_transitions, Some(2));
+        let released = record(release(&taken, at(21)));
+        assert_eq!((released.holder(), released.spec.lease_duration_seconds), ("", Some(1)));
+        assert_eq!(claim(Some(&released), "b", at(22)).lease_transitions, Some(2));
     }
 
     #[test]

@@ -54,11 +54,11 @@ impl Platform for KubernetesPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        recipe: &MemberTemplate,
+        member_template: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> Result<(), KubernetesError> {
         let cluster = Effective::of(&self.objects)?.cluster;
-        let mut member = render::member_spec(&cluster, name, serial, recipe, admission.cloned());
+        let mut member = render::member_spec(&cluster, name, serial, member_template, admission.cloned());
         if let Some(id) = formed::formed(&cluster).filter(|_| member.spec.restores.is_some()) {
             member.annotations_mut().insert(labels::REPLACES.to_owned(), id.to_string());
         }
@@ -69,12 +69,12 @@ impl Platform for KubernetesPlatform {
     async fn adopt(
         &self,
         name: &MemberName,
-        alone: bool,
+        is_sole_volume: bool,
         transport: &Transport,
     ) -> Result<(), KubernetesError> {
         let effective = Effective::of(&self.objects)?;
         let desired = desired(&self.objects, &effective)?;
-        let over = AdoptedVolume { desired: &desired, is_sole_volume: alone, transport };
+        let over = AdoptedVolume { desired: &desired, is_sole_volume, transport };
         adopt(&self.objects, &self.shared.secrets, &effective.cluster, name, over).await
     }
 
@@ -87,14 +87,13 @@ impl Platform for KubernetesPlatform {
 
     async fn start(&self, name: &MemberName, _check: bool) -> Result<(), KubernetesError> {
         let Some(member) = self.objects.member(name) else {
-            let transport =
-                self.objects.pvc(&name.0).map(|claim| claim.transport.clone()).unwrap_or_default();
+            let transport = self.objects.pvc(&name.0).map(|pvc| pvc.transport.clone()).unwrap_or_default();
             return self.adopt(name, false, &transport).await;
         };
         // The member controller creates a missing Pod.
         let Some(pod) = self.objects.pod(&name.0) else { return Ok(()) };
-        let answer = self.shared.guards.query(&pod).await;
-        let waits = answer.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
+        let response = self.shared.guards.query(&pod).await;
+        let waits = response.is_some_and(|(guard, _)| guard.phase == Phase::Waiting);
         if let Some(admission) = member.object.spec.admission.as_ref().filter(|_| waits) {
             self.shared.guards.start(Some(&pod), &name.0, &member.identity.uid, admission).await?;
         }
@@ -115,12 +114,16 @@ impl Platform for KubernetesPlatform {
 
     /// Updates the EtcdMember, then deletes the Pod. A crash or a lost response in between leaves a Pod whose
     /// fingerprint does not match its EtcdMember, which the next pass detects.
-    async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<(), KubernetesError> {
+    async fn recreate(
+        &self,
+        name: &MemberName,
+        member_template: &MemberTemplate,
+    ) -> Result<(), KubernetesError> {
         let cluster = Effective::of(&self.objects)?.cluster;
         let member = self.objects.existing_member(name)?;
         let spec = &member.object.spec;
         let serial = spec.serial.cast_unsigned();
-        let fresh = render::member_spec(&cluster, name, serial, recipe, None);
+        let fresh = render::member_spec(&cluster, name, serial, member_template, None);
         let fields = |spec: &EtcdMemberSpec| {
             json!({
                 "version": spec.version,
@@ -132,12 +135,13 @@ impl Platform for KubernetesPlatform {
             })
         };
         let (old, new) = (fields(spec), fields(&fresh.spec));
-        let moves = spec.version != recipe.version || spec.transport != recipe.transport;
-        if let Some(claim) = self.objects.pvc(&name.0).filter(|_| moves) {
-            let transport = render::transport_annotation(&recipe.transport);
-            let annotations = json!({ labels::VERSION: recipe.version, labels::TRANSPORT: transport });
+        let moves = spec.version != member_template.version || spec.transport != member_template.transport;
+        if let Some(pvc) = self.objects.pvc(&name.0).filter(|_| moves) {
+            let transport = render::transport_annotation(&member_template.transport);
+            let annotations =
+                json!({ labels::VERSION: member_template.version, labels::TRANSPORT: transport });
             let change = json!({ "metadata": { "annotations": annotations } });
-            self.objects.writer.change::<PersistentVolumeClaim>(&claim.identity, change).await?;
+            self.objects.writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await?;
         }
         if old != new {
             // A merge patch keeps the fields that it omits, so removed fields are set to null.
@@ -196,12 +200,12 @@ impl Platform for KubernetesPlatform {
                     .await?;
             }
         }
-        if let Some(claim) = self.objects.pvc(&name.0).filter(|claim| {
-            claim.cluster_uid.as_deref() == Some(self.objects.uid.as_str()) && !claim.identity.deleting
+        if let Some(pvc) = self.objects.pvc(&name.0).filter(|pvc| {
+            pvc.cluster_uid.as_deref() == Some(self.objects.uid.as_str()) && !pvc.identity.deleting
         }) {
             match replaced {
-                true => self.objects.writer.detach_pvc(&claim.identity, &self.objects.name).await?,
-                false => self.objects.writer.delete::<PersistentVolumeClaim>(&claim.identity).await?,
+                true => self.objects.writer.detach_pvc(&pvc.identity, &self.objects.name).await?,
+                false => self.objects.writer.delete::<PersistentVolumeClaim>(&pvc.identity).await?,
             }
         }
         if let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) {
@@ -234,7 +238,7 @@ impl Platform for KubernetesPlatform {
         // The first backup needs the lineage, so the cluster ID is never recorded without it.
         let (message, lineage) = Box::pin(self.restored_data(&cluster)).await?;
         for (name, value) in
-            [(labels::RESTORED, message), (labels::LINEAGE, lineage.map(|one| json!(one).to_string()))]
+            [(labels::RESTORED, message), (labels::LINEAGE, lineage.map(|item| json!(item).to_string()))]
         {
             annotations.extend(value.map(|value| (name, Some(format!("{cluster_id}/{value}")))));
         }
@@ -323,9 +327,9 @@ impl Platform for KubernetesPlatform {
 
 impl KubernetesPlatform {
     /// Removes the request to replace the data, and records why.
-    async fn withdraw_request(&self, why: &str) -> Result<(), KubernetesError> {
+    async fn withdraw_request(&self, reason: &str) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        let annotations = json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: why });
+        let annotations = json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: reason });
         let change = json!({ "metadata": { "annotations": annotations } });
         Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
     }
@@ -333,15 +337,15 @@ impl KubernetesPlatform {
     /// Withdraws a restore that was refused, so that it does not take effect when the store changes later. Its member
     /// is discarded first. After a crash in between, a new member is refused again.
     async fn withdraw_refused_restore(&self) -> Result<(), KubernetesError> {
-        let Some((name, why)) = self.refused.lock().take() else { return Ok(()) };
+        let Some((name, reason)) = self.refused.lock().take() else { return Ok(()) };
         let cluster = self.objects.cluster()?;
         // The request may have been replaced since the observation.
         if !self.objects.member(&name).is_some_and(|member| render::succeeds(&member.object, &cluster)) {
             return Ok(());
         }
-        warn!(reason = why, "withdrawing a restore request");
+        warn!(reason, "withdrawing a restore request");
         self.discard(&name).await?;
-        self.withdraw_request(&why).await
+        self.withdraw_request(&reason).await
     }
 
     async fn change_authorities(&self, side: Side, entries: Entries) -> Result<(), KubernetesError> {

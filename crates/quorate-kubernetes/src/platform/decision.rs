@@ -74,7 +74,7 @@ impl PublishedDecision {
                 survivors: losses.survivors.into_iter().map(with_revision).collect(),
                 lost: losses.lost,
             }),
-            restore_refused: world.successor.as_ref().and_then(refusal).map(|(_, why)| why),
+            restore_refused: world.successor.as_ref().and_then(refusal).map(|(_, reason)| reason),
         })
     }
 }
@@ -87,11 +87,11 @@ impl KubernetesPlatform {
         ruling: &Ruling,
     ) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        let wanted = PublishedDecision::new(world, ruling).map(|decision| json!(decision).to_string());
-        if cluster.annotations().get(labels::DECISION) == wanted.as_ref() {
+        let desired = PublishedDecision::new(world, ruling).map(|decision| json!(decision).to_string());
+        if cluster.annotations().get(labels::DECISION) == desired.as_ref() {
             return Ok(());
         }
-        let change = json!({ "metadata": { "annotations": { labels::DECISION: wanted } } });
+        let change = json!({ "metadata": { "annotations": { labels::DECISION: desired } } });
         Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
     }
 }

@@ -29,8 +29,8 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     let cluster = &*effective.cluster;
     let (record, spec) = (record(cluster), core_spec(objects, cluster));
     let mut desired = validate::check(&objects.name, &spec).map_err(|problems| {
-        let why = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        KubernetesError::Refused { name: objects.name.clone(), why }
+        let reason = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        KubernetesError::Refused { name: objects.name.clone(), why: reason }
     })?;
     desired.tls = sources(objects, cluster);
     desired.adopt |= super::velero::adopts(objects, cluster);
@@ -42,8 +42,8 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     desired.restores = render::first_data(cluster).is_some();
     desired.not_applied.clone_from(&effective.not_applied);
     desired.not_applied.extend(check_added_fields(objects, cluster)?);
-    if let Some(Err(why)) = render::data_request(cluster) {
-        desired.not_applied.push(format!("annotation {} is not applied: {why}", labels::REPLACE_DATA));
+    if let Some(Err(error)) = render::data_request(cluster) {
+        desired.not_applied.push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
@@ -63,18 +63,17 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
 pub(crate) fn sources(objects: &ClusterObjects, cluster: &EtcdCluster) -> Sides<Source> {
     let members = objects.members();
     // A PVC that is being deleted is only the remainder of an abandoned bootstrap attempt.
-    let left = |claim: &&Arc<PvcView>| {
-        let member = members.iter().find(|member| member.identity.name == claim.identity.name);
+    let left = |pvc: &&Arc<PvcView>| {
+        let member = members.iter().find(|member| member.identity.name == pvc.identity.name);
         let over_data = |admission: &Admission| admission.is_over_data();
         let returns = |member: &Arc<MemberView>| member.object.spec.admission.as_ref().is_some_and(over_data);
-        !claim.identity.deleting && member.is_none_or(returns)
+        !pvc.identity.deleting && member.is_none_or(returns)
     };
-    let claims = objects.pvcs();
+    let pvcs = objects.pvcs();
     Sides::each(|side| {
         let members: Vec<_> =
             members.iter().map(|member| member.object.spec.transport.get(side).listen).collect();
-        let left: Vec<_> =
-            claims.iter().filter(left).map(|member| member.transport.get(side).listen).collect();
+        let left: Vec<_> = pvcs.iter().filter(left).map(|member| member.transport.get(side).listen).collect();
         let requested = Tls::requested_source(cluster.spec.tls.as_ref(), side);
         Source::of(requested, formed(cluster).is_some(), &members, &left)
     })

@@ -80,10 +80,10 @@ impl Effective {
 
 /// Returns the spec without its optional sections, and with the omitted settings that the cluster keeps.
 pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> EtcdClusterSpec {
-    let kept = pinned_defaults(objects).unwrap_or_else(|| {
+    let pinned = pinned_defaults(objects).unwrap_or_else(|| {
         record(cluster).join().map_or_else(PinnedDefaults::of_new_cluster, PinnedDefaults::of_join)
     });
-    EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(kept) }
+    EtcdClusterSpec { backup: None, services: None, ..cluster.spec.completed(pinned) }
 }
 
 /// Returns the problems with added fields that do not affect the members, which the code for those fields must refuse.
@@ -108,9 +108,9 @@ fn pinned_defaults(objects: &ClusterObjects) -> Option<PinnedDefaults> {
     let members = objects.members();
     let of_members = members.iter().map(|member| member.object.spec.version);
     // A PVC records its version even after the member's other objects are gone.
-    let claims = objects.pvcs();
-    let own = claims.iter().filter(|claim| claim.cluster_uid.as_ref() == Some(&objects.uid));
-    let version = of_members.chain(own.filter_map(|claim| claim.version.as_ref()?.parse().ok())).max()?;
+    let pvcs = objects.pvcs();
+    let owned = pvcs.iter().filter(|pvc| pvc.cluster_uid.as_ref() == Some(&objects.uid));
+    let version = of_members.chain(owned.filter_map(|pvc| pvc.version.as_ref()?.parse().ok())).max()?;
     let oldest = members.iter().min_by_key(|member| member.object.spec.serial);
     Some(PinnedDefaults::of_members(
         version,

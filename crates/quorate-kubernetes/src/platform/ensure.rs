@@ -39,8 +39,10 @@ impl KubernetesPlatform {
         let is_new = formed(&cluster).is_none() && velero::evidence::former_cluster(&cluster).is_none();
         if cluster.spec.join().is_some() && is_new && self.objects.members().is_empty() {
             match Box::pin(self.begin_join(&cluster)).await {
-                Err(KubernetesError::Join(why)) => return Ok(vec![format!("spec.bootstrap.join: {why}")]),
-                begun => begun?,
+                Err(KubernetesError::Join(reason)) => {
+                    return Ok(vec![format!("spec.bootstrap.join: {reason}")]);
+                }
+                migration => migration?,
             }
         }
         let effective = Effective::of(&self.objects)?;
@@ -57,11 +59,11 @@ impl KubernetesPlatform {
         // Clients also use the members of a former cluster that are still running.
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
         let voters = members.iter().filter(|member| member.votes()).count();
-        let surroundings = self.shared.render_context(&self.objects.namespace);
+        let context = self.shared.render_context(&self.objects.namespace);
         let has_no_pod = |member: &MemberView| self.creation_error(member).is_some();
         let desired = desired(&self.objects, &effective)?;
         let ensured = [
-            ("a running Pod", self.in_place.apply(&self.objects, &cluster, &surroundings, has_no_pod).await),
+            ("a running Pod", self.in_place.apply(&self.objects, &cluster, &context, has_no_pod).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
             ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, &desired)).await),
             ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(&desired).await),
@@ -79,18 +81,18 @@ impl KubernetesPlatform {
             *failures = if has_failed { failures.saturating_add(1) } else { 0 };
             *failures <= TRANSIENT_RETRIES
         };
-        for (what, result) in ensured {
+        for (description, result) in ensured {
             match result {
                 // `render::not_applied` already reports invalid templates.
                 Ok(()) | Err(KubernetesError::Render(_)) => {}
                 Err(error) if retries && is_transient(&error) => return Err(error),
-                Err(error) => refused.push(format!("cannot reconcile {what}: {error}")),
+                Err(error) => refused.push(format!("cannot reconcile {description}: {error}")),
             }
         }
-        let mut claims = self.objects.pvcs();
-        claims.retain(|claim| claim.cluster_uid.as_ref() == Some(&self.objects.uid));
+        let mut pvcs = self.objects.pvcs();
+        pvcs.retain(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
         let (writer, members) = (&self.objects.writer, self.objects.members());
-        refused.extend(self.volumes.ensure(writer, &cluster, &members, &claims).await);
+        refused.extend(self.volumes.ensure(writer, &cluster, &members, &pvcs).await);
         self.ensure_tolerations().await;
         self.requests.ensure(&self.shared.certificates(&cluster)).await;
         Ok(refused)

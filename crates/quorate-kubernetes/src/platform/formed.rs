@@ -14,8 +14,8 @@ use crate::{cache::cached::ClusterView, labels, render};
 /// can reset the annotations.
 pub(crate) fn formed(cluster: &EtcdCluster) -> Option<ClusterId> {
     let uid = cluster.uid()?;
-    let own = |written: &String| id(written.strip_prefix(&uid)?.strip_prefix('/')?);
-    cluster.annotations().get(labels::FORMED).and_then(own).or_else(|| id_in_status(cluster))
+    let own_id = |written: &String| id(written.strip_prefix(&uid)?.strip_prefix('/')?);
+    cluster.annotations().get(labels::FORMED).and_then(own_id).or_else(|| id_in_status(cluster))
 }
 
 /// Returns the cluster ID and the migration state.

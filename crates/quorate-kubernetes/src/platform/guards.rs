@@ -133,14 +133,14 @@ impl Guards {
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
-        what: &'static str,
+        description: &'static str,
         body: Vec<u8>,
     ) -> Result<(), GuardError> {
         let address =
             pod.and_then(|pod| pod.address.as_ref()).ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
-            .post(&format!("{}/{what}", url(Scheme::Http, address, GUARD_PORT)), uid, body, DEADLINE)
+            .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, DEADLINE)
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
         match reply.status {
@@ -148,7 +148,7 @@ impl Guards {
             404 => Err(GuardError::Older(name.to_owned())),
             _ => Err(GuardError::Refused {
                 member: name.to_owned(),
-                what,
+                what: description,
                 why: String::from_utf8_lossy(&reply.body).into_owned(),
             }),
         }

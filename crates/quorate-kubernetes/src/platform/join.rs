@@ -23,13 +23,13 @@ impl KubernetesPlatform {
         self.check_conflicts(old.cluster_id, |_| true)?;
         let certificates = self.shared.certificates(cluster);
         let password = certificates.ensure_password(None).await?;
-        let begun = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false }
+        let migration = Joiner { name: &self.objects.name, spec: &cluster.spec, password, local: false }
             .begin(&old, &access)
             .await?;
-        for (side, entries) in begun.authorities {
+        for (side, entries) in migration.authorities {
             certificates.take_over_authorities(side, entries).await?;
         }
-        self.write_join(&begun.join).await
+        self.write_join(&migration.join).await
     }
 
     /// Records the migration state and, in the same write, that the cluster has formed.
@@ -42,13 +42,13 @@ impl KubernetesPlatform {
 
     async fn access(&self, spec: &JoinSpec) -> Result<Access, KubernetesError> {
         let mut access = Access::default();
-        for (place, entries) in Access::places(spec) {
-            let name = place.secret_name.as_ref().ok_or_else(|| {
+        for (location, entries) in Access::places(spec) {
+            let name = location.secret_name.as_ref().ok_or_else(|| {
                 JoinError("`folder` is not supported on Kubernetes; use `secretName`".into())
             })?;
             let found = self.shared.secrets.get(&self.objects.namespace, name, Duration::ZERO).await?;
-            let held = found.ok_or_else(|| JoinError(format!("Secret {name} does not exist")))?.held;
-            access.0.extend(held.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
+            let data = found.ok_or_else(|| JoinError(format!("Secret {name} does not exist")))?.held;
+            access.0.extend(data.into_iter().filter(|(name, _)| entries.contains(&name.as_str())));
         }
         Ok(access)
     }

@@ -64,8 +64,8 @@ impl Nodes {
             }
             _ => return None,
         };
-        let own = ListParams::default().fields(&format!("metadata.name={}", first.name));
-        let own = self.list(writer, &own, |_| LONG_TTL).await?;
+        let selector = ListParams::default().fields(&format!("metadata.name={}", first.name));
+        let own = self.list(writer, &selector, |_| LONG_TTL).await?;
         let others = self.list(writer, &params.limit(SAMPLE), |_| OTHERS_TTL).await?;
         others.iter().find(|other| own.iter().any(|own| is_equivalent_node(other, own))).map(host)
     }
@@ -114,8 +114,12 @@ fn host(node: &Node) -> Host {
 
 /// Describes a node that is not ready, and what to do about it.
 fn problem(node: &Node) -> Option<String> {
-    let ready =
-        node.status.conditions.iter().find(|one| one.kind == "Ready").filter(|one| one.status != "True")?;
+    let ready = node
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == "Ready")
+        .filter(|condition| condition.status != "True")?;
     let name = node.name_any();
     let since = ready.last_transition_time.map(|time| format!(" since {time:.0}")).unwrap_or_default();
     let state = match ready.status.as_str() {
@@ -158,12 +162,12 @@ mod tests {
             Host { name: "node2".into(), zone: "a".into(), ..Host::default() }
         );
         let advice = "if it is permanently lost, run `kubectl delete node node2`";
-        let trouble = |ready| host(&node(ready, &[])).trouble.unwrap();
+        let problem = |ready| host(&node(ready, &[])).trouble.unwrap();
         assert_eq!(
-            trouble("Unknown"),
+            problem("Unknown"),
             format!("node node2 has been silent since 2026-01-01T00:00:00Z; {advice}")
         );
-        assert!(trouble("False").contains("not ready since 2026-01-01T00:00:00Z (no runtime)"));
+        assert!(problem("False").contains("not ready since 2026-01-01T00:00:00Z (no runtime)"));
     }
 
     #[test]

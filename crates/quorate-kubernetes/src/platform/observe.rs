@@ -41,10 +41,10 @@ impl KubernetesPlatform {
             &self.objects.namespace,
             &self.shared.cluster_domain,
         ));
-        let claims = self.objects.pvcs();
-        let (own, former): (Vec<_>, Vec<_>) =
-            claims.into_iter().partition(|claim| claim.cluster_uid.as_ref() == Some(&self.objects.uid));
-        let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &own).await;
+        let pvcs = self.objects.pvcs();
+        let (owned, former): (Vec<_>, Vec<_>) =
+            pvcs.into_iter().partition(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
+        let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &owned).await;
         desired.not_applied.extend(volumes.refused);
         let certificates = self.shared.certificates(&cluster);
         let known = certificates.observe(&desired, &members, &self.requests).await;
@@ -80,23 +80,22 @@ impl KubernetesPlatform {
         let hosts: BTreeMap<_, _> = hosts.map(|host| (host.name.clone(), host)).collect();
         let mut hosts: Vec<_> = hosts.into_values().collect();
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
-        let without_member = own.iter().filter(|claim| {
-            !claim.identity.deleting
-                && !members.iter().any(|member| member.identity.name == claim.identity.name)
+        let without_member = owned.iter().filter(|pvc| {
+            !pvc.identity.deleting && !members.iter().any(|member| member.identity.name == pvc.identity.name)
         });
         let mut orphaned = BTreeSet::new();
         if formed(&cluster).is_some() {
-            incarnations.extend(without_member.map(|claim| self.orphan(claim, &domain, &desired)));
+            incarnations.extend(without_member.map(|pvc| self.orphan(pvc, &domain, &desired)));
             // A restore removes the cluster's UID from the PVCs that it sets aside.
-            let set_aside = former.iter().filter(|claim| {
-                claim.cluster_uid.is_none()
-                    && !claim.identity.deleting
-                    && members.iter().all(|member| member.identity.name != claim.identity.name)
+            let set_aside = former.iter().filter(|pvc| {
+                pvc.cluster_uid.is_none()
+                    && !pvc.identity.deleting
+                    && members.iter().all(|member| member.identity.name != pvc.identity.name)
             });
-            orphaned.extend(set_aside.map(|claim| MemberName(claim.identity.name.clone())));
+            orphaned.extend(set_aside.map(|pvc| MemberName(pvc.identity.name.clone())));
         } else {
-            let former = former.iter().filter(|claim| !claim.identity.deleting).chain(without_member);
-            orphaned.extend(former.map(|claim| MemberName(claim.identity.name.clone())));
+            let former = former.iter().filter(|pvc| !pvc.identity.deleting).chain(without_member);
+            orphaned.extend(former.map(|pvc| MemberName(pvc.identity.name.clone())));
             orphaned.extend(
                 self.objects.orphaned_members().iter().map(|member| MemberName(member.identity.name.clone())),
             );
@@ -125,7 +124,7 @@ impl KubernetesPlatform {
             user_cas: BTreeSet::new(),
             generation: cluster.metadata.generation,
             desired,
-            record: Record { serial: serial(&cluster, &members, &own), ..record },
+            record: Record { serial: serial(&cluster, &members, &owned), ..record },
             incarnations,
             certificates: known.certificates,
             credentials,
@@ -146,8 +145,8 @@ impl KubernetesPlatform {
     fn deferred(&self, member: &MemberView) -> Option<String> {
         let name = &member.identity.name;
         let pod = self.objects.pod(name)?;
-        let (reason, why) = pod.unresized.as_ref()?;
-        (reason == "Deferred").then(|| format!("the CPU and memory resize of {name} is deferred: {why}"))
+        let (reason, cause) = pod.unresized.as_ref()?;
+        (reason == "Deferred").then(|| format!("the CPU and memory resize of {name} is deferred: {cause}"))
     }
 }
 
@@ -160,8 +159,9 @@ fn successor(
     formed(cluster)?;
     let request = render::data_request(cluster)?.ok()?;
     let next = members.iter().find(|member| render::succeeds(&member.object, cluster));
-    let at = next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
-    let member = at.map(|at| incarnations.remove(at));
+    let index =
+        next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
+    let member = index.map(|at| incarnations.remove(at));
     let volume = request.from.store.claim_name;
     // A volume without data is not worth removing any member for.
     let waits_for_volume =
@@ -172,8 +172,8 @@ fn successor(
 /// Returns the successor's member and its message if its restore cannot succeed as requested.
 pub(super) fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
     let member = successor.member.as_ref()?;
-    let Some(Blocker::RestoreRefused(why)) = &member.blocker else { return None };
-    Some((member.name.clone(), why.clone()))
+    let Some(Blocker::RestoreRefused(reason)) = &member.blocker else { return None };
+    Some((member.name.clone(), reason.clone()))
 }
 
 /// Returns the description of the restore that the current etcd cluster came from.
@@ -183,11 +183,11 @@ fn recorded_restore(cluster: &EtcdCluster) -> Option<String> {
 }
 
 /// Returns the highest member serial that has been assigned.
-fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], claims: &[Arc<PvcView>]) -> u64 {
+fn serial(cluster: &EtcdCluster, members: &[Arc<MemberView>], pvcs: &[Arc<PvcView>]) -> u64 {
     let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse().ok());
     let of_members = members.iter().map(|member| member.object.spec.serial.cast_unsigned());
-    let of_claims = claims.iter().filter_map(|claim| claim.serial);
-    of_members.chain(of_claims).chain(written).max().unwrap_or_default()
+    let of_pvcs = pvcs.iter().filter_map(|pvc| pvc.serial);
+    of_members.chain(of_pvcs).chain(written).max().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -59,10 +59,11 @@ fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
 /// updating the EtcdMember and deleting the Pod.
 fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<Drift> {
     // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
-    let made_from = pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
+    let fingerprint =
+        pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
     let message = "its Pod was created before the last change to its EtcdMember";
-    (*made_from != render::pod_fingerprint(&member.object))
-        .then(|| Drift::new(DriftCause::Pod(made_from.clone()), message))
+    (*fingerprint != render::pod_fingerprint(&member.object))
+        .then(|| Drift::new(DriftCause::Pod(fingerprint.clone()), message))
 }
 
 /// Returns a Pod that is being deleted as a Pod that is running, but that no Service routes clients to.
@@ -110,25 +111,25 @@ impl KubernetesPlatform {
         misplaced: &BTreeMap<String, String>,
     ) -> ObservedMember {
         let name = &member.identity.name;
-        let (pod, claim) = (self.objects.pod(name), self.objects.pvc(name));
+        let (pod, pvc) = (self.objects.pod(name), self.objects.pvc(name));
         let VolumeLocation { lost_reason: volume_gone, node: volume_node } =
-            self.volumes.locate(&self.objects.writer, pod.as_deref(), claim.as_deref()).await;
+            self.volumes.locate(&self.objects.writer, pod.as_deref(), pvc.as_deref()).await;
         let node = pod.as_ref().and_then(|pod| pod.node.clone()).or(volume_node);
-        let (answer, host) = self.query_guard_and_node(pod.as_deref(), node.as_deref()).await;
+        let (response, host) = self.query_guard_and_node(pod.as_deref(), node.as_deref()).await;
         // A Pod on a silent node keeps running although it is being deleted.
-        let lingers = answer.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
+        let lingers = response.is_some() && pod.as_ref().is_some_and(|pod| pod.identity.deleting);
         let pod = pod.map(|pod| if lingers { Arc::new(still_running(&pod)) } else { pod });
         let now = Timestamp::now();
-        let (report, date) = answer.unzip();
+        let (report, date) = response.unzip();
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
         let guard = report.map(|report| report.state);
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
-        let setback = self.creation_error(member);
+        let creation_error = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
         let facts = Facts {
             member,
             pod: pod.as_deref(),
-            pvc: claim.as_deref(),
+            pvc: pvc.as_deref(),
             guard: guard.as_ref(),
             guard_blocker,
             clock_offset,
@@ -136,7 +137,7 @@ impl KubernetesPlatform {
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
-            setback: setback.as_deref(),
+            setback: creation_error.as_deref(),
             drift: self.drift(member, pod.as_deref(), cluster),
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced: match formed {
@@ -188,11 +189,11 @@ impl KubernetesPlatform {
     ) -> (Option<(GuardReport, Option<Timestamp>)>, Option<Host>) {
         let (Some(pod), Some(node)) = (pod, node) else { return (None, None) };
         let (guards, deleting) = (&self.shared.guards, pod.identity.deleting);
-        let answer = if deleting { None } else { guards.report(pod).await };
+        let response = if deleting { None } else { guards.report(pod).await };
         let starting = pod.created.is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
-        let in_doubt = !starting && (answer.is_none() || !pod.ready.is);
+        let in_doubt = !starting && (response.is_none() || !pod.ready.is);
         let host = Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt)).await;
-        (if deleting && host.trouble.is_some() { guards.report(pod).await } else { answer }, Some(host))
+        (if deleting && host.trouble.is_some() { guards.report(pod).await } else { response }, Some(host))
     }
 
     /// Returns whether the Pods of all initial members have IP addresses. True for a member that joins later.
@@ -206,23 +207,23 @@ impl KubernetesPlatform {
     }
 
     /// Describes a member of a formed cluster whose EtcdMember was deleted externally, but whose PVC remains.
-    pub(crate) fn orphan(&self, claim: &PvcView, domain: &PeerDomain, desired: &Desired) -> Incarnation {
-        let name = MemberName(claim.identity.name.clone());
-        let (peer_url, second_peer_url) = domain.peer_urls(&name, claim.transport.peer.listen);
-        let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
-        let recipe = MemberTemplate { version, ..desired.template(claim.transport.clone()) };
-        let created = claim.created.unwrap_or(Timestamp::UNIX_EPOCH);
+    pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, desired: &Desired) -> Incarnation {
+        let name = MemberName(pvc.identity.name.clone());
+        let (peer_url, second_peer_url) = domain.peer_urls(&name, pvc.transport.peer.listen);
+        let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
+        let member_template = MemberTemplate { version, ..desired.template(pvc.transport.clone()) };
+        let created = pvc.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
-        let why = format!(
+        let reason = format!(
             "its EtcdMember was deleted and is being recreated from its PVC in namespace {namespace}"
         );
-        let process = Process::Blocked { why, at: Timestamp::UNIX_EPOCH };
+        let process = Process::Blocked { why: reason, at: Timestamp::UNIX_EPOCH };
         let data = Data { started: true, present: true };
         Incarnation {
             peer_url,
             second_peer_url,
             admission: Some(Admission::over_data()),
-            ..Incarnation::new(name, recipe, created, process, data)
+            ..Incarnation::new(name, member_template, created, process, data)
         }
     }
 

@@ -30,12 +30,12 @@ impl KubernetesPlatform {
     pub(super) async fn ensure_tolerations(&self) {
         let mut examined = BTreeSet::new();
         for member in self.objects.members() {
-            let own = self.objects.pod(&member.identity.name).filter(|pod| {
+            let owned = self.objects.pod(&member.identity.name).filter(|pod| {
                 pod.owner.as_ref() == Some(&member.identity.uid)
                     && pod.address.is_some()
                     && !pod.identity.deleting
             });
-            let Some(pod) = own else { continue };
+            let Some(pod) = owned else { continue };
             let known = self.examined.lock().contains(&pod.identity.uid);
             match if known { Ok(()) } else { Box::pin(self.tolerate(&member, &pod)).await } {
                 Err(error) if error.passes() || error.conflict() => continue,
@@ -52,7 +52,7 @@ impl KubernetesPlatform {
     async fn tolerate(&self, member: &MemberView, pod: &PodView) -> Result<(), CallError> {
         let (writer, spec, name) = (&self.objects.writer, &member.object.spec, &pod.identity.name);
         let pinned = match self.objects.pvc(name) {
-            Some(claim) => super::volumes::is_local(writer, &claim).await?,
+            Some(pvc) => super::volumes::is_local(writer, &pvc).await?,
             None => spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()),
         };
         if !pinned {
@@ -61,9 +61,9 @@ impl KubernetesPlatform {
         let Some(current) = writer.pod(&pod.identity.namespace, name).await? else { return Ok(()) };
         let chosen =
             spec.pod_template.as_ref().and_then(|template| template.pointer("/spec/tolerations")?.as_array());
-        let wanted = unlimited(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
-        if wanted != current.spec.tolerations {
-            writer.change::<Pod>(&pod.identity, json!({ "spec": { "tolerations": wanted } })).await?;
+        let desired = unlimited(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
+        if desired != current.spec.tolerations {
+            writer.change::<Pod>(&pod.identity, json!({ "spec": { "tolerations": desired } })).await?;
             info!(
                 member = name,
                 "member cannot move, so its Pod now tolerates a failed node without a time limit"

@@ -15,7 +15,7 @@ impl KubernetesPlatform {
         let admin = self.password.lock().clone().flatten();
         for user in self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name) {
             let name = user.name();
-            let (Some(source), Some(wanted)) = (secrets.forms.of(&user).password, users.get_mut(&name))
+            let (Some(source), Some(desired)) = (secrets.forms.of(&user).password, users.get_mut(&name))
             else {
                 continue;
             };
@@ -26,7 +26,7 @@ impl KubernetesPlatform {
                 mark = admin.mark(&name, &password);
                 passwords.insert(name, password);
             }
-            wanted.push(mark);
+            desired.push(mark);
         }
         *self.user_passwords.lock() = passwords;
         Some(users)

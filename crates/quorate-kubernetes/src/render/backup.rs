@@ -51,9 +51,9 @@ const READ_DEADLINE_SECONDS: u32 = 600;
 pub fn backup_pod(
     backup: &EtcdBackup,
     members: &[&EtcdMember],
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
-    backup_pod_with_lineage(backup, None, Lineage::default(), None, members, around)
+    backup_pod_with_lineage(backup, None, Lineage::default(), None, members, context)
 }
 
 /// Renders the Pod that takes a backup of the etcd cluster that `status` describes, with the compression and
@@ -67,10 +67,10 @@ pub fn backup_pod_with_lineage(
     lineage: Lineage,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let (spec, template) = (&backup.spec, backup.spec.pod_template.as_ref());
-    let peers = peer_domain(&spec.cluster, &around.namespace, &around.cluster_domain);
+    let peers = peer_domain(&spec.cluster, &context.namespace, &context.cluster_domain);
     let mut arguments = vec!["backup".to_owned(), "pod".to_owned()];
     arguments.extend(members.iter().filter_map(|member| {
         let urls = client_urls(&member.name_any(), &peers, member.spec.transport.client.listen);
@@ -78,7 +78,7 @@ pub fn backup_pod_with_lineage(
     }));
     arguments.extend(spec.keep.as_ref().map(|keep| format!("--keep={keep}")));
     arguments.extend(spec.skip_verification.then(|| "--skip-verification".to_owned()));
-    let own = json!({
+    let base = json!({
         "metadata": {
             "name": backup.name_any(),
             "labels": {labels::BACKUP_OF: spec.cluster},
@@ -86,10 +86,10 @@ pub fn backup_pod_with_lineage(
         },
         "spec": {"restartPolicy": "Never"},
     });
-    let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, around)?;
+    let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     request_scratch_space(&mut pod, status.filter(|_| !spec.skip_verification), template);
-    Some(merged(pod, &spec.store, template, &own, format!("Pod {}", backup.name_any())))
+    Some(merged(pod, &spec.store, template, &base, format!("Pod {}", backup.name_any())))
 }
 
 /// Renders the Pod that records a cluster's change log between backups. Returns `None` if there are no
@@ -101,40 +101,40 @@ pub fn recorder(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
     members: &[&EtcdMember],
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let (name, status, template) =
         (cluster.name_any(), cluster.status.as_ref(), policy.pod_template.as_ref());
     let plain = members.iter().all(|member| member.spec.transport.client.listen.has(Scheme::Http));
     let scheme = if plain { Scheme::Http } else { Scheme::Https }.name();
     let service =
-        format!("{}.{}.svc.{}", labels::client_service(&name), around.namespace, around.cluster_domain);
+        format!("{}.{}.svc.{}", labels::client_service(&name), context.namespace, context.cluster_domain);
     let arguments = vec![
         "backup".to_owned(),
         "record".to_owned(),
         format!("--member={scheme}://{service}:{CLIENT_PORT}"),
     ];
     let mut pod =
-        writing_pod(arguments, &policy.store, status, lineage(cluster), Some(policy), members, around)?;
-    let made_from = meta::fingerprint(&(&pod, template));
+        writing_pod(arguments, &policy.store, status, lineage(cluster), Some(policy), members, context)?;
+    let fingerprint = meta::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that a growing database does not restart the recorder.
     request_scratch_space(&mut pod, status, template);
-    let mut own = json!({
+    let mut base = json!({
         "metadata": {
             // With a generated name, a replacement need not wait for a Pod on a lost node to disappear.
             // Running two recorders at once is harmless.
             "generateName": format!("{name}-recorder-"),
             "labels": {labels::RECORDS: name},
-            "annotations": {labels::FINGERPRINT: made_from, labels::SAFE_TO_EVICT: "true"},
+            "annotations": {labels::FINGERPRINT: fingerprint, labels::SAFE_TO_EVICT: "true"},
             "ownerReferences": [meta::owner(cluster)],
         },
         "spec": {"restartPolicy": "Always"},
     });
     if let Some(recipients) = policy.recipients() {
         let annotations = json!({pod::RECIPIENTS: meta::fingerprint(&recipients)});
-        merge::merge(&mut own, &json!({"metadata": {"annotations": annotations}}));
+        merge::merge(&mut base, &json!({"metadata": {"annotations": annotations}}));
     }
-    Some(merged(pod, &policy.store, template, &own, format!("the recorder of {name}")))
+    Some(merged(pod, &policy.store, template, &base, format!("the recorder of {name}")))
 }
 
 /// The work of a Pod that only reads a backup store.
@@ -176,11 +176,11 @@ pub fn store_pod(
     store: &BackupStore,
     template: Option<&Value>,
     members: &[&EtcdMember],
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
     let member = newest(members)?;
     let (cluster, address) = (&member.spec.cluster, store.address(pod::VOLUME));
-    let own_name = format!("{}/{cluster}", around.namespace);
+    let own_name = format!("{}/{cluster}", context.namespace);
     let of_backup =
         |verb: &str, flags: Vec<String>| [vec!["backup".to_owned(), verb.to_owned()], flags].concat();
     let mut source = BackupSource { store: store.clone(), ..BackupSource::default() };
@@ -191,7 +191,7 @@ pub fn store_pod(
                 format!("--to={address}"),
                 format!("--cluster-id={cluster_id}"),
             ];
-            flags.extend(expected.map(|place| format!("--expected={place}")));
+            flags.extend(expected.map(|location| format!("--expected={location}")));
             ("check", of_backup("check", flags))
         }
         StoreTask::List { of } => {
@@ -203,10 +203,10 @@ pub fn store_pod(
             (verb, arguments.to_vec())
         }
     };
-    let mut pod = base_pod(arguments, source_volumes(&source), member, around);
+    let mut pod = base_pod(arguments, source_volumes(&source), member, context);
     prefer_recorder_node(&mut pod, store, cluster);
     let owner = meta::waits::<EtcdCluster>(cluster.clone(), member.spec.cluster_uid.clone());
-    let mut own = json!({
+    let mut own_name = json!({
         "metadata": {
             "generateName": format!("{cluster}-{verb}-"),
             "labels": {labels::BACKUP_OF: cluster},
@@ -226,36 +226,37 @@ pub fn store_pod(
             "metadata": {"annotations": {pod::TASK: verb}},
             "spec": {"activeDeadlineSeconds": pod::TASK_DEADLINE.as_secs()},
         });
-        merge::merge(&mut own, &long);
+        merge::merge(&mut own_name, &long);
     }
-    Some(merged(pod, store, template, &own, format!("the {verb} Pod of {cluster}")))
+    Some(merged(pod, store, template, &own_name, format!("the {verb} Pod of {cluster}")))
 }
 
-/// Merges the user's template into `pod`, followed by `own`, the fields that a template cannot override.
+/// Merges the user's template into `pod`, followed by `base`, the fields that a template cannot override.
 fn merged(
     mut pod: Value,
     store: &BackupStore,
-    wanted: Option<&Value>,
-    own: &Value,
+    desired: Option<&Value>,
+    base: &Value,
     object: String,
 ) -> Result<Pod, RenderError> {
-    let unfit = |why| RenderError::Template { template: Template::Backup, object: object.clone(), why };
-    if let Some(wanted) = wanted {
-        template::check(wanted).map_err(unfit)?;
+    let invalid =
+        |reason| RenderError::Template { template: Template::Backup, object: object.clone(), why: reason };
+    if let Some(desired) = desired {
+        template::check(desired).map_err(invalid)?;
         // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
         // no permissions.
         let part = |pointer| {
-            wanted.pointer(pointer).cloned().filter(|part| !part.is_null()).unwrap_or_else(|| json!({}))
+            desired.pointer(pointer).cloned().filter(|part| !part.is_null()).unwrap_or_else(|| json!({}))
         };
         let metadata =
             json!({"labels": part("/metadata/labels"), "annotations": part("/metadata/annotations")});
         merge::merge(&mut pod, &json!({"metadata": metadata, "spec": part("/spec")}));
     }
-    if let Some(why) = unmounted(store, wanted, labels::BACKUP_CONTAINER) {
-        return Err(unfit(why));
+    if let Some(reason) = unmounted(store, desired, labels::BACKUP_CONTAINER) {
+        return Err(invalid(reason));
     }
-    merge::merge(&mut pod, own);
-    serde_json::from_value(pod).map_err(|error| unfit(error.to_string()))
+    merge::merge(&mut pod, base);
+    serde_json::from_value(pod).map_err(|error| invalid(error.to_string()))
 }
 
 /// Returns the member with the newest etcd, which during an upgrade can read the data of both versions.
@@ -271,12 +272,12 @@ fn writing_pod(
     lineage: Lineage,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Option<Value> {
     let member = newest(members)?;
     let cluster = &member.spec.cluster;
     arguments.extend([
-        format!("--of={}/{cluster}", around.namespace),
+        format!("--of={}/{cluster}", context.namespace),
         format!("--to={}", store.address(pod::VOLUME)),
         format!("--etcd={}", etcd_path(member).unwrap_or(ETCD)),
         format!("--cluster-uid={}", member.spec.cluster_uid),
@@ -297,7 +298,7 @@ fn writing_pod(
         }));
     }
     volumes.extend(store_volumes(store, false));
-    Some(base_pod(arguments, volumes, member, around))
+    Some(base_pod(arguments, volumes, member, context))
 }
 
 /// Renders a Pod that runs `quorate` in the etcd image, which has the binaries that verify a backup. `more`
@@ -306,7 +307,7 @@ fn base_pod(
     arguments: Vec<String>,
     more: Vec<(Value, Value)>,
     member: &EtcdMember,
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Value {
     let command = [format!("{POD_DIR}/quorate")].into_iter().chain(arguments);
     let command: Vec<_> = command.map(|word| literal(&word)).collect();
@@ -319,7 +320,7 @@ fn base_pod(
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
-            "namespace": around.namespace,
+            "namespace": context.namespace,
             "labels": {
                 labels::APP_NAME: "etcd-backup",
                 labels::APP_INSTANCE: member.spec.cluster,
@@ -333,7 +334,7 @@ fn base_pod(
             // The recorder needs this time to write its buffer.
             "terminationGracePeriodSeconds": 30,
             "securityContext": pod_security_context(),
-            "initContainers": [guard(member, around)],
+            "initContainers": [guard(member, context)],
             "containers": [{
                 "name": labels::BACKUP_CONTAINER,
                 "image": member.spec.image,
@@ -383,7 +384,7 @@ fn prefer_recorder_node(pod: &mut Value, store: &BackupStore, cluster: &str) {
 fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, template: Option<&Value>) {
     let container = template::container(template, "containers", labels::BACKUP_CONTAINER);
     let sets = |kind: &str| {
-        container.is_some_and(|one| one.pointer(&format!("/resources/{kind}/ephemeral-storage")).is_some())
+        container.is_some_and(|item| item.pointer(&format!("/resources/{kind}/ephemeral-storage")).is_some())
     };
     if sets("requests") || sets("limits") || template::container(template, "volumes", WORK).is_some() {
         return;

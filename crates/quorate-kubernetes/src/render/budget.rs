@@ -19,8 +19,8 @@ use crate::labels;
 ///
 /// Until the cluster forms, its members are unready and have no data, so they do not block a node drain.
 pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
-    let wanted = usize::try_from(cluster.spec.size).unwrap_or_default();
-    let least = i32::try_from(plan::quorum(voters.max(wanted))).unwrap_or(i32::MAX);
+    let desired = usize::try_from(cluster.spec.size).unwrap_or_default();
+    let least = i32::try_from(plan::quorum(voters.max(desired))).unwrap_or(i32::MAX);
     let name = cluster.name_any();
     let mut metadata = meta::of_cluster(name.clone(), cluster);
     let spec = PodDisruptionBudgetSpec {
@@ -32,8 +32,8 @@ pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
         unhealthy_pod_eviction_policy: (!may_have_data(cluster)).then(|| "AlwaysAllow".to_owned()),
         ..PodDisruptionBudgetSpec::default()
     };
-    let made_from = meta::fingerprint(&(&metadata.labels, &spec));
-    meta::mark(&mut metadata, made_from);
+    let fingerprint = meta::fingerprint(&(&metadata.labels, &spec));
+    meta::mark(&mut metadata, fingerprint);
     PodDisruptionBudget { metadata, spec: Some(spec), status: None }
 }
 

@@ -84,10 +84,16 @@ pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certific
                 service,
             ]);
         }
-        let own = labels::issued_secret(&name, side);
+        let secret_name = labels::issued_secret(&name, side);
         // Members need `client auth` too: they connect to each other, and etcd's JSON gateway is a client of
         // its own member.
-        all.push(certificate(cluster, own, (dns_names, addresses), &["server auth", "client auth"], &issuer));
+        all.push(certificate(
+            cluster,
+            secret_name,
+            (dns_names, addresses),
+            &["server auth", "client auth"],
+            &issuer,
+        ));
         if side == Side::Client {
             let secret = labels::issued_client_secret(&name);
             all.push(certificate(cluster, secret, (Vec::new(), Vec::new()), &["client auth"], &issuer));
@@ -164,12 +170,12 @@ mod tests {
         assert_eq!(peer.spec.dns_names, peers);
         assert!(members.spec.dns_names.iter().any(|name| name == "demo.ns.svc"));
         assert_eq!(members.spec.ip_addresses, ["127.0.0.1"]);
-        for shown in [peer, members] {
-            assert_eq!(shown.spec.usages, ["digital signature", "server auth", "client auth"]);
+        for presented in [peer, members] {
+            assert_eq!(presented.spec.usages, ["digital signature", "server auth", "client auth"]);
         }
         assert_eq!(clients.spec.usages, ["digital signature", "client auth"]);
         assert_eq!(clients.spec.issuer_ref.kind, "Issuer");
-        let given = json!({ "mode": "Secret", "secretName": "mine" });
-        assert_eq!(cluster(json!({ "peer": given })).len(), 0);
+        let external = json!({ "mode": "Secret", "secretName": "mine" });
+        assert_eq!(cluster(json!({ "peer": external })).len(), 0);
     }
 }

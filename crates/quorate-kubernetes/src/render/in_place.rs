@@ -91,8 +91,11 @@ impl InPlaceFields {
         // A null value is the same as a missing key.
         let value =
             |of: &Map<String, Value>, key: &str| of.get(key).and_then(Value::as_str).map(str::to_owned);
-        let differing = pairs.into_iter().flat_map(|(own, others)| {
-            own.keys().chain(others.keys()).filter(move |key| value(own, key) != value(others, key))
+        let differing = pairs.into_iter().flat_map(|(own_entries, others)| {
+            own_entries
+                .keys()
+                .chain(others.keys())
+                .filter(move |key| value(own_entries, key) != value(others, key))
         });
         differing.map(String::as_str).find(|key| {
             let domain = key.split_once('/').map_or("", |(domain, _)| domain);

@@ -29,7 +29,7 @@ pub fn member_spec(
     cluster: &EtcdCluster,
     name: &MemberName,
     serial: u64,
-    recipe: &MemberTemplate,
+    member_template: &MemberTemplate,
     admission: Option<Admission>,
 ) -> EtcdMember {
     // Only an initial member restores from a backup. Later members get the data from their peers.
@@ -39,11 +39,11 @@ pub fn member_spec(
         cluster: cluster.name_any(),
         cluster_uid: meta::uid(cluster),
         serial: i64::try_from(serial).unwrap_or(i64::MAX),
-        version: recipe.version,
-        image: image(cluster, recipe.version),
+        version: member_template.version,
+        image: image(cluster, member_template.version),
         image_pull_policy: cluster.spec.image_pull_policy.clone(),
-        options: recipe.options.clone(),
-        transport: recipe.transport.clone(),
+        options: member_template.options.clone(),
+        transport: member_template.transport.clone(),
         storage: cluster.spec.storage.clone(),
         deletion_policy: cluster.spec.deletion_policy.clone(),
         pod_template: cluster.spec.pod_template.clone(),
@@ -83,9 +83,9 @@ pub fn with_added_fields(
 pub fn difference(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
     let (old, new) = (&member.spec, &cluster.spec);
     let mut found = Vec::new();
-    let wanted = image(cluster, old.version);
-    if old.image != wanted {
-        found.push(format!("image: {} → {wanted}", old.image));
+    let desired = image(cluster, old.version);
+    if old.image != desired {
+        found.push(format!("image: {} → {desired}", old.image));
     }
     if old.image_pull_policy != new.image_pull_policy {
         let display = |policy: &Option<String>| policy.clone().unwrap_or_else(|| "Kubernetes default".into());

@@ -172,9 +172,9 @@ mod tests {
                 json!({"tolerations": [{"key": "b"}]}),
             ),
         ];
-        for (what, mut base, overlay, expected) in cases {
+        for (description, mut base, overlay, expected) in cases {
             merge(&mut base, &overlay);
-            assert_eq!(base, expected, "{what}");
+            assert_eq!(base, expected, "{description}");
         }
     }
 }

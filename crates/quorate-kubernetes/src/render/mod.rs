@@ -65,14 +65,14 @@ pub struct RenderContext {
 /// unusable backup policy. Everything else is applied, except for what [`quorate_member::unfit`] reports.
 pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let client = spec.services.as_ref().and_then(|services| services.client.as_ref());
-    let message = |template: Template, why: String| format!("{template} is not applied: {why}");
+    let message = |template: Template, reason: String| format!("{template} is not applied: {reason}");
     let pods = spec.pod_template.iter().flat_map(|template| match check(template) {
         Ok(()) => ignored(template),
-        Err(why) => vec![message(Template::Pod, why)],
+        Err(error) => vec![message(Template::Pod, error)],
     });
     let services = client.into_iter().flat_map(|template| match check_service(template) {
         Ok(()) => ignored_of_service(template),
-        Err(why) => vec![message(Template::ClientService, why)],
+        Err(error) => vec![message(Template::ClientService, error)],
     });
     let variables = spec.etcd.iter().flat_map(|etcd| etcd.0.extra_env.keys());
     let variables = variables.filter(|name| names::is_reserved_variable(name));

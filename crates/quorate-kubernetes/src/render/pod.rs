@@ -45,22 +45,24 @@ const USER: i64 = 65532;
 /// # Errors
 /// Fails if `podTemplate` is not a valid Pod template, or if a new member has an etcd version that never
 /// reports readiness or an invalid restore request.
-pub fn pod(member: &EtcdMember, started: bool, around: &RenderContext) -> Result<Pod, RenderError> {
+pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Result<Pod, RenderError> {
     let object = format!("Pod {}", member.name_any());
     // A member that was started has data and votes even while unready, so it still gets a Pod.
-    if let Some(why) = member.spec.version.never_ready().filter(|_| !started) {
-        return Err(RenderError::NeverReady { object, why });
+    if let Some(reason) = member.spec.version.never_ready().filter(|_| !started) {
+        return Err(RenderError::NeverReady { object, why: reason });
     }
     let selection = if started { Ok(None) } else { restore::selection(member) };
-    let selection = selection.map_err(|why| RenderError::NeverReady { object: object.clone(), why })?;
+    let selection =
+        selection.map_err(|error| RenderError::NeverReady { object: object.clone(), why: error })?;
     let unwritable =
         |error: serde_json::Error| RenderError::Unwritable { object: object.clone(), why: error.to_string() };
-    let mut pod = base_pod(member, started, selection, around).map_err(unwritable)?;
+    let mut pod = base_pod(member, started, selection, context).map_err(unwritable)?;
     ImagePull::of(member).apply(&mut pod);
-    if let Some(wanted) = &member.spec.pod_template {
-        let unfit = |why| RenderError::Template { template: Template::Pod, object: object.clone(), why };
-        template::check(wanted).map_err(unfit)?;
-        merge::merge(&mut pod, &reserved::strip_pod(wanted).0);
+    if let Some(desired) = &member.spec.pod_template {
+        let invalid =
+            |reason| RenderError::Template { template: Template::Pod, object: object.clone(), why: reason };
+        template::check(desired).map_err(invalid)?;
+        merge::merge(&mut pod, &reserved::strip_pod(desired).0);
     }
     let mut pod: Pod = serde_json::from_value(pod).map_err(|error| RenderError::Template {
         template: Template::Pod,
@@ -117,7 +119,7 @@ fn base_pod(
     member: &EtcdMember,
     started: bool,
     selection: Option<Selection>,
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Result<Value, serde_json::Error> {
     let name = member.name_any();
     let cluster = &member.spec.cluster;
@@ -126,7 +128,7 @@ fn base_pod(
         "kind": "Pod",
         "metadata": {
             "name": name,
-            "namespace": around.namespace,
+            "namespace": context.namespace,
             "labels": meta::member_labels(member),
             "annotations": annotations(member),
         },
@@ -142,8 +144,8 @@ fn base_pod(
             "securityContext": pod_security_context(),
             "affinity": affinity(cluster),
             "topologySpreadConstraints": spread_constraints(cluster),
-            "initContainers": [guard(member, around)],
-            "containers": [etcd(member, started, selection, around)?],
+            "initContainers": [guard(member, context)],
+            "containers": [etcd(member, started, selection, context)?],
             "volumes": volumes(member, started),
         },
     }))
@@ -160,7 +162,7 @@ fn annotations(member: &EtcdMember) -> Value {
 }
 
 /// Renders the init container, which copies the guard binary to a volume shared with the main container.
-pub(super) fn guard(member: &EtcdMember, around: &RenderContext) -> Value {
+pub(super) fn guard(member: &EtcdMember, context: &RenderContext) -> Value {
     let template = member.spec.pod_template.as_ref();
     let template = template::container(template, "initContainers", labels::INIT_CONTAINER);
     // A ResourceQuota may require limits. There is no ephemeral storage limit, because the kubelet would
@@ -172,7 +174,7 @@ pub(super) fn guard(member: &EtcdMember, around: &RenderContext) -> Value {
     };
     json!({
         "name": labels::INIT_CONTAINER,
-        "image": around.member_image,
+        "image": context.member_image,
         "args": ["member", "install", "--to", INIT_BINARY_DIR],
         "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": limits},
         "securityContext": container_security_context(),
@@ -185,9 +187,9 @@ fn etcd(
     member: &EtcdMember,
     started: bool,
     selection: Option<Selection>,
-    around: &RenderContext,
+    context: &RenderContext,
 ) -> Result<Value, serde_json::Error> {
-    let peers = peer_domain(&member.spec.cluster, &around.namespace, &around.cluster_domain);
+    let peers = peer_domain(&member.spec.cluster, &context.namespace, &context.cluster_domain);
     let Sides { peer: Channel { listen: peer, .. }, client: Channel { listen: client, .. } } =
         &member.spec.transport;
     let listens = |name: &str| match name {
@@ -281,14 +283,14 @@ fn variables(
 /// The guard binary precedes the image's etcdctl in `PATH`, and lets flags override these variables.
 fn etcdctl(member: &EtcdMember) -> Vec<(&'static str, String)> {
     let file = |name: &str| format!("{CERTIFICATES}/{name}");
-    let own = etcd_path(member).and_then(|path| Some(format!("{}:", path.rsplit_once('/')?.0)));
+    let etcd_dir = etcd_path(member).and_then(|path| Some(format!("{}:", path.rsplit_once('/')?.0)));
     match member.spec.transport.client.listen {
         Listen::Plain | Listen::Both => Vec::new(),
         Listen::Tls => vec![
             ("ETCDCTL_CACERT", file(authorities_file(Side::Client))),
             ("ETCDCTL_CERT", file(certificate_file(Side::Client))),
             ("ETCDCTL_KEY", file(key_file(Side::Client))),
-            ("PATH", format!("{POD_DIR}:{}{DEFAULT_PATH}", own.unwrap_or_default())),
+            ("PATH", format!("{POD_DIR}:{}{DEFAULT_PATH}", etcd_dir.unwrap_or_default())),
         ],
     }
 }

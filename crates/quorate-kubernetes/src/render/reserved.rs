@@ -66,11 +66,11 @@ pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
         strip.fields(path, spec, POD_FIELDS);
         strip.list(path, spec, "readinessGates", |_, _, _| true);
         strip.list(path, spec, "volumes", |strip, path, volume| {
-            let own = named(volume, &names::VOLUMES);
-            if own {
+            let is_own = named(volume, &names::VOLUMES);
+            if is_own {
                 strip.ignore(path, "the operator reserves this volume name; use another name");
             }
-            !own
+            !is_own
         });
         strip.list(path, spec, "initContainers", |strip, path, container| {
             if named(container, &[labels::INIT_CONTAINER]) {
@@ -106,7 +106,7 @@ pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
         }
         strip.list(path, spec, "ports", |strip, path, port| {
             let number = port.get("port").and_then(Value::as_u64);
-            if [CLIENT_PORT, CLIENT_TLS_PORT].iter().any(|own| Some(u64::from(*own)) == number) {
+            if [CLIENT_PORT, CLIENT_TLS_PORT].iter().any(|reserved| Some(u64::from(*reserved)) == number) {
                 let allowed = ["port", "nodePort", "appProtocol"];
                 strip.only(path, port, &allowed, "etcd clients connect through this port");
             }
@@ -123,8 +123,8 @@ struct Strip {
 }
 
 impl Strip {
-    fn ignore(&mut self, path: &str, why: &str) {
-        self.ignored.push(format!("{path} is not applied: {why}"));
+    fn ignore(&mut self, path: &str, reason: &str) {
+        self.ignored.push(format!("{path} is not applied: {reason}"));
     }
 
     /// Returns the object in a field. Removes a deletion marker there, which would delete the operator's
@@ -167,34 +167,34 @@ impl Strip {
             self.not_null(path, metadata, field);
             let Some(entries) = metadata.get_mut(field).and_then(Value::as_object_mut) else { continue };
             entries.retain(|key, _| {
-                let own = labels::RESERVED.contains(&key.as_str())
+                let reserved = labels::RESERVED.contains(&key.as_str())
                     || [labels::FINGERPRINT, labels::CHANGED_IN_PLACE].contains(&key.as_str());
-                if own {
+                if reserved {
                     self.ignore(
                         &format!("{path}.{field}.{key}"),
                         "the operator reserves this key; use another key",
                     );
                 }
-                !own
+                !reserved
             });
         }
     }
 
-    fn fields(&mut self, path: &str, fields: &mut Map<String, Value>, own: &[(&str, &str)]) {
-        for (field, instead) in own {
+    fn fields(&mut self, path: &str, fields: &mut Map<String, Value>, reserved: &[(&str, &str)]) {
+        for (field, replacement) in reserved {
             if fields.remove(*field).is_some() {
-                self.ignore(&format!("{path}.{field}"), instead);
+                self.ignore(&format!("{path}.{field}"), replacement);
             }
         }
     }
 
     /// Removes all fields of an object except the `allowed` ones.
-    fn only(&mut self, path: &str, value: &mut Value, allowed: &[&str], why: &str) {
+    fn only(&mut self, path: &str, value: &mut Value, allowed: &[&str], reason: &str) {
         let Some(fields) = value.as_object_mut() else { return };
         fields.retain(|field, _| {
             let keep = allowed.contains(&field.as_str());
             if !keep {
-                self.ignore(&format!("{path}.{field}"), &format!("{why}; remove the field"));
+                self.ignore(&format!("{path}.{field}"), &format!("{reason}; remove the field"));
             }
             keep
         });
@@ -222,24 +222,24 @@ impl Strip {
     }
 
     fn etcd(&mut self, path: &str, container: &mut Value) {
-        let has_program = etcd_path(container).is_some();
+        let has_binary = etcd_path(container).is_some();
         let Some(fields) = container.as_object_mut() else { return };
-        if has_program {
+        if has_binary {
             // The path is passed to the guard as `--etcd` instead.
             fields.remove("command");
         }
         self.fields(path, fields, ETCD_FIELDS);
         self.list(path, fields, "env", |strip, path, variable| {
             let name = variable.get("name").and_then(Value::as_str).unwrap_or_default();
-            let own = name.starts_with("ETCD_") || names::is_reserved_variable(name);
-            if own {
+            let reserved = name.starts_with("ETCD_") || names::is_reserved_variable(name);
+            if reserved {
                 strip.ignore(path, "it would override the member's configuration; use spec.etcd");
             }
-            !own
+            !reserved
         });
         self.list(path, fields, "ports", |strip, path, port| {
             let number = port.get("containerPort").and_then(Value::as_u64);
-            if names::PORTS.iter().any(|(_, own)| Some(u64::from(*own)) == number) {
+            if names::PORTS.iter().any(|(_, reserved)| Some(u64::from(*reserved)) == number) {
                 let allowed = ["containerPort", "hostPort", "hostIP"];
                 strip.only(path, port, &allowed, "the operator manages this port");
             }
@@ -247,16 +247,20 @@ impl Strip {
         });
         self.list(path, fields, "volumeMounts", |strip, path, mount| {
             let at = mount.get("mountPath").and_then(Value::as_str).unwrap_or_default();
-            let below =
-                |own: &str| at.strip_prefix(own).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+            let below = |reserved: &str| {
+                at.strip_prefix(reserved).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+            };
             // A mount at or below one of these paths would hide the member's files.
-            let own = [protocol::VOLUME, protocol::POD_DIR, protocol::CERTIFICATES]
+            let reserved = [protocol::VOLUME, protocol::POD_DIR, protocol::CERTIFICATES]
                 .into_iter()
-                .find(|own| below(own));
-            if let Some(own) = own {
-                strip.ignore(path, &format!("the operator mounts a volume at {own}; use a path outside it"));
+                .find(|reserved| below(reserved));
+            if let Some(reserved) = reserved {
+                strip.ignore(
+                    path,
+                    &format!("the operator mounts a volume at {reserved}; use a path outside it"),
+                );
             }
-            own.is_none()
+            reserved.is_none()
         });
     }
 }

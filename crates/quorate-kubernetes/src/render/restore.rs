@@ -58,7 +58,7 @@ pub fn lineage(cluster: &EtcdCluster) -> Lineage {
 
 /// Returns the volumes and mounts through which a Pod accesses a backup store.
 pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value, Value)> {
-    let claim = store.claim_name.as_ref().map(|name| {
+    let pvc = store.claim_name.as_ref().map(|name| {
         let volume = json!({"name": BACKUPS, "persistentVolumeClaim": {"claimName": name}});
         (volume, json!({"name": BACKUPS, "mountPath": pod::VOLUME, "readOnly": read_only}))
     });
@@ -69,7 +69,7 @@ pub(super) fn store_volumes(store: &BackupStore, read_only: bool) -> Vec<(Value,
             json!({"name": STORE, "mountPath": pod::SETTINGS, "readOnly": true}),
         )
     });
-    claim.into_iter().chain(settings).collect()
+    pvc.into_iter().chain(settings).collect()
 }
 
 /// Returns the volumes and mounts through which a Pod reads and decrypts a backup. The Secret with the private keys
@@ -100,7 +100,7 @@ pub(super) fn unmounted(store: &BackupStore, template: Option<&Value>, container
         volume.is_some_and(|volume| ["emptyDir", "ephemeral"].iter().all(|kind| volume.get(kind).is_none()))
     };
     let mounts =
-        template::container(template, "containers", container).and_then(|one| one.get("volumeMounts"));
+        template::container(template, "containers", container).and_then(|item| item.get("volumeMounts"));
     let mut paths = (mounts.and_then(Value::as_array).into_iter().flatten())
         .filter(persists)
         .filter_map(|mount| mount.get("mountPath")?.as_str());
@@ -138,11 +138,11 @@ fn target(member: &EtcdMember, source: &BackupSource) -> Result<Option<RecoveryT
 /// Fails with a message that starts with [`pod::REFUSED`] if the request is invalid.
 pub(crate) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String> {
     let Some(source) = &member.spec.restores else { return Ok(None) };
-    let refused = |field: &str, why: String| format!("{}invalid {field}: {why}", pod::REFUSED);
+    let refused = |field: &str, reason: String| format!("{}invalid {field}: {reason}", pod::REFUSED);
     let parse = |field: &str, text: Option<&String>| {
-        text.map(|text| text.parse::<TimelineId>()).transpose().map_err(|why| refused(field, why))
+        text.map(|text| text.parse::<TimelineId>()).transpose().map_err(|error| refused(field, error))
     };
-    target(member, source).map_err(|why| refused("at", why))?;
+    target(member, source).map_err(|error| refused("at", error))?;
     if source.identity.as_ref().is_some_and(|identity| !identity.files.is_empty()) {
         return Err(refused("identity", "files are not supported on Kubernetes; use secretName".to_owned()));
     }
@@ -151,8 +151,8 @@ pub(crate) fn selection(member: &EtcdMember) -> Result<Option<Selection>, String
     let optional = source.optional && replaced.is_none();
     // Such a directory is always empty, so the cluster would start empty after a disaster.
     let template = member.spec.pod_template.as_ref();
-    if let Some(why) = unmounted(&source.store, template, labels::CONTAINER).filter(|_| optional) {
-        return Err(refused("store", why));
+    if let Some(reason) = unmounted(&source.store, template, labels::CONTAINER).filter(|_| optional) {
+        return Err(refused("store", reason));
     }
     Ok(Some(Selection {
         timeline: parse("timeline", source.timeline.as_ref())?,

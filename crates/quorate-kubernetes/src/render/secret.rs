@@ -15,27 +15,27 @@ use crate::labels;
 pub type SecretData = BTreeMap<String, String>;
 
 /// Renders the Secret with the peer or client CAs. The cluster owns it.
-pub fn authority_secret(cluster: &EtcdCluster, name: String, held: SecretData) -> Secret {
-    secret(meta::of_cluster(name, cluster), "Opaque", held)
+pub fn authority_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
+    secret(meta::of_cluster(name, cluster), "Opaque", data)
 }
 
 /// Renders the client Secret. The cluster owns it.
-pub fn client_secret(cluster: &EtcdCluster, name: String, held: SecretData) -> Secret {
-    secret(meta::of_cluster(name, cluster), "kubernetes.io/tls", held)
+pub fn client_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
+    secret(meta::of_cluster(name, cluster), "kubernetes.io/tls", data)
 }
 
 /// Renders the Secret with the admin credentials. It has no owner, because the volumes and backups that need
 /// the password outlive the cluster.
-pub fn login_secret(cluster: &EtcdCluster, name: String, held: SecretData) -> Secret {
+pub fn login_secret(cluster: &EtcdCluster, name: String, data: SecretData) -> Secret {
     secret(
         ObjectMeta { name: Some(name), namespace: cluster.namespace(), ..ObjectMeta::default() },
         "kubernetes.io/basic-auth",
-        held,
+        data,
     )
 }
 
 /// Renders a member's Secret. The EtcdMember owns it.
-pub fn member_secret(member: &EtcdMember, name: String, held: SecretData) -> Secret {
+pub fn member_secret(member: &EtcdMember, name: String, data: SecretData) -> Secret {
     let metadata = ObjectMeta {
         name: Some(name),
         namespace: member.namespace(),
@@ -43,11 +43,11 @@ pub fn member_secret(member: &EtcdMember, name: String, held: SecretData) -> Sec
         owner_references: Some(vec![meta::owner(member)]),
         ..ObjectMeta::default()
     };
-    secret(metadata, "Opaque", held)
+    secret(metadata, "Opaque", data)
 }
 
 /// Renders a user's Secret. The EtcdUser with this name and UID owns it.
-pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), held: SecretData) -> Secret {
+pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), data: SecretData) -> Secret {
     let mut owner = meta::waits::<EtcdUser>(user.to_owned(), uid.to_owned());
     owner.block_owner_deletion = None;
     let metadata = ObjectMeta {
@@ -58,17 +58,17 @@ pub fn user_secret(namespace: &str, name: String, (user, uid): (&str, &str), hel
     };
     secret(
         metadata,
-        if ["tls.crt", "tls.key"].iter().all(|key| held.contains_key(*key)) {
+        if ["tls.crt", "tls.key"].iter().all(|key| data.contains_key(*key)) {
             "kubernetes.io/tls"
         } else {
             "Opaque"
         },
-        held,
+        data,
     )
 }
 
-fn secret(metadata: ObjectMeta, kind: &str, held: SecretData) -> Secret {
-    let data = held.into_iter().map(|(name, text)| (name, ByteString(text.into_bytes()))).collect();
+fn secret(metadata: ObjectMeta, kind: &str, secret_data: SecretData) -> Secret {
+    let data = secret_data.into_iter().map(|(name, text)| (name, ByteString(text.into_bytes()))).collect();
     Secret { metadata, type_: Some(kind.to_owned()), data: Some(data), ..Secret::default() }
 }
 

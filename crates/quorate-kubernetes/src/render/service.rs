@@ -47,18 +47,18 @@ pub fn client_service(cluster: &EtcdCluster, listens: &[Listen]) -> Result<Servi
         ..ServiceSpec::default()
     };
     let service = service(labels::client_service(&name), spec, cluster);
-    let Some(wanted) = cluster.spec.services.as_ref().and_then(|services| services.client.as_ref()) else {
+    let Some(desired) = cluster.spec.services.as_ref().and_then(|services| services.client.as_ref()) else {
         return Ok(service);
     };
-    let unfit = |why: String| RenderError::Template {
+    let invalid = |reason: String| RenderError::Template {
         template: Template::ClientService,
         object: format!("Service {name}"),
-        why,
+        why: reason,
     };
-    template::check_service(wanted).map_err(unfit)?;
-    let mut merged: Value = serde_json::to_value(service).map_err(|error| unfit(error.to_string()))?;
-    merge::merge(&mut merged, &reserved::strip_service(wanted).0);
-    let mut service: Service = serde_json::from_value(merged).map_err(|error| unfit(error.to_string()))?;
+    template::check_service(desired).map_err(invalid)?;
+    let mut merged: Value = serde_json::to_value(service).map_err(|error| invalid(error.to_string()))?;
+    merge::merge(&mut merged, &reserved::strip_service(desired).0);
+    let mut service: Service = serde_json::from_value(merged).map_err(|error| invalid(error.to_string()))?;
     mark(&mut service);
     Ok(service)
 }
@@ -89,8 +89,8 @@ fn mark(service: &mut Service) {
         annotations.remove(labels::FINGERPRINT);
     }
     let meta = &service.metadata;
-    let made_from = meta::fingerprint(&(&meta.labels, &meta.annotations, &service.spec));
-    meta::mark(&mut service.metadata, made_from);
+    let fingerprint = meta::fingerprint(&(&meta.labels, &meta.annotations, &service.spec));
+    meta::mark(&mut service.metadata, fingerprint);
 }
 
 fn port(name: &str, port: u16, target: IntOrString) -> ServicePort {

@@ -52,9 +52,9 @@ fn validate<T: DeserializeOwned>(template: &Value) -> Result<(), String> {
     if !template.is_object() {
         return Err("expected an object with the fields metadata and spec".into());
     }
-    let unknown = read::<T>(&template).map_err(|why| match locate_error::<T>(&template) {
-        place if place.is_empty() => why,
-        place => format!("{place}: {why}"),
+    let unknown = read::<T>(&template).map_err(|error| match locate_error::<T>(&template) {
+        field_path if field_path.is_empty() => error,
+        field_path => format!("{field_path}: {error}"),
     })?;
     if !unknown.is_empty() {
         let fields = if unknown.len() == 1 { "field" } else { "fields" };
@@ -94,29 +94,29 @@ fn dotted(path: &serde_ignored::Path<'_>) -> String {
 /// Locates a deserialization error, which serde reports without a path. Returns the path of the smallest part
 /// whose removal makes the template valid.
 fn locate_error<T: DeserializeOwned>(template: &Value) -> String {
-    let mut place = String::new();
+    let mut field_path = String::new();
     let mut pointer = String::new();
     loop {
         let children: Vec<(String, String)> = match template.pointer(&pointer) {
             Some(Value::Object(fields)) => fields
                 .keys()
                 .map(|name| {
-                    let dot = if place.is_empty() { "" } else { "." };
-                    (format!("{place}{dot}{name}"), name.replace('~', "~0").replace('/', "~1"))
+                    let dot = if field_path.is_empty() { "" } else { "." };
+                    (format!("{field_path}{dot}{name}"), name.replace('~', "~0").replace('/', "~1"))
                 })
                 .collect(),
             Some(Value::Array(items)) => {
-                (0..items.len()).map(|index| (format!("{place}[{index}]"), index.to_string())).collect()
+                (0..items.len()).map(|index| (format!("{field_path}[{index}]"), index.to_string())).collect()
             }
-            _ => return place,
+            _ => return field_path,
         };
         let culprit = children.into_iter().find(|(_, token)| {
             let mut rest = template.clone();
             remove(&mut rest, &pointer, token);
             read::<T>(&rest).is_ok()
         });
-        let Some((named, token)) = culprit else { return place };
-        place = named;
+        let Some((named, token)) = culprit else { return field_path };
+        field_path = named;
         pointer = format!("{pointer}/{token}");
     }
 }

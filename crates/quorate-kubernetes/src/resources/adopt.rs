@@ -45,17 +45,17 @@ pub(crate) async fn adopt(
     name: &MemberName,
     over: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
-    let claim = objects.pvc(&name.0);
-    match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &claim) {
+    let pvc = objects.pvc(&name.0);
+    match (objects.orphaned_members().iter().find(|member| member.identity.name == name.0), &pvc) {
         // Velero created the EtcdMember during this pass. The next pass deletes it and adopts the PVC.
         (Some(member), _) if is_restored(objects, member) => return Ok(()),
         (Some(member), _) => adopt_member(objects, secrets, cluster, member).await?,
         // The EtcdMember already exists, and only the PVC's label is missing.
         (None, Some(_)) if objects.member(name).is_some() => {}
-        (None, Some(claim)) => create_on_pvc(objects, cluster, claim, over).await?,
+        (None, Some(pvc)) => create_on_pvc(objects, cluster, pvc, over).await?,
         (None, None) => return Err(KubernetesError::NoSuchMember(name.clone())),
     }
-    if let Some(claim) = claim.filter(|claim| claim.cluster_uid.as_ref() != Some(&objects.uid)) {
+    if let Some(pvc) = pvc.filter(|pvc| pvc.cluster_uid.as_ref() != Some(&objects.uid)) {
         // If the EtcdMember is lost, it is recreated from the PVC's annotations.
         let member = objects.existing_member(name)?;
         secrets.adopt(cluster, &labels::member_secret(&name.0), &render::owner(&member.object)).await?;
@@ -64,7 +64,7 @@ pub(crate) async fn adopt(
             "labels": { labels::CLUSTER_UID: objects.uid },
             "annotations": { labels::TRANSPORT: render::transport_annotation(transport) },
         }});
-        objects.writer.change::<PersistentVolumeClaim>(&claim.identity, change).await?;
+        objects.writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await?;
     }
     Ok(())
 }
@@ -73,18 +73,19 @@ pub(crate) async fn adopt(
 async fn create_on_pvc(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
-    claim: &PvcView,
-    AdoptedVolume { desired, is_sole_volume: alone, transport }: AdoptedVolume<'_>,
+    pvc: &PvcView,
+    AdoptedVolume { desired, is_sole_volume, transport }: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
-    let name = MemberName(claim.identity.name.clone());
-    let version = claim.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
-    let serial = claim.serial.unwrap_or_default();
+    let name = MemberName(pvc.identity.name.clone());
+    let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
+    let serial = pvc.serial.unwrap_or_default();
     let members = objects.members();
     let options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
     // `serverOnly` stays off, because authentication may be disabled in the adopted data.
-    let recipe = MemberTemplate { version, options, transport: transport.clone() };
-    let mut member = render::member_spec(cluster, &name, serial, &recipe, Some(Admission::over_data()));
-    if alone {
+    let member_template = MemberTemplate { version, options, transport: transport.clone() };
+    let mut member =
+        render::member_spec(cluster, &name, serial, &member_template, Some(Admission::over_data()));
+    if is_sole_volume {
         member
             .metadata
             .annotations

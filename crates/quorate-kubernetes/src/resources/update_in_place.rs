@@ -48,7 +48,7 @@ impl InPlaceUpdates {
         &self,
         objects: &ClusterObjects,
         cluster: &EtcdCluster,
-        surroundings: &RenderContext,
+        context: &RenderContext,
         has_no_pod: impl Fn(&MemberView) -> bool,
     ) -> Result<(), KubernetesError> {
         let template = cluster.spec.pod_template.as_ref();
@@ -58,12 +58,12 @@ impl InPlaceUpdates {
         }
         let desired = InPlaceFields::of(template);
         for member in objects.members().iter().filter(|member| !member.object.spec.discarded) {
-            let made_from = member.object.spec.pod_template.as_ref();
-            let in_place = made_from == template || render::differ_in_place(made_from, template);
-            let own = |pod: &Arc<PodView>| {
+            let source = member.object.spec.pod_template.as_ref();
+            let in_place = source == template || render::differ_in_place(source, template);
+            let is_owned = |pod: &Arc<PodView>| {
                 !pod.identity.deleting && pod.owner.as_ref() == Some(&member.identity.uid)
             };
-            let Some(pod) = objects.pod(&member.identity.name).filter(own) else {
+            let Some(pod) = objects.pod(&member.identity.name).filter(is_owned) else {
                 if in_place && has_no_pod(member) {
                     update_member_template(objects, member, template).await?;
                 }
@@ -77,9 +77,7 @@ impl InPlaceUpdates {
                 let refused = match desired.read_once(&current) {
                     Some(key) => Some(format!("{key} takes effect only when a Pod is created")),
                     None => {
-                        match change_pod(objects, cluster, surroundings, member, &pod, &desired, &current)
-                            .await
-                        {
+                        match change_pod(objects, cluster, context, member, &pod, &desired, &current).await {
                             Err(KubernetesError::Call(error)) if error.refused() => Some(error.to_string()),
                             result => {
                                 result?;
@@ -88,9 +86,8 @@ impl InPlaceUpdates {
                         }
                     }
                 };
-                if let Some(why) = refused {
-                    let refusal =
-                        Refusal { pod: pod.identity.uid.clone(), desired: desired.clone(), reason: why };
+                if let Some(reason) = refused {
+                    let refusal = Refusal { pod: pod.identity.uid.clone(), desired: desired.clone(), reason };
                     self.0.lock().insert(member.identity.name.clone(), refusal);
                     continue;
                 }
@@ -107,11 +104,14 @@ impl InPlaceUpdates {
         pod: &PodView,
         cluster: &EtcdCluster,
     ) -> Option<String> {
-        let infeasible =
-            pod.unresized.as_ref().filter(|(reason, _)| reason == "Infeasible").map(|(_, why)| why.clone());
+        let infeasible = pod
+            .unresized
+            .as_ref()
+            .filter(|(reason, _)| reason == "Infeasible")
+            .map(|(_, reason)| reason.clone());
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let why = self.refusal(member, pod, &desired).or(infeasible)?;
-        Some(format!("podTemplate cannot be applied to the running Pod: {why}"))
+        let reason = self.refusal(member, pod, &desired).or(infeasible)?;
+        Some(format!("podTemplate cannot be applied to the running Pod: {reason}"))
     }
 
     fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<String> {
@@ -126,11 +126,11 @@ async fn update_member_template(
     member: &MemberView,
     template: Option<&Value>,
 ) -> Result<(), KubernetesError> {
-    let made_from = member.object.spec.pod_template.as_ref();
-    if made_from == template {
+    let source = member.object.spec.pod_template.as_ref();
+    if source == template {
         return Ok(());
     }
-    let change = patch::replacing(&json!(made_from), json!(template));
+    let change = patch::replacing(&json!(source), json!(template));
     let change = json!({ "spec": { "podTemplate": change } });
     Ok(objects.writer.change::<EtcdMember>(&member.identity, change).await?)
 }
@@ -138,7 +138,7 @@ async fn update_member_template(
 async fn change_pod(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
-    surroundings: &RenderContext,
+    context: &RenderContext,
     member: &MemberView,
     pod: &PodView,
     desired: &InPlaceFields,
@@ -146,7 +146,7 @@ async fn change_pod(
 ) -> Result<(), KubernetesError> {
     let mut object = member.object.clone();
     object.spec.pod_template.clone_from(&cluster.spec.pod_template);
-    let rendered = render::pod(&object, true, surroundings)?;
+    let rendered = render::pod(&object, true, context)?;
     let resized = desired.resized(current);
     if !resized.is_empty() {
         objects.writer.resize_pod(&pod.identity, resources(&rendered, &resized, current)).await?;
@@ -178,11 +178,11 @@ fn resources(rendered: &v1::Pod, names: &[String], current: &InPlaceFields) -> V
 fn metadata_patch(rendered: &v1::Pod, desired: &InPlaceFields, current: &InPlaceFields) -> Value {
     let (labels, annotations) = desired.without(current);
     let gone = |names: Vec<String>| names.into_iter().map(|name| (name, Value::Null));
-    let kept = |entries: &std::collections::BTreeMap<String, String>| {
+    let is_kept = |entries: &std::collections::BTreeMap<String, String>| {
         entries.iter().map(|(name, value)| (name.clone(), json!(value))).collect::<Vec<_>>()
     };
-    let labels: Map<_, _> = gone(labels).chain(kept(rendered.labels())).collect();
-    let mut annotations: Map<_, _> = gone(annotations).chain(kept(rendered.annotations())).collect();
+    let labels: Map<_, _> = gone(labels).chain(is_kept(rendered.labels())).collect();
+    let mut annotations: Map<_, _> = gone(annotations).chain(is_kept(rendered.annotations())).collect();
     // The fingerprint records what the Pod was created from, so it must not change.
     annotations.remove(labels::FINGERPRINT);
     annotations.insert(labels::CHANGED_IN_PLACE.to_owned(), json!(desired.written()));
@@ -222,8 +222,9 @@ mod tests {
         assert_eq!((&annotations["old"], &annotations["new"]), (&Value::Null, &json!("y")));
         assert_eq!(annotations[labels::CHANGED_IN_PLACE], json!(desired.written()));
         assert!(!annotations.contains_key(labels::FINGERPRINT));
-        let had = "{spec: {containers: [{name: etcd, resources: {limits: {memory: 2Gi, cpu: 1}, requests: {cpu: 1}}}]}}";
-        let changed = resources(&rendered, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(had))));
+        let previous = "{spec: {containers: [{name: etcd, resources: {limits: {memory: 2Gi, cpu: 1}, requests: {cpu: 1}}}]}}";
+        let changed =
+            resources(&rendered, &["etcd".to_owned()], &InPlaceFields::of(Some(&template(previous))));
         let desired = json!({ "limits": { "memory": "1Gi", "cpu": null }, "requests": { "cpu": null } });
         assert_eq!(changed, [json!({ "name": "etcd", "resources": desired })], "removed values are null");
     }

@@ -54,13 +54,14 @@ async fn a_new_member_gets_a_copy_of_the_added_fields() {
     let spec = json!({ "storage": { "testOnly": "storage" }, "bootstrap": { "from": from } });
     let cluster: Extended<EtcdCluster, added::Cluster> =
         serde_json::from_value(cluster_with(2, spec)).unwrap();
-    let recipe = MemberTemplate {
+    let member_template = MemberTemplate {
         version: "3.6.16".parse().unwrap(),
         options: Default::default(),
         transport: Default::default(),
     };
     let admission = Admission { state: ClusterState::New, ..Admission::over_data() };
-    let member = render::member_spec(&cluster, &MemberName("demo-b".into()), 2, &recipe, Some(admission));
+    let member =
+        render::member_spec(&cluster, &MemberName("demo-b".into()), 2, &member_template, Some(admission));
     let member: Extended<EtcdMember, _> = render::with_added_fields(member, &cluster, &cluster.added.spec);
     shared.writer.create_member(&member).await.unwrap();
     let cached: added::Member = shared.writer.stores.members.added(&key("demo-b"));

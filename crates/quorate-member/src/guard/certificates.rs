@@ -21,8 +21,8 @@ pub(super) fn check(assignment: &Assignment, dir: &Path, now: Timestamp) -> Resu
     for side in Side::ALL {
         let Some(files) = files.get(side) else { continue };
         let trust = &assignment.transport.get(side).trust;
-        read(files).and_then(|identity| validate(&identity, trust, now)).map_err(|why| {
-            format!("cannot use the {side} TLS certificates from the member's Secret: {why}")
+        read(files).and_then(|identity| validate(&identity, trust, now)).map_err(|error| {
+            format!("cannot use the {side} TLS certificates from the member's Secret: {error}")
         })?;
     }
     Ok(())
@@ -51,10 +51,12 @@ pub(super) fn unseal_credentials(
     dir: &Path,
     sealed: &str,
 ) -> Result<Credentials, String> {
-    let own = read(&command::certificates(assignment, dir).client.ok_or("the member has no client TLS")?)?;
-    let SnapshotCredentials { certificate, key, password } = SnapshotCredentials::unseal(sealed, &own.key)
-        .ok_or("the kubelet has not updated the member's certificate yet")?;
-    let config = Identity { certificate, key: SecretKey::new(key), ..own }.config();
+    let own_certificate =
+        read(&command::certificates(assignment, dir).client.ok_or("the member has no client TLS")?)?;
+    let SnapshotCredentials { certificate, key, password } =
+        SnapshotCredentials::unseal(sealed, &own_certificate.key)
+            .ok_or("the kubelet has not updated the member's certificate yet")?;
+    let config = Identity { certificate, key: SecretKey::new(key), ..own_certificate }.config();
     let client = Some(Arc::new(config.map_err(|error| error.to_string())?));
     Ok(Credentials { client, ..Credentials::default() }.with_password(password))
 }
@@ -80,20 +82,20 @@ fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timestamp) 
     if !missing.is_empty() {
         return Err(format!("the CA bundle does not contain CA {} yet", missing.join(", ")));
     }
-    let own = Certificate::read(&identity.certificate).map_err(|error| error.to_string())?;
-    if !own.fits(&identity.key) {
+    let own_certificate = Certificate::read(&identity.certificate).map_err(|error| error.to_string())?;
+    if !own_certificate.fits(&identity.key) {
         return Err("the private key does not match the certificate".into());
     }
-    if !authorities.iter().any(|authority| own.is_signed_by(authority)) {
+    if !authorities.iter().any(|authority| own_certificate.is_signed_by(authority)) {
         return Err("the certificate is not signed by a trusted CA".into());
     }
-    if now >= own.until {
-        return Err(format!("the certificate expired at {:.0}", own.until));
+    if now >= own_certificate.until {
+        return Err(format!("the certificate expired at {:.0}", own_certificate.until));
     }
-    if now < own.since {
+    if now < own_certificate.since {
         return Err(format!(
             "the certificate is not valid before {:.0}; check the clock of the node",
-            own.since
+            own_certificate.since
         ));
     }
     Ok(())

@@ -88,8 +88,8 @@ pub fn flags(
     };
     let admission = admission.unwrap_or_else(unknown);
     // On its first start, etcd must advertise the peer URL that the initial cluster lists for it.
-    let own = admission.initial_cluster.iter().find(|peer| peer.name == assignment.name.0);
-    let listed = own.filter(|peer| assignment.is_at(&peer.url)).map(|peer| peer.url.clone());
+    let own_peer = admission.initial_cluster.iter().find(|peer| peer.name == assignment.name.0);
+    let listed = own_peer.filter(|peer| assignment.is_at(&peer.url)).map(|peer| peer.url.clone());
     let advertised = listed.unwrap_or_else(|| addresses.advertise_peer_url.clone());
     let addresses = Addresses { advertise_peer_url: advertised, ..addresses.clone() };
     render(&Launch {

@@ -22,12 +22,12 @@ const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Fails if the binary cannot be executed.
 pub(super) fn spawn(
-    program: &Path,
+    binary: &Path,
     flags: &[String],
     extra_env: &BTreeMap<String, String>,
 ) -> std::io::Result<Child> {
     let proxies = extra_env.iter().filter(|(name, _)| subprocess::is_proxy(name));
-    subprocess::command_in_container(program, flags)
+    subprocess::command_in_container(binary, flags)
         .envs(proxies)
         .kill_on_drop(true)
         .env_remove(ASSIGNMENT)
@@ -94,12 +94,12 @@ mod tests {
     #[tokio::test]
     async fn etcd_is_killed_once_it_has_closed_its_data() {
         let dir = tempfile::tempdir().unwrap();
-        let (snap, deaf) = (dir.path().join("member/snap"), dir.path().join("deaf"));
+        let (snap, unresponsive) = (dir.path().join("member/snap"), dir.path().join("deaf"));
         std::fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
-        let script = format!("trap '' TERM; : > {}; exec sleep 60", deaf.display());
+        let script = format!("trap '' TERM; : > {}; exec sleep 60", unresponsive.display());
         let mut child = spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new()).unwrap();
-        while !deaf.exists() {
+        while !unresponsive.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }
         const SHORT_DELAY: Duration = Duration::from_millis(200);
@@ -110,8 +110,8 @@ mod tests {
             tokio::time::sleep(SHORT_DELAY).await;
             drop(database);
         };
-        let began = std::time::Instant::now();
+        let start = std::time::Instant::now();
         tokio::join!(stop(&mut child, dir.path()), closes);
-        assert!((SHORT_DELAY..STOP_TIMEOUT).contains(&began.elapsed()), "{:?}", began.elapsed());
+        assert!((SHORT_DELAY..STOP_TIMEOUT).contains(&start.elapsed()), "{:?}", start.elapsed());
     }
 }

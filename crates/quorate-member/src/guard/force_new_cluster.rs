@@ -42,8 +42,8 @@ impl Guard {
             () = serves => {}
         }
         etcd::stop(&mut child, &self.state.markers.data()).await;
-        while let Err(why) = self.mark(true) {
-            self.back_off(Phase::Refused, why).await;
+        while let Err(error) = self.mark(true) {
+            self.back_off(Phase::Refused, error).await;
         }
         Ok(None)
     }

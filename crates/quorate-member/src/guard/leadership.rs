@@ -33,19 +33,19 @@ async fn attempt(http: &Http, addresses: &Addresses) -> Result<Option<MemberId>,
         metrics_url: Some(local(&addresses.listen_metrics_url)),
     };
     let peers = format!("{}/members", endpoint.peer_url.trim_end_matches('/'));
-    let own = MemberClient::new(endpoint, http.clone(), None);
-    let report = own.report().await.map_err(|failure| failure.to_string())?;
+    let client = MemberClient::new(endpoint, http.clone(), None);
+    let report = client.report().await.map_err(|failure| failure.to_string())?;
     if report.leader != Some(report.id) {
         return Ok(None);
     }
-    let reply = http.get(&peers, RESPONSE_TIMEOUT).await.map_err(|fault| format!("{peers}: {fault}"))?;
+    let reply = http.get(&peers, RESPONSE_TIMEOUT).await.map_err(|error| format!("{peers}: {error}"))?;
     let list = PeerMember::list(&reply.body).map_err(|error| format!("{peers}: {error}"))?;
     let others = list.iter().filter(|member| !member.is_learner && member.id != report.id.0);
     let reports = join_all(others.map(|member| query(http, member))).await;
     let Some(to) = choose(&report, reports.into_iter().flatten()) else {
         return Err("no other voter is healthy".into());
     };
-    own.move_leader(to).await.map_err(|failure| failure.to_string())?;
+    client.move_leader(to).await.map_err(|failure| failure.to_string())?;
     Ok(Some(to))
 }
 

@@ -74,8 +74,8 @@ impl Markers {
         match read_json(&self.volume_mark()) {
             Ok(None) => Owner::Unmarked,
             Ok(Some(mark)) => Owner::Marked(mark),
-            Err(why) => Owner::Unreadable(format!(
-                "{why}; this file identifies the owner of the volume, so restore it or bind another volume"
+            Err(error) => Owner::Unreadable(format!(
+                "{error}; this file identifies the owner of the volume, so restore it or bind another volume"
             )),
         }
     }
@@ -165,8 +165,8 @@ mod tests {
     fn markers_are_written_read_and_removed() {
         let dir = tempfile::tempdir().unwrap();
         let (volume, pod) = (dir.path().join("volume"), dir.path().join("pod"));
-        for one in [&volume, &pod] {
-            std::fs::create_dir(one).unwrap();
+        for item in [&volume, &pod] {
+            std::fs::create_dir(item).unwrap();
         }
         let markers = Markers::new(&volume, &pod);
         assert_eq!((markers.owner(), markers.started_in_pod()), (Owner::Unmarked, false));

@@ -52,8 +52,8 @@ impl Host {
 /// Waits until the hosts of all these URLs resolve.
 pub async fn resolve(urls: impl Iterator<Item = &str>) {
     let mut missing: BTreeSet<Host> = urls.filter_map(Host::of).collect();
-    let began = Instant::now();
-    let mut last_warning = began;
+    let start = Instant::now();
+    let mut last_warning = start;
     tokio::time::sleep(FIRST_LOOK_UP_DELAY).await;
     loop {
         missing = unresolved(missing).await;
@@ -65,11 +65,11 @@ pub async fn resolve(urls: impl Iterator<Item = &str>) {
             let names: Vec<_> = missing.iter().map(|host| host.name.as_str()).collect();
             tracing::warn!(
                 names = names.join(", "),
-                waited_seconds = began.elapsed().as_secs(),
+                waited_seconds = start.elapsed().as_secs(),
                 "waiting for DNS names to resolve before starting etcd"
             );
         }
-        let first = began.elapsed() < FIRST_LOOK_UPS;
+        let first = start.elapsed() < FIRST_LOOK_UPS;
         tokio::time::sleep(if first { FIRST_LOOK_UP_INTERVAL } else { LOOK_UP_INTERVAL }).await;
     }
 }

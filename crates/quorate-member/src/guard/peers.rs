@@ -74,20 +74,20 @@ async fn lists(http: &Http, scheme: Scheme, hosts: BTreeSet<Host>) -> Vec<Vec<Pe
     let found = join_all(hosts.iter().map(|host| tokio::time::timeout(left(), host.addresses()))).await;
     // Several names can resolve to the same member.
     let addresses: BTreeSet<SocketAddr> = found.into_iter().flatten().flatten().collect();
-    let answers = join_all(
+    let responses = join_all(
         addresses.into_iter().map(|address| list(http, format!("{}://{address}", scheme.name()), left())),
     );
-    answers.await.into_iter().flatten().collect()
+    responses.await.into_iter().flatten().collect()
 }
 
 /// Returns the hosts to query with `scheme`: the DNS name of all members, and the hosts of the initial
 /// cluster.
 fn hosts(assignment: &Assignment, admission: Option<&Admission>, scheme: Scheme) -> BTreeSet<Host> {
-    let own = [Some(&assignment.peer_url), assignment.second_peer_url.as_ref()].into_iter().flatten();
-    let all = own.map(|url| (Host { name: assignment.peers.clone(), port: port(url) }, Scheme::of(url)));
-    let told = admission.into_iter().flat_map(|entry| &entry.initial_cluster);
-    let told = told.filter_map(|peer| Some((Host::of(&peer.url)?, Scheme::of(&peer.url))));
-    told.chain(all).filter(|(_, of)| *of == scheme).map(|(host, _)| host).collect()
+    let own_urls = [Some(&assignment.peer_url), assignment.second_peer_url.as_ref()].into_iter().flatten();
+    let all = own_urls.map(|url| (Host { name: assignment.peers.clone(), port: port(url) }, Scheme::of(url)));
+    let admitted = admission.into_iter().flat_map(|entry| &entry.initial_cluster);
+    let reported = admitted.filter_map(|peer| Some((Host::of(&peer.url)?, Scheme::of(&peer.url))));
+    reported.chain(all).filter(|(_, of)| *of == scheme).map(|(host, _)| host).collect()
 }
 
 fn port(url: &str) -> u16 {
@@ -106,11 +106,11 @@ fn combine(assignment: &Assignment, admission: Option<&Admission>, lists: &[Vec<
 }
 
 fn of_list(assignment: &Assignment, admission: Option<&Admission>, list: &[PeerMember]) -> Peers {
-    let own = |entry: &&PeerMember| {
+    let own_urls = |entry: &&PeerMember| {
         entry.name == assignment.name.0 || entry.peer_urls.iter().any(|url| assignment.is_at(url))
     };
     let listed: BTreeSet<_> = list.iter().flat_map(|entry| &entry.peer_urls).collect();
-    match list.iter().find(own) {
+    match list.iter().find(own_urls) {
         // An initial member is listed by name from the beginning, so only a client URL proves a start.
         Some(entry) if !entry.client_urls.is_empty() => Peers::Started,
         Some(_) if admission.is_some_and(|entry| urls(entry) != listed) => Peers::Otherwise,
@@ -163,18 +163,18 @@ mod tests {
         let (b, c) = (member("demo-b", "b", true), member("demo-c", "c", true));
         let with = |entry: PeerMember| vec![entry, b.clone(), c.clone()];
         let without = vec![b.clone(), c.clone()];
-        let founder = with(member("demo-a", "a", false));
+        let initial_member = with(member("demo-a", "a", false));
         let learner = with(member("", "a", false));
         let started = with(member("demo-a", "a", true));
         let renamed = with(member("demo-a", "elsewhere", true));
         for (lists, peers, quorum) in [
             (vec![], Peers::Silent, false),
             (vec![vec![]], Peers::Silent, false),
-            (vec![founder.clone()], Peers::Unstarted, false),
-            (vec![founder.clone(), founder.clone()], Peers::Unstarted, true),
+            (vec![initial_member.clone()], Peers::Unstarted, false),
+            (vec![initial_member.clone(), initial_member.clone()], Peers::Unstarted, true),
             (vec![learner.clone(), without.clone()], Peers::Unstarted, true),
             (vec![without.clone()], Peers::Absent, false),
-            (vec![founder, started.clone()], Peers::Started, true),
+            (vec![initial_member, started.clone()], Peers::Started, true),
             (vec![without, started, learner], Peers::Started, true),
             (vec![renamed], Peers::Started, false),
         ] {
@@ -185,22 +185,22 @@ mod tests {
     #[test]
     fn the_initial_cluster_must_match_the_member_list() {
         let list = vec![member("", "a", false), member("demo-b", "b", true), member("demo-c", "c", true)];
-        for (told, expected) in [
+        for (admitted, expected) in [
             (&["a", "b", "c"][..], Peers::Unstarted),
             (&["c", "a", "b"], Peers::Unstarted),
             (&["a", "b"], Peers::Otherwise),
             (&["a", "b", "c", "d"], Peers::Otherwise),
             (&["a", "b", "d"], Peers::Otherwise),
         ] {
-            let admission = admission(told);
+            let admission = admission(admitted);
             let older = vec![member("", "a", false), member("demo-b", "b", true)];
             let state = combine(&assignment(), Some(&admission), std::slice::from_ref(&list)).peers;
-            assert_eq!(state, expected, "{told:?}");
+            assert_eq!(state, expected, "{admitted:?}");
             let together = combine(&assignment(), Some(&admission), &[list.clone(), older]).peers;
             assert_eq!(
                 together == Peers::Unstarted,
-                told.len() == 2 || expected == Peers::Unstarted,
-                "{told:?}"
+                admitted.len() == 2 || expected == Peers::Unstarted,
+                "{admitted:?}"
             );
         }
     }
@@ -222,12 +222,15 @@ mod tests {
         let names = |hosts: BTreeSet<Host>| -> Vec<_> {
             hosts.into_iter().map(|host| format!("{}:{}", host.name, host.port)).collect()
         };
-        let (mut own, http, https) = (assignment(), Scheme::Http, Scheme::Https);
-        assert_eq!(names(hosts(&own, Some(&admission), http)), ["a.demo:2380", "b.demo:2380", "demo:2380"]);
-        assert_eq!(names(hosts(&own, None, http)), ["demo:2380"]);
-        assert_eq!(names(hosts(&own, Some(&admission), https)), [""; 0]);
-        own.second_peer_url = Some("https://a.demo:2383".into());
+        let (mut own_urls, http, https) = (assignment(), Scheme::Http, Scheme::Https);
+        assert_eq!(
+            names(hosts(&own_urls, Some(&admission), http)),
+            ["a.demo:2380", "b.demo:2380", "demo:2380"]
+        );
+        assert_eq!(names(hosts(&own_urls, None, http)), ["demo:2380"]);
+        assert_eq!(names(hosts(&own_urls, Some(&admission), https)), [""; 0]);
+        own_urls.second_peer_url = Some("https://a.demo:2383".into());
         admission.initial_cluster.push(Peer { name: "d".into(), url: "https://d.demo:2383".into() });
-        assert_eq!(names(hosts(&own, Some(&admission), https)), ["d.demo:2383", "demo:2383"]);
+        assert_eq!(names(hosts(&own_urls, Some(&admission), https)), ["d.demo:2383", "demo:2383"]);
     }
 }

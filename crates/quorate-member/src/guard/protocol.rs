@@ -192,12 +192,12 @@ pub enum ReasonCode {
 impl GuardReport {
     /// Returns what keeps etcd from starting, if the planner treats it specially.
     pub fn blocker(&self) -> Option<Blocker> {
-        let why = self.state.why.as_ref()?;
+        let reason = self.state.why.as_ref()?;
         match self.code {
             Some(ReasonCode::Restoring) => Some(Blocker::Restoring),
-            Some(ReasonCode::RestoreRefused) => Some(Blocker::RestoreRefused(why.clone())),
+            Some(ReasonCode::RestoreRefused) => Some(Blocker::RestoreRefused(reason.clone())),
             Some(ReasonCode::Other) => None,
-            None => compat::blocker(why),
+            None => compat::blocker(reason),
         }
     }
 }
@@ -256,18 +256,17 @@ mod tests {
     #[test]
     fn the_code_decides_and_only_an_old_guards_message_is_parsed() {
         let refused = "the restore is refused: no backup in s3://a/b";
-        for (why, code, expected) in [
+        for (reason, code, expected) in [
             ("q8zt", json!("Restoring"), Some(Blocker::Restoring)),
             ("q8zt", json!("RestoreRefused"), Some(Blocker::RestoreRefused("q8zt".into()))),
             (refused, json!("Other"), None),
             (refused, json!("OfALaterRelease"), None),
             (refused, json!(null), Some(Blocker::RestoreRefused(refused.into()))),
         ] {
-            let sent =
-                json!({ "phase": "Waiting", "why": why, "started": false, "present": false, "code": code });
+            let sent = json!({ "phase": "Waiting", "why": reason, "started": false, "present": false, "code": code });
             assert_eq!(serde_json::from_value::<GuardReport>(sent.clone()).unwrap().blocker(), expected);
             // An operator of 08effe3 reads the same response.
-            assert_eq!(serde_json::from_value::<GuardState>(sent).unwrap().why.as_deref(), Some(why));
+            assert_eq!(serde_json::from_value::<GuardState>(sent).unwrap().why.as_deref(), Some(reason));
         }
     }
 }

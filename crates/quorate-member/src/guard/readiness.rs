@@ -57,8 +57,8 @@ impl Readiness {
         if self.served.load(Ordering::Relaxed) {
             return self.query_within(SERVING_TIMEOUT).await == EtcdReadiness::Serves;
         }
-        let (began, mut pause) = (Instant::now(), POLL_INTERVAL);
-        while began.elapsed() < HOLD_TIMEOUT {
+        let (start, mut pause) = (Instant::now(), POLL_INTERVAL);
+        while start.elapsed() < HOLD_TIMEOUT {
             match self.query().await {
                 EtcdReadiness::Serves if self.open.load(Ordering::Relaxed) => {
                     self.served.store(true, Ordering::Relaxed);
@@ -82,8 +82,8 @@ mod tests {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let readiness =
             Readiness::new(Http::new(), format!("http://{}/readyz", silent.local_addr().unwrap()));
-        let began = Instant::now();
+        let start = Instant::now();
         assert!(!readiness.probe().await);
-        assert!((HOLD_TIMEOUT..SERVING_TIMEOUT).contains(&began.elapsed()), "{:?}", began.elapsed());
+        assert!((HOLD_TIMEOUT..SERVING_TIMEOUT).contains(&start.elapsed()), "{:?}", start.elapsed());
     }
 }

@@ -26,7 +26,7 @@ impl Guard {
     /// optional and the store has nothing of the cluster.
     pub(super) async fn restore(&self, source: &Source) -> bool {
         loop {
-            let (code, why) = match self.try_restore(source).await {
+            let (code, reason) = match self.try_restore(source).await {
                 Ok(Some(restored)) => {
                     tracing::info!("{}", restored.message());
                     return true;
@@ -43,7 +43,7 @@ impl Guard {
                 }
                 Err(error) => (ReasonCode::Other, format!("cannot restore the backup: {error}; retrying")),
             };
-            self.state.set_phase_with_code(Phase::Waiting, Some(why), code);
+            self.state.set_phase_with_code(Phase::Waiting, Some(reason), code);
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -68,21 +68,21 @@ impl Guard {
         let origin = origin.unlock(pod::identities()?).await.map_err(RestoreError::from)?;
         let dir = state.markers.restoring();
         files::create_empty_dir(&dir)?;
-        let programs = EtcdBinaries::locate(&self.etcd)?;
+        let binaries = EtcdBinaries::locate(&self.etcd)?;
         let admission = state.admission();
         let mut peers = admission.iter().flat_map(|admission| &admission.initial_cluster);
-        let own = peers.find(|peer| peer.name == assignment.name.0);
+        let own_peer = peers.find(|peer| peer.name == assignment.name.0);
         let seed = Seed {
             name: &assignment.name,
-            peer_url: own.map_or(&assignment.peer_url, |own| &own.url),
+            peer_url: own_peer.map_or(&assignment.peer_url, |own| &own.url),
             token: admission.as_ref().map_or("", |admission| &admission.token),
             folder: &dir,
         };
-        let show = |what, done, total| {
-            let progress = format!("{}: {origin}", progress_text(what, done, total));
+        let show = |stage, done, total| {
+            let progress = format!("{}: {origin}", progress_text(stage, done, total));
             state.set_phase_with_code(Phase::Waiting, Some(progress), ReasonCode::Restoring);
         };
-        let (mut restored, parent) = origin.restore_with_parent(&programs, &seed, source.seen, &show).await?;
+        let (mut restored, parent) = origin.restore_with_parent(&binaries, &seed, source.seen, &show).await?;
         restored.notes.extend(Lineage::replacing(selection.replaces));
         let lineage = Lineage { parent, replaces: selection.replaces.map(Into::into) };
         files::write(&state.markers.lineage(), &serde_json::to_string(&lineage)?)?;

@@ -91,11 +91,12 @@ pub(super) struct Guard {
 /// # Errors
 /// Fails if the guard cannot listen, or cannot run or supervise etcd.
 pub async fn run(setup: Setup) -> Result<u8, GuardError> {
-    let Setup { assignment, etcd, volume, pod_folder, certificates, listen: address, addresses } = setup;
+    let Setup { assignment, etcd, volume, pod_folder: pod_dir, certificates, listen: address, addresses } =
+        setup;
     let mut signals = StopSignals::listen().map_err(GuardError::Signals)?;
     let failed = |source| GuardError::Listen(address, source);
     let listener = TcpListener::bind(address).await.map_err(failed)?;
-    let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_folder), certificates));
+    let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_dir), certificates));
     let readiness = Arc::new(Readiness::new(Http::keeping(), command::readyz(&addresses)));
     state.etcd.get_or_init(|| etcd.clone());
     let guard = Guard { state: Arc::clone(&state), etcd, addresses, readiness: Arc::clone(&readiness) };
@@ -115,12 +116,12 @@ impl Guard {
             ready = self.until_startable() => ready,
         };
         if ready.force_new_cluster {
-            let ended = tokio::select! {
+            let result = tokio::select! {
                 biased;
                 () = signals.received() => return Ok(0),
                 ended = self.force_new_cluster(&ready) => ended?,
             };
-            if let Some(status) = ended {
+            if let Some(status) = result {
                 tracing::warn!(
                     status = status.to_string(),
                     "etcd exited while forcing a single-member cluster"
@@ -153,10 +154,10 @@ impl Guard {
         self.readiness.open();
         self.state.set_phase(Phase::Running, None);
         let mut seen = !ready.first;
-        let ended = self.until_exit(&mut child, &ready, signals, &mut seen).await;
+        let finished = self.until_exit(&mut child, &ready, signals, &mut seen).await;
         // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
         self.unmark_if(!seen && !has_log(&self.state.markers.data()));
-        ended.map_err(GuardError::Lost).map(|status| status.map_or(0, etcd::code))
+        finished.map_err(GuardError::Lost).map(|status| status.map_or(0, etcd::code))
     }
 
     pub(super) fn not_run(&self, source: io::Error) -> GuardError {
@@ -171,37 +172,33 @@ impl Guard {
         let image = version::of_image(&self.etcd);
         loop {
             let verdict = self.state.check_start(report.map_or(Peers::NotAsked, |report| report.peers));
-            if let (Verdict::Ask | Verdict::Start { .. }, Err(why)) =
+            if let (Verdict::Ask | Verdict::Start { .. }, Err(error)) =
                 (&verdict, self.state.check_certificates())
             {
                 // Before its first start, the member stays in `Waiting` so that it accepts new start
                 // requests.
                 let first = verdict != Verdict::Start { first: false };
-                self.back_off(if first { Phase::Waiting } else { Phase::Refused }, why).await;
+                self.back_off(if first { Phase::Waiting } else { Phase::Refused }, error).await;
                 continue;
             }
             if let (Verdict::Start { .. }, Some(found)) = (&verdict, &image)
-                && let Err(why) =
+                && let Err(error) =
                     version::check(found, self.state.assignment.version, &self.state.markers.data())
             {
-                self.back_off(Phase::Refused, why).await;
+                self.back_off(Phase::Refused, error).await;
                 continue;
             }
             match (verdict, report.take()) {
                 (Verdict::Start { first }, Some(report)) => {
-                    let alone = self.must_force_new_cluster();
+                    let force_new_cluster = self.must_force_new_cluster();
                     // These two cases write the markers later, after forcing the new cluster or restoring.
-                    let later = alone || (first && self.state.assignment.restores.is_some());
+                    let later = force_new_cluster || (first && self.state.assignment.restores.is_some());
                     let marked = if later { Ok(()) } else { self.mark(first) };
                     match marked {
                         Ok(()) => {
-                            return Ready {
-                                first,
-                                initial_check: first || report.quorum,
-                                force_new_cluster: alone,
-                            };
+                            return Ready { first, initial_check: first || report.quorum, force_new_cluster };
                         }
-                        Err(why) => self.back_off(Phase::Refused, why).await,
+                        Err(error) => self.back_off(Phase::Refused, error).await,
                     }
                 }
                 // A member with its own data always starts. The peers only determine whether the initial
@@ -210,8 +207,8 @@ impl Guard {
                     report = Some(self.query_peers(self.state.admission().as_ref()).await)
                 }
                 (Verdict::Ask, _) => report = self.resolve_and_query(&mut resolved).await,
-                (Verdict::Wait(why), _) => self.back_off(Phase::Waiting, why.into()).await,
-                (Verdict::Refuse(why), _) => self.back_off(Phase::Refused, why).await,
+                (Verdict::Wait(reason), _) => self.back_off(Phase::Waiting, reason.into()).await,
+                (Verdict::Refuse(reason), _) => self.back_off(Phase::Refused, reason).await,
             }
         }
     }
@@ -235,8 +232,8 @@ impl Guard {
         }
     }
 
-    pub(super) async fn back_off(&self, phase: Phase, why: String) {
-        self.state.set_phase(phase, Some(why));
+    pub(super) async fn back_off(&self, phase: Phase, reason: String) {
+        self.state.set_phase(phase, Some(reason));
         tokio::select! {
             () = self.state.changed() => {}
             () = tokio::time::sleep(POLL_INTERVAL) => {}

@@ -103,18 +103,18 @@ async fn sealed_snapshot(
 ) -> Result<StatusCode, Refusal> {
     let request: TakeSealedSnapshot = read(&shared, &headers, &body, "snapshot")?;
     let credentials =
-        shared.unseal_credentials(&request.credentials).map_err(|why| (StatusCode::CONFLICT, why))?;
+        shared.unseal_credentials(&request.credentials).map_err(|error| (StatusCode::CONFLICT, error))?;
     Ok(begin_snapshot(&shared, credentials, request.to))
 }
 
 fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> StatusCode {
     let urls = shared.assignment.client_url.split(',');
     let url = leadership::usable(urls, &credentials).unwrap_or(&shared.assignment.client_url);
-    let own = &shared.assignment;
+    let assignment = &shared.assignment;
     let precheck = shared
         .etcd
         .get()
-        .and_then(|etcd| Precheck::of(own.version, &own.options, etcd, shared.markers.data()));
+        .and_then(|etcd| Precheck::of(assignment.version, &assignment.options, etcd, shared.markers.data()));
     shared.snapshots.begin_after(precheck, url.to_owned(), credentials, to);
     StatusCode::ACCEPTED
 }

@@ -92,7 +92,7 @@ pub enum Verdict {
 /// without its log, which can lose acknowledged writes. A member also never starts on another member's data.
 pub fn check_start(facts: &Facts<'_>) -> Verdict {
     match &facts.owner {
-        Owner::Unreadable(why) => return Verdict::Refuse(why.clone()),
+        Owner::Unreadable(reason) => return Verdict::Refuse(reason.clone()),
         // The EtcdMember was recreated on its original volume, and the operator confirms the earlier start.
         Owner::Marked(mark) if facts.told_started && mark.name == *facts.name => {}
         // Refuse even an empty volume, because its owner may be about to start on it.
@@ -214,11 +214,11 @@ mod tests {
                     word: bit(3),
                 };
                 let verdict = check_start(&facts);
-                let own = facts.told_started || facts.pod_mark || *owner == mark("demo-a", UID, true);
-                if facts.present && own {
+                let is_own = facts.told_started || facts.pod_mark || *owner == mark("demo-a", UID, true);
+                if facts.present && is_own {
                     assert_eq!(verdict, Verdict::Start { first: false }, "{facts:?}");
                 }
-                if !facts.present && (own || peers == Peers::Started) {
+                if !facts.present && (is_own || peers == Peers::Started) {
                     let lost = "the data directory is empty, but the member has started before";
                     let refused = matches!(&verdict, Verdict::Refuse(why) if why.starts_with(lost));
                     assert!(refused, "{facts:?}: {verdict:?}");
@@ -242,14 +242,14 @@ mod tests {
             (Box::new(|f: &mut Facts<'_>| f.owner = mark("demo-a", UID, true)), "on its volume"),
             (Box::new(|f: &mut Facts<'_>| f.peers = Peers::Started), "according to its peers"),
         ] {
-            let Verdict::Refuse(why) = verdict(change) else { panic!("{evidence}") };
-            assert!(why.contains(evidence), "{evidence}: {why}");
+            let Verdict::Refuse(reason) = verdict(change) else { panic!("{evidence}") };
+            assert!(reason.contains(evidence), "{evidence}: {reason}");
         }
     }
 
     #[test]
     fn foreign_data_is_refused() {
-        for (owner, told_started, expected) in [
+        for (owner, reported_started, expected) in [
             (mark("demo-b", "u-2", true), false, "belongs to member demo-b (UID u-2)"),
             (mark("demo-a", "u-2", true), false, "belongs to member demo-a (UID u-2)"),
             (mark("demo-b", UID, true), true, "belongs to member demo-b"),
@@ -260,11 +260,11 @@ mod tests {
         ] {
             for peers in [Peers::NotAsked, Peers::Started] {
                 let verdict = verdict(|facts| {
-                    (facts.owner, facts.told_started) = (owner.clone(), told_started);
+                    (facts.owner, facts.told_started) = (owner.clone(), reported_started);
                     (facts.present, facts.peers) = (true, peers);
                 });
                 let refused = matches!(&verdict, Verdict::Refuse(why) if why.contains(expected));
-                assert!(refused, "{owner:?} {told_started}: {verdict:?}");
+                assert!(refused, "{owner:?} {reported_started}: {verdict:?}");
             }
         }
         // An empty volume is refused too, because its owner may be about to start on it.
@@ -275,7 +275,7 @@ mod tests {
     fn the_first_start() {
         use ClusterState::{Existing, New};
         let first = Verdict::Start { first: true };
-        let wait = |why| Verdict::Wait(why);
+        let wait = |reason| Verdict::Wait(reason);
         let silent = "no member of the existing cluster responds at its peer URL";
         let absent = "the responding peers do not list this member";
         let unadmitted = "waiting for the operator to send the initial cluster configuration";

@@ -152,16 +152,16 @@ impl SharedState {
     }
 
     /// Sets the phase and its reason, and logs a change.
-    pub(super) fn set_phase(&self, phase: Phase, why: Option<String>) {
-        self.set_phase_with_code(phase, why, ReasonCode::Other);
+    pub(super) fn set_phase(&self, phase: Phase, reason: Option<String>) {
+        self.set_phase_with_code(phase, reason, ReasonCode::Other);
     }
 
     /// Like [`Self::set_phase`], for a reason that the operator acts on.
-    pub(super) fn set_phase_with_code(&self, phase: Phase, why: Option<String>, code: ReasonCode) {
+    pub(super) fn set_phase_with_code(&self, phase: Phase, cause: Option<String>, code: ReasonCode) {
         let mut current = self.current.lock();
-        if (current.phase, &current.reason) != (phase, &why) {
+        if (current.phase, &current.reason) != (phase, &cause) {
             let name = &self.assignment.name;
-            match (phase, &why) {
+            match (phase, &cause) {
                 (Phase::Refused, Some(reason)) => {
                     tracing::error!(member = %name, reason, "refusing to start etcd")
                 }
@@ -174,7 +174,7 @@ impl SharedState {
         if phase == Phase::Running {
             current.since = Some(Timestamp::now());
         }
-        (current.phase, current.reason, current.code) = (phase, why, code);
+        (current.phase, current.reason, current.code) = (phase, cause, code);
     }
 
     /// Returns the response to `GET /state`.
@@ -202,15 +202,15 @@ impl SharedState {
     pub(super) fn accept_start(&self, start: Start) -> Result<(), StartError> {
         let Assignment { name, peer_url, .. } = &self.assignment;
         let admission = start.admission;
-        let own = |peer: &Peer| peer.name == name.0 && self.assignment.is_at(&peer.url);
-        if !admission.initial_cluster.iter().any(own) {
+        let is_owned = |peer: &Peer| peer.name == name.0 && self.assignment.is_at(&peer.url);
+        if !admission.initial_cluster.iter().any(is_owned) {
             return Err(StartError::Invalid(format!(
                 "the initial cluster does not list member {name} with its peer URL {peer_url}"
             )));
         }
         let mut current = self.current.lock();
         let same = current.admission.as_ref() == Some(&admission);
-        let too_late = |why: &str| Err(StartError::TooLate(format!("member {name} {why}")));
+        let too_late = |reason: &str| Err(StartError::TooLate(format!("member {name} {reason}")));
         match current.phase {
             Phase::Waiting | Phase::Resolving if same && current.may_start => return Ok(()),
             Phase::Waiting | Phase::Resolving => {}

@@ -7,32 +7,34 @@ use crate::{
 
 /// Returns whether a learner's initial member list is missing or out of date. etcd refuses to start with a
 /// stale list, and the new member would have to be discarded.
-pub fn needs_admission(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
-    seat.listed.learner && seat.incarnation.is_some_and(|member| admission_due(view, seat, member).is_some())
+pub fn needs_admission(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+    entry.listed.learner
+        && entry.incarnation.is_some_and(|member| admission_due(view, entry, member).is_some())
 }
 
 /// Returns the configuration to give to a learner, if it has none yet or if the membership changed before its
 /// first start.
-pub fn admission_due(view: &View<'_>, seat: &ListedMember<'_>, member: &Incarnation) -> Option<Admission> {
+pub fn admission_due(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Option<Admission> {
     let mut initial_cluster: Vec<Peer> = view.listed_members().flat_map(entries).collect();
     initial_cluster.sort();
-    let told = member.admission.as_ref();
-    if told.is_some_and(|told| member.data.started || told.initial_cluster == initial_cluster) {
+    let admission = member.admission.as_ref();
+    if admission.is_some_and(|admission| member.data.started || admission.initial_cluster == initial_cluster)
+    {
         return None;
     }
     Some(Admission {
         state: ClusterState::Existing,
         initial_cluster,
         token: format!("{}-{}", view.world.cluster, view.world.uid),
-        id: Some(seat.listed.id),
+        id: Some(entry.listed.id),
     })
 }
 
 /// Returns the `--initial-cluster` entries of a member, one for each peer URL. etcd compares only the URLs
 /// with its member list, and accepts any unique name.
-fn entries(seat: &ListedMember<'_>) -> Vec<Peer> {
-    let Listed { id, name, peer_urls, .. } = seat.listed;
-    let name = seat.incarnation.map_or(name, |member| &member.name.0);
-    let name = if name.is_empty() || seat.old.is_some() { id.to_string() } else { name.clone() };
+fn entries(entry: &ListedMember<'_>) -> Vec<Peer> {
+    let Listed { id, name, peer_urls, .. } = entry.listed;
+    let name = entry.incarnation.map_or(name, |member| &member.name.0);
+    let name = if name.is_empty() || entry.old.is_some() { id.to_string() } else { name.clone() };
     peer_urls.iter().map(|url| Peer { name: name.clone(), url: url.clone() }).collect()
 }

@@ -25,9 +25,9 @@ pub enum Purpose {
     Defragment,
 }
 
-/// Returns the next step of taking `seat` down. The quorum check ([`View::may_lose`]) always comes first.
-pub fn decide(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose, why: &str) -> Decision {
-    let operation = || operation(view, seat, purpose);
+/// Returns the next step of taking `entry` down. The quorum check ([`View::may_lose`]) always comes first.
+pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Decision {
+    let operation = || operation(view, entry, purpose);
     let wait_for = |time: Duration, reason: String| Decision::Wait {
         operation: Some(operation()),
         reason,
@@ -36,70 +36,70 @@ pub fn decide(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose, why: &
     let wait = |reason: String| Decision::wait(operation(), reason);
     let act = |step: Step, reason: String| Decision::act(operation(), vec![step], reason);
 
-    let silence = seat.incarnation.and_then(|member| view.world.silence(member));
+    let silence = entry.incarnation.and_then(|member| view.world.silence(member));
     // The restart would take effect when the machine returns, possibly together with that of another member.
     if let Some(silence) = silence.filter(|_| purpose == Purpose::Change) {
-        return wait(format!("{why}; waiting because {silence}"));
+        return wait(format!("{cause}; waiting because {silence}"));
     }
-    if let Err(refusal) = view.may_lose(seat) {
-        return wait(format!("{why}; waiting to protect quorum: {refusal}"));
+    if let Err(refusal) = view.may_lose(entry) {
+        return wait(format!("{cause}; waiting to protect quorum: {refusal}"));
     }
-    if let Some(member) = seat.incarnation.filter(|member| member.running()) {
+    if let Some(member) = entry.incarnation.filter(|member| member.running()) {
         // A member that receives no client traffic can go without disturbing clients, and changing it may be
         // what lets the other members receive traffic again.
         if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {
             return wait_for(left, reason);
         }
-        let Some(told) = member.draining else {
+        let Some(draining) = member.draining else {
             let drain = Step::Drain { name: member.name.clone() };
-            return act(drain, format!("{why}; draining its clients first"));
+            return act(drain, format!("{cause}; draining its clients first"));
         };
-        let Some(spread) = told.spread else {
-            return wait(format!("{why}; waiting until clients are no longer routed to it"));
+        let Some(propagated) = draining.spread else {
+            return wait(format!("{cause}; waiting until clients are no longer routed to it"));
         };
-        let left = view.world.policy.drain.saturating_sub(waited(spread, view.now));
+        let left = view.world.policy.drain.saturating_sub(waited(propagated, view.now));
         if !left.is_zero() {
-            return wait_for(left, format!("{why}; waiting for its clients to move to other members"));
+            return wait_for(left, format!("{cause}; waiting for its clients to move to other members"));
         }
         // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
         // because etcd transfers leadership on shutdown.
-        let asked = purpose != Purpose::Change || view.world.missing_role.is_none();
+        let requested = purpose != Purpose::Change || view.world.missing_role.is_none();
         match view.leader() {
-            Some(leader) if leader == seat.listed.id && asked => {
-                return transfer_leadership(view, seat, purpose, why);
+            Some(leader) if leader == entry.listed.id && requested => {
+                return transfer_leadership(view, entry, purpose, cause);
             }
             // The member may be the leader, and losing the leader blocks writes for about a second.
-            None if seat.serving(view.world) => {
-                return wait(format!("{why}; waiting for a member to report the leader"));
+            None if entry.serving(view.world) => {
+                return wait(format!("{cause}; waiting for a member to report the leader"));
             }
             Some(_) | None => {}
         }
     }
-    let step = match (purpose, seat.incarnation) {
+    let step = match (purpose, entry.incarnation) {
         (Purpose::Change, Some(member)) => recreate::change(view.world, member),
         (Purpose::Defragment, Some(member)) => Step::Defragment { name: member.name.clone() },
-        (Purpose::Defragment, None) => return wait(format!("{why}; the member no longer exists")),
+        (Purpose::Defragment, None) => return wait(format!("{cause}; the member no longer exists")),
         // A member that no longer exists on the platform cannot be updated, so it is removed.
         (Purpose::Change, None) | (Purpose::ScaleIn | Purpose::Replace, _) => {
-            Step::Remove { id: seat.listed.id, name: seat.label() }
+            Step::Remove { id: entry.listed.id, name: entry.label() }
         }
     };
-    act(step, why.to_owned())
+    act(step, cause.to_owned())
 }
 
 /// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
 /// compared once. A previous operator process may have found a divergence that this one does not know about.
 pub fn decide_after_comparison(
     view: &View<'_>,
-    seat: &ListedMember<'_>,
+    entry: &ListedMember<'_>,
     purpose: Purpose,
-    why: &str,
+    cause: &str,
 ) -> Decision {
-    let decision = decide(view, seat, purpose, why);
+    let decision = decide(view, entry, purpose, cause);
     let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
     if removes && view.world.divergence.is_none() {
-        let reason = format!("{why}; comparing the members' data first");
-        return Decision::wait(operation(view, seat, purpose), reason);
+        let reason = format!("{cause}; comparing the members' data first");
+        return Decision::wait(operation(view, entry, purpose), reason);
     }
     decision
 }
@@ -110,19 +110,19 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
     // Another member may stay closed to clients indefinitely. A drained member that is being scaled in need
     // not wait for that, and a member that lost its data must not. For those, only the start times of closed
     // members count.
-    let told_for_good = purpose == Purpose::ScaleIn && leaving.draining.is_some();
-    let only_starts = told_for_good || leaving.data_loss_evidence().is_some();
-    let back = |member: &Incarnation| match member.process {
+    let reported_permanently = purpose == Purpose::ScaleIn && leaving.draining.is_some();
+    let only_starts = reported_permanently || leaving.data_loss_evidence().is_some();
+    let returned = |member: &Incarnation| match member.process {
         Process::Running { since } => {
             let returned = member.returned.filter(|_| !only_starts || member.closed.is_none());
-            Some(waited(returned.map_or(since, |back| back.max(since)), view.now))
+            Some(waited(returned.map_or(since, |returned| returned.max(since)), view.now))
         }
         Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
     };
     let others =
-        view.voters.iter().filter_map(|seat| seat.incarnation).filter(|member| member.name != leaving.name);
+        view.voters.iter().filter_map(|entry| entry.incarnation).filter(|member| member.name != leaving.name);
     let (name, age) =
-        others.filter_map(|member| Some((&member.name, back(member)?))).min_by_key(|(_, age)| *age)?;
+        others.filter_map(|member| Some((&member.name, returned(member)?))).min_by_key(|(_, age)| *age)?;
     let left = view.world.policy.settle.saturating_sub(age);
     (!left.is_zero()).then(|| {
         (left, format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name))
@@ -132,39 +132,39 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
 /// Transfers leadership to the oldest healthy voter, which is the last to be taken down itself.
 pub fn transfer_leadership(
     view: &View<'_>,
-    seat: &ListedMember<'_>,
+    entry: &ListedMember<'_>,
     purpose: Purpose,
-    why: &str,
+    reason: &str,
 ) -> Decision {
     let candidate = view
         .healthy()
-        .filter(|other| other.listed.id != seat.listed.id)
+        .filter(|other| other.listed.id != entry.listed.id)
         .filter_map(|other| other.incarnation.map(|member| (other.listed.id, member)))
         .filter(|(_, member)| member.draining.is_none())
         .min_by_key(|(_, member)| member.created)
         .map(|(id, member)| (id, member.name.clone()));
     // During a migration, prefer a source member: source members stay while any of Quorate's members leaves.
-    let old = view.healthy().find(|other| other.unmanaged && !seat.unmanaged);
+    let old = view.healthy().find(|other| other.unmanaged && !entry.unmanaged);
     let candidate = old.map(|old| (old.listed.id, MemberName(old.label()))).or(candidate);
-    let operation = operation(view, seat, purpose);
+    let operation = operation(view, entry, purpose);
     match candidate {
         Some((to, name)) => Decision::act(
             operation,
-            vec![Step::MoveLeader { from: seat.listed.id, to, to_name: name.clone() }],
-            format!("{why}; transferring leadership to {name} first"),
+            vec![Step::MoveLeader { from: entry.listed.id, to, to_name: name.clone() }],
+            format!("{reason}; transferring leadership to {name} first"),
         ),
         None => {
-            Decision::wait(operation, format!("{why}; it is the leader, and no other voter can take over"))
+            Decision::wait(operation, format!("{reason}; it is the leader, and no other voter can take over"))
         }
     }
 }
 
-fn operation(view: &View<'_>, seat: &ListedMember<'_>, purpose: Purpose) -> Operation {
+fn operation(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose) -> Operation {
     let kind = match purpose {
         Purpose::ScaleIn => OperationKind::ScaleIn,
         Purpose::Replace => OperationKind::Replace,
         Purpose::Defragment => OperationKind::Defragment,
-        Purpose::Change => template::kind(view.world, seat.incarnation),
+        Purpose::Change => template::kind(view.world, entry.incarnation),
     };
-    Operation::on_draining(kind, seat.incarnation)
+    Operation::on_draining(kind, entry.incarnation)
 }

@@ -16,21 +16,24 @@ pub fn initial_size(world: &World) -> usize {
 /// Returns the steps that reserve the initial members with their full bootstrap configuration. This is for
 /// platforms where member addresses are known in advance.
 pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
-    let founders: Vec<_> = names(world).take(initial_size(world)).collect();
+    let initial_members: Vec<_> = names(world).take(initial_size(world)).collect();
     let scheme = match member_template(world).transport.peer.listen {
         Listen::Plain => Scheme::Http,
         Listen::Both | Listen::Tls => Scheme::Https,
     };
     let admission = Admission {
         state: ClusterState::New,
-        initial_cluster: founders
+        initial_cluster: initial_members
             .iter()
             .map(|(_, name)| Peer { name: name.0.clone(), url: domain.peer_url(name, scheme) })
             .collect(),
-        token: token(world, founders.first().map(|(_, name)| name)),
+        token: token(world, initial_members.first().map(|(_, name)| name)),
         id: None,
     };
-    founders.into_iter().map(|founder| reserve(world, founder, Some(&admission))).collect()
+    initial_members
+        .into_iter()
+        .map(|initial_member| reserve(world, initial_member, Some(&admission)))
+        .collect()
 }
 
 /// Returns the next member names to allocate, each with its serial.

@@ -22,22 +22,24 @@ const SUPERVISED_TIMEOUT: Duration = Duration::from_secs(2);
 /// transport until that cluster is back.
 pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
     let renewed = |member: &Incarnation| {
-        let wanted = template::next(world, member)?;
-        let recipe = match member.is_adopted() {
-            true => MemberTemplate { version: member.version, transport: member.transport.clone(), ..wanted },
-            false => wanted,
+        let desired = template::next(world, member)?;
+        let template = match member.is_adopted() {
+            true => {
+                MemberTemplate { version: member.version, transport: member.transport.clone(), ..desired }
+            }
+            false => desired,
         };
-        changes(&recipe, member).then(|| step(member, recipe))
+        changes(&template, member).then(|| step(member, template))
     };
-    let told = world.incarnations.iter().filter(|member| member.admission.is_some());
-    let steps: Vec<_> = told.filter(|member| stays_down(member, now)).filter_map(renewed).collect();
+    let admission = world.incarnations.iter().filter(|member| member.admission.is_some());
+    let steps: Vec<_> = admission.filter(|member| stays_down(member, now)).filter_map(renewed).collect();
     let reason = "the spec changed; recreating the members that fail to start";
     (!steps.is_empty()).then(|| Decision::act(Operation::on_cluster(OperationKind::Bootstrap), steps, reason))
 }
 
-/// Returns the step that recreates a member from `recipe`.
-pub fn step(member: &Incarnation, recipe: MemberTemplate) -> Step {
-    Step::Recreate { name: member.name.clone(), recipe: Box::new(recipe) }
+/// Returns the step that recreates a member from `template`.
+pub fn step(member: &Incarnation, template: MemberTemplate) -> Step {
+    Step::Recreate { name: member.name.clone(), recipe: Box::new(template) }
 }
 
 /// Returns whether recreating the member would destroy its data. If so, the other voters must form a quorum
@@ -71,7 +73,7 @@ pub fn stays_down(member: &Incarnation, now: Timestamp) -> bool {
 /// Returns the step that updates or restarts a member once it is safe to take down.
 pub fn change(world: &World, member: &Incarnation) -> Step {
     match template::next(world, member) {
-        Some(recipe) => step(member, recipe),
+        Some(template) => step(member, template),
         None => Step::Stop { name: member.name.clone() },
     }
 }

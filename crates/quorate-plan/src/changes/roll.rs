@@ -12,7 +12,7 @@ use crate::{
 
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
 pub fn progress(view: &View<'_>) -> String {
-    let members: Vec<_> = view.listed_members().filter_map(|seat| seat.incarnation).collect();
+    let members: Vec<_> = view.listed_members().filter_map(|entry| entry.incarnation).collect();
     let changed = members.iter().filter(|member| difference(view.world, member).is_none()).count();
     format!("{changed} of {} members updated", members.len())
 }
@@ -24,19 +24,19 @@ pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
 }
 
 /// Returns the operation that the status shows for the update of a member.
-pub fn operation(view: &View<'_>, seat: &ListedMember<'_>) -> Operation {
-    Operation::on_draining(template::kind(view.world, seat.incarnation), seat.incarnation)
+pub fn operation(view: &View<'_>, entry: &ListedMember<'_>) -> Operation {
+    Operation::on_draining(template::kind(view.world, entry.incarnation), entry.incarnation)
 }
 
 /// Returns whether the member's template is unproven, that is, no healthy voter runs with the same template.
 pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
     let template = |member: &Incarnation| (member.template(), member.drift.clone().map(|drift| drift.cause));
     let same = |other: &Incarnation| template(other) == template(member);
-    !view.healthy().any(|seat| seat.incarnation.is_some_and(same))
+    !view.healthy().any(|entry| entry.incarnation.is_some_and(same))
 }
 
-/// Returns whether `seat` may be updated next, because no other updated voter is still unhealthy.
-pub fn may_update_next(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
+/// Returns whether `entry` may be updated next, because no other updated voter is still unhealthy.
+pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
     let out = |other: &&ListedMember<'_>| {
         let touched = other.incarnation.is_some_and(|member| touched(view.world, member));
         !other.healthy(view.world) && other.data_loss_evidence().is_none() && touched
@@ -47,17 +47,17 @@ pub fn may_update_next(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
         let member = other.incarnation;
         (member.is_some_and(|member| difference(view.world, member).is_some()), !member.is_some_and(fails))
     };
-    view.voters.iter().filter(out).min_by_key(order).is_none_or(|other| other.listed.id == seat.listed.id)
+    view.voters.iter().filter(out).min_by_key(order).is_none_or(|other| other.listed.id == entry.listed.id)
 }
 
 /// Returns a reason to wait if a healthy voter is lagging. A restarted member must catch up before the next
 /// member is taken down.
 pub fn lagging(view: &View<'_>) -> Option<String> {
-    let reports = || view.healthy().filter_map(|seat| Some((seat, seat.incarnation?.report.as_ref()?)));
+    let reports = || view.healthy().filter_map(|entry| Some((entry, entry.incarnation?.report.as_ref()?)));
     let newest = reports().map(|(_, report)| report.raft_index).max()?;
-    let (seat, behind) = reports()
-        .map(|(seat, report)| (seat, newest.saturating_sub(report.applied_index)))
+    let (entry, behind) = reports()
+        .map(|(entry, report)| (entry, newest.saturating_sub(report.applied_index)))
         .max_by_key(|(_, behind)| *behind)?;
     (behind > view.world.policy.catch_up)
-        .then(|| format!("waiting for {} to catch up: {behind} of {newest} entries behind", seat.label()))
+        .then(|| format!("waiting for {} to catch up: {behind} of {newest} entries behind", entry.label()))
 }

@@ -37,11 +37,11 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         Process::Exited { failures: 0, .. } => {
             format!("starting stopped member {} with its existing data", first.name)
         }
-        Process::Exited { failures, last_words, .. } => {
-            format!("restarting {} with its existing data: {}", first.name, exited(*failures, last_words))
+        Process::Exited { failures, last_words: log_tail, .. } => {
+            format!("restarting {} with its existing data: {}", first.name, exited(*failures, log_tail))
         }
-        Process::Blocked { why, .. } => {
-            format!("retrying the start of {}, which failed: {why}", first.name)
+        Process::Blocked { why: reason, .. } => {
+            format!("retrying the start of {}, which failed: {reason}", first.name)
         }
         _ => format!("starting {}", first.name),
     };
@@ -59,8 +59,8 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
 /// (measured), so when a whole cluster restarts, every member would wait for all the others. A member without
 /// data has nothing to compare and does not wait.
 fn can_check(world: &World, member: &Incarnation) -> bool {
-    let answering = world.incarnations.iter().filter(|other| other.report.is_some()).count();
-    !member.data.present || answering >= quorum(world.incarnations.len())
+    let responding = world.incarnations.iter().filter(|other| other.report.is_some()).count();
+    !member.data.present || responding >= quorum(world.incarnations.len())
 }
 
 fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
@@ -83,8 +83,10 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 /// never started.
 pub fn obstacle(member: &Incarnation) -> Option<String> {
     match &member.process {
-        Process::Blocked { why, .. } if is_restoring(member) => Some(format!("{} is {why}", member.name)),
-        Process::Blocked { why, .. } => Some(format!("{} cannot start: {why}", member.name)),
+        Process::Blocked { why: reason, .. } if is_restoring(member) => {
+            Some(format!("{} is {reason}", member.name))
+        }
+        Process::Blocked { why: reason, .. } => Some(format!("{} cannot start: {reason}", member.name)),
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
 }
@@ -94,9 +96,9 @@ pub fn cause(member: &Incarnation) -> Option<String> {
     match &member.process {
         Process::Running { .. } | Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
-        Process::Exited { failures, last_words, .. } => Some(exited(*failures, last_words)),
-        Process::Blocked { why, .. } if is_restoring(member) => Some(format!("it is {why}")),
-        Process::Blocked { why, .. } => Some(format!("it cannot start: {why}")),
+        Process::Exited { failures, last_words: log_tail, .. } => Some(exited(*failures, log_tail)),
+        Process::Blocked { why: reason, .. } if is_restoring(member) => Some(format!("it is {reason}")),
+        Process::Blocked { why: reason, .. } => Some(format!("it cannot start: {reason}")),
     }
 }
 

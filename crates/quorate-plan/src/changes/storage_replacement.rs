@@ -30,8 +30,8 @@ pub fn next_failing(view: &View<'_>) -> Option<Decision> {
         let for_its_place = |log: &str| evidence::reports_full_disk(log) || !roll::is_unproven(view, member);
         due(view.world, member).is_some() && member.crash_loop_log().is_some_and(for_its_place)
     };
-    let seat = view.voters.iter().find(|seat| seat.incarnation.is_some_and(helps))?;
-    replace(view, seat)
+    let entry = view.voters.iter().find(|entry| entry.incarnation.is_some_and(helps))?;
+    replace(view, entry)
 }
 
 /// Replaces the next misplaced voter, the leader last. Does nothing while any voter is unhealthy.
@@ -41,29 +41,29 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     }
     let leader = view.leader();
     let wrong =
-        |seat: &&ListedMember<'_>| seat.incarnation.is_some_and(|member| due(view.world, member).is_some());
-    let seat = view.voters.iter().filter(wrong).min_by_key(|seat| {
-        (!seat.is_drained(), leader == Some(seat.listed.id), seat.incarnation.map(|member| member.created))
+        |entry: &&ListedMember<'_>| entry.incarnation.is_some_and(|member| due(view.world, member).is_some());
+    let entry = view.voters.iter().filter(wrong).min_by_key(|entry| {
+        (!entry.is_drained(), leader == Some(entry.listed.id), entry.incarnation.map(|member| member.created))
     })?;
     if let Some(reason) = roll::lagging(view) {
-        let member = seat.incarnation.map(|member| member.name.clone());
+        let member = entry.incarnation.map(|member| member.name.clone());
         let operation = Operation { kind: OperationKind::Replace, member, since: None };
         return Some(Decision::wait(operation, reason));
     }
-    replace(view, seat)
+    replace(view, entry)
 }
 
-fn replace(view: &View<'_>, seat: &ListedMember<'_>) -> Option<Decision> {
-    let why = due(view.world, seat.incarnation?)?;
-    let why = format!("replacing {} because {why} ({})", seat.label(), progress(view.world));
+fn replace(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
+    let reason = due(view.world, entry.incarnation?)?;
+    let reason = format!("replacing {} because {reason} ({})", entry.label(), progress(view.world));
     // If the replacement cannot run on the same host, it needs a spare host.
-    let host = view.world.host_of(seat.incarnation?).filter(|_| view.world.assigns_hosts());
+    let host = view.world.host_of(entry.incarnation?).filter(|_| view.world.assigns_hosts());
     if host.is_some_and(|host| host.leaving || host.trouble.is_some())
         && let Err(none) = hosts::choose(&view.world.hosts)
     {
-        return Some(Decision::wait(None, format!("{why}, but {none}")));
+        return Some(Decision::wait(None, format!("{reason}, but {none}")));
     }
-    Some(departure::decide_after_comparison(view, seat, Purpose::Replace, &why))
+    Some(departure::decide_after_comparison(view, entry, Purpose::Replace, &reason))
 }
 
 /// Returns the `SpecApplied` message about misplaced members, or `None` if there are none.
@@ -89,6 +89,6 @@ pub fn pending(world: &World) -> Option<String> {
 
 fn progress(world: &World) -> String {
     let right = world.incarnations.iter().filter(|member| member.misplaced.is_none()).count();
-    let what = if world.assigns_hosts() { "stay on their hosts" } else { "have the desired storage" };
-    format!("{right} of {} members {what}", world.incarnations.len())
+    let description = if world.assigns_hosts() { "stay on their hosts" } else { "have the desired storage" };
+    format!("{right} of {} members {description}", world.incarnations.len())
 }

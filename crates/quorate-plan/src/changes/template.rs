@@ -15,12 +15,12 @@ use crate::{
 /// # Errors
 /// Returns an error if any member cannot move to the version in the spec. No member changes its version then.
 pub fn target(world: &World) -> Result<EtcdVersion, TransitionError> {
-    let wanted = world.desired.version;
+    let desired = world.desired.version;
     let admitted = world.incarnations.iter().filter(|member| member.admission.is_some());
     for member in admitted {
-        version::transition(member.version, wanted)?;
+        version::transition(member.version, desired)?;
     }
-    Ok(wanted)
+    Ok(desired)
 }
 
 /// Describes the first difference between a member and the current spec, or returns `None` if they match.
@@ -54,14 +54,14 @@ pub fn next(world: &World, member: &Incarnation) -> Option<MemberTemplate> {
     let others = world.incarnations.iter().filter(|other| other.name != member.name);
     let options = timing::next(&member.options, others.map(|other| &other.options), &world.desired.options);
     let transport = tls_migration::next(world, member);
-    let recipe =
+    let template =
         MemberTemplate::new(version_of(world, member), options, transport, world.desired.server_only);
-    changes(&recipe, member).then_some(recipe)
+    changes(&template, member).then_some(template)
 }
 
-/// Returns whether recreating the member from `recipe` would change it.
-pub fn changes(recipe: &MemberTemplate, member: &Incarnation) -> bool {
-    *recipe != member.template() || member.drift.is_some()
+/// Returns whether recreating the member from `template` would change it.
+pub fn changes(template: &MemberTemplate, member: &Incarnation) -> bool {
+    *template != member.template() || member.drift.is_some()
 }
 
 /// Returns the kind of operation that the status shows for the update of a member.

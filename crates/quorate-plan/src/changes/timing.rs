@@ -41,40 +41,40 @@ pub fn elections<'a>(members: impl Iterator<Item = &'a EtcdOptions>) -> Duration
     Duration::from_millis(longest.unsigned_abs()) * 6
 }
 
-/// Returns the next options for a member that has the options `own`: the desired options, with timing that is
+/// Returns the next options for a member that has the options `current`: the desired options, with timing that is
 /// compatible with all other members.
 pub fn next<'a>(
-    own: &EtcdOptions,
+    current: &EtcdOptions,
     mut others: impl Iterator<Item = &'a EtcdOptions>,
-    wanted: &EtcdOptions,
+    desired: &EtcdOptions,
 ) -> EtcdOptions {
-    let (old, new) = (Timing::of(own), Timing::of(wanted));
+    let (old, new) = (Timing::of(current), Timing::of(desired));
     if others.all(|other| Timing::of(other).is_compatible_with(new)) {
-        return wanted.clone();
+        return desired.clone();
     }
     EtcdOptions {
         heartbeat_interval: Some(old.heartbeat.min(new.heartbeat)),
         election_timeout: Some(old.election.max(new.election)),
-        ..wanted.clone()
+        ..desired.clone()
     }
 }
 
 /// Returns the options for a joining member: the desired options, with timing that is compatible with all
 /// existing members. The rolling update later gives it the desired timing, like every other member.
-pub fn joining<'a>(present: impl Iterator<Item = &'a EtcdOptions>, wanted: &EtcdOptions) -> EtcdOptions {
-    let new = Timing::of(wanted);
-    let there: Vec<_> = present.map(Timing::of).collect();
-    if there.iter().all(|timing| timing.is_compatible_with(new)) {
-        return wanted.clone();
+pub fn joining<'a>(present: impl Iterator<Item = &'a EtcdOptions>, desired: &EtcdOptions) -> EtcdOptions {
+    let new = Timing::of(desired);
+    let existing: Vec<_> = present.map(Timing::of).collect();
+    if existing.iter().all(|timing| timing.is_compatible_with(new)) {
+        return desired.clone();
     }
-    let times = there.into_iter().fold(new, |times, timing| Timing {
+    let times = existing.into_iter().fold(new, |times, timing| Timing {
         heartbeat: times.heartbeat.min(timing.heartbeat),
         election: times.election.max(timing.election),
     });
     EtcdOptions {
         heartbeat_interval: Some(times.heartbeat),
         election_timeout: Some(times.election),
-        ..wanted.clone()
+        ..desired.clone()
     }
 }
 
@@ -102,26 +102,26 @@ mod tests {
         times.iter().all(|timing| times.iter().all(|other| timing.is_compatible_with(*other)))
     }
 
-    /// Updates the next member that can move closer to `wanted`, and returns whether there was such a member.
-    fn step(members: &mut [EtcdOptions], wanted: &EtcdOptions) -> bool {
-        let due = (0..members.len()).find_map(|at| {
-            let next = next(&members[at], others(members, at), wanted);
-            (next != members[at]).then_some((at, next))
+    /// Updates the next member that can move closer to `desired`, and returns whether there was such a member.
+    fn step(members: &mut [EtcdOptions], desired: &EtcdOptions) -> bool {
+        let due = (0..members.len()).find_map(|index| {
+            let next = next(&members[index], others(members, index), desired);
+            (next != members[index]).then_some((index, next))
         });
         due.map(|(at, next)| members[at] = next).is_some()
     }
 
     /// Updates three members one at a time, and returns the number of restarts.
     fn roll(from: (i64, i64), to: (i64, i64)) -> usize {
-        let wanted = options(to.0, to.1);
+        let desired = options(to.0, to.1);
         let mut members = vec![options(from.0, from.1); 3];
         let mut restarts = 0;
-        while step(&mut members, &wanted) {
+        while step(&mut members, &desired) {
             assert!(all_compatible(&members), "{from:?} → {to:?}: {members:?}");
             restarts += 1;
             assert!(restarts < 10, "{from:?} → {to:?} never ends: {members:?}");
         }
-        assert!(members.iter().all(|member| *member == wanted), "{members:?}");
+        assert!(members.iter().all(|member| *member == desired), "{members:?}");
         restarts
     }
 
@@ -154,11 +154,11 @@ mod tests {
             (&[(100, 1000), (100, 5000)], (500, 5000), (100, 5000)),
             (&[(100, 5000), (500, 5000)], (500, 5000), (500, 5000)),
         ];
-        for (present, wanted, expected) in table {
+        for (present, desired, expected) in table {
             let present: Vec<_> =
                 present.iter().map(|(heartbeat, election)| options(*heartbeat, *election)).collect();
-            let joined = joining(present.iter(), &options(wanted.0, wanted.1));
-            assert_eq!(joined, options(expected.0, expected.1), "{present:?} {wanted:?}");
+            let joined = joining(present.iter(), &options(desired.0, desired.1));
+            assert_eq!(joined, options(expected.0, expected.1), "{present:?} {desired:?}");
         }
     }
 

@@ -60,17 +60,19 @@ pub fn next(world: &World, member: &Incarnation) -> Transport {
         return initial_transport(world).unwrap_or_else(|| member.transport.clone());
     }
     let listed_members = ListedMembers::of(world);
-    let own = &member.transport;
+    let current = &member.transport;
     let peer_goal = goal(world, Side::Peer);
     let peer = match &peer_goal {
-        Some(goal) => stage(&own.peer, goal, listed_members.urls_are(scheme(goal.listen))),
-        None => own.peer.clone(),
+        Some(goal) => stage(&current.peer, goal, listed_members.urls_are(scheme(goal.listen))),
+        None => current.peer.clone(),
     };
     // Peer and client TLS change in the same round.
     let arrived = peer_goal.is_none_or(|goal| goal.listen == peer.listen);
     let client = match goal(world, Side::Client) {
-        Some(goal) => stage(&own.client, &goal, arrived && listed_members.clients_have(scheme(goal.listen))),
-        None => own.client.clone(),
+        Some(goal) => {
+            stage(&current.client, &goal, arrived && listed_members.clients_have(scheme(goal.listen)))
+        }
+        None => current.client.clone(),
     };
     Transport { peer, client }
 }
@@ -101,10 +103,10 @@ pub fn joining(world: &World) -> Transport {
     let side = |side: Side| {
         let goal = goal(world, side);
         let mut others = listed_members.members.iter().map(|member| member.transport.get(side));
-        let wanted = goal.as_ref().map(|goal| goal.listen);
-        let first = others.next().map(|member| member.listen).or(wanted).unwrap_or_default();
+        let desired = goal.as_ref().map(|goal| goal.listen);
+        let first = others.next().map(|member| member.listen).or(desired).unwrap_or_default();
         let alike =
-            others.all(|member| member.listen == first) && wanted.is_none_or(|wanted| wanted == first);
+            others.all(|member| member.listen == first) && desired.is_none_or(|desired| desired == first);
         let listen = if alike { first } else { Listen::Both };
         let trust = match goal {
             _ if listen == Listen::Plain => Default::default(),
@@ -123,18 +125,18 @@ pub fn joining(world: &World) -> Transport {
 /// Returns the peer URL to register for a joining member, with a scheme that every listed member can dial.
 pub fn joining_url<'a>(world: &World, member: &'a Incarnation) -> &'a str {
     let listed_members = ListedMembers::of(world);
-    let wanted = match goal(world, Side::Peer) {
+    let desired = match goal(world, Side::Peer) {
         Some(goal) => scheme(goal.listen),
         None => listed_members.urls.first().copied().unwrap_or(Scheme::Http),
     };
-    let chosen = if listed_members.peers_have(wanted) { wanted } else { wanted.other() };
+    let chosen = if listed_members.peers_have(desired) { desired } else { desired.other() };
     member.peer_url_under(chosen).unwrap_or(&member.peer_url)
 }
 
 /// Describes the first difference between two transports, or returns `None` if they are equal.
-pub fn difference(running: &Transport, wanted: &Transport) -> Option<String> {
+pub fn difference(running: &Transport, desired: &Transport) -> Option<String> {
     Side::ALL.into_iter().find_map(|side| {
-        let (own, next) = (running.get(side), wanted.get(side));
+        let (own, next) = (running.get(side), desired.get(side));
         if own.listen != next.listen {
             return Some(format!("{side} TLS: {} → {}", own.listen.label(), next.listen.label()));
         }

@@ -41,13 +41,13 @@ pub fn refusal(world: &World) -> Option<String> {
 
 /// Returns whether the member would be the first to move to the minor version of `to`.
 pub fn needs_preparation(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
-    let there = world.incarnations.iter().any(|other| other.version.minor() == to.minor());
-    world.record.cluster_id.is_some() && member.version.minor() != to.minor() && !there
+    let present = world.incarnations.iter().any(|other| other.version.minor() == to.minor());
+    world.record.cluster_id.is_some() && member.version.minor() != to.minor() && !present
 }
 
 /// Returns what must happen before the member moves to version `to`, or `None` if it can proceed.
-pub fn prepare(view: &View<'_>, seat: &ListedMember<'_>, to: EtcdVersion) -> Option<Decision> {
-    let member = seat.incarnation?;
+pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Option<Decision> {
+    let member = entry.incarnation?;
     if !needs_preparation(view.world, member, to) {
         return None;
     }
@@ -55,7 +55,7 @@ pub fn prepare(view: &View<'_>, seat: &ListedMember<'_>, to: EtcdVersion) -> Opt
     let stage =
         Stage { view, kind: if to > from { OperationKind::Upgrade } else { OperationKind::Downgrade } };
     if let Some(silent) =
-        view.voters.iter().find(|seat| report(seat).is_none_or(|r| r.cluster_version.is_none()))
+        view.voters.iter().find(|entry| report(entry).is_none_or(|r| r.cluster_version.is_none()))
     {
         return Some(stage.wait(format!("waiting for {} to report the cluster version", silent.label())));
     }
@@ -65,15 +65,15 @@ pub fn prepare(view: &View<'_>, seat: &ListedMember<'_>, to: EtcdVersion) -> Opt
 /// Finishes a minor version change after the last member is updated. The change is complete when the storage
 /// version matches and no downgrade is enabled.
 pub fn finish(view: &View<'_>) -> Option<Decision> {
-    let here = || view.voters.iter().filter_map(|seat| seat.incarnation);
+    let here = || view.voters.iter().filter_map(|entry| entry.incarnation);
     // While `spec.version` is rejected, the members' current version is the target.
-    let wanted = target(view.world).ok().or_else(|| here().next().map(|member| member.version))?.minor();
-    if here().any(|member| member.version.minor() != wanted) {
+    let desired = target(view.world).ok().or_else(|| here().next().map(|member| member.version))?.minor();
+    if here().any(|member| member.version.minor() != desired) {
         return None;
     }
     let stage = Stage { view, kind: OperationKind::Upgrade };
     match stage.downgrade() {
-        Some(to) if to == wanted => {
+        Some(to) if to == desired => {
             let stage = Stage { view, kind: OperationKind::Downgrade };
             return Some(stage.wait(format!("waiting for etcd to finish the downgrade to {to}")));
         }
@@ -82,16 +82,16 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
     }
     let young = here().all(|member| elapsed(member.created, view.now) < NEW_CLUSTER_PERIOD);
     let older =
-        stage.reports().filter_map(|report| report.storage).filter(|storage| *storage < wanted).min()?;
+        stage.reports().filter_map(|report| report.storage).filter(|storage| *storage < desired).min()?;
     (!young).then(|| {
         stage.wait(format!(
-            "all members run etcd {wanted}; waiting for the storage version to be upgraded from {older}"
+            "all members run etcd {desired}; waiting for the storage version to be upgraded from {older}"
         ))
     })
 }
 
-fn report<'a>(seat: &ListedMember<'a>) -> Option<&'a Report> {
-    seat.incarnation?.report.as_ref()
+fn report<'a>(entry: &ListedMember<'a>) -> Option<&'a Report> {
+    entry.incarnation?.report.as_ref()
 }
 
 /// A minor version change that is being prepared or finished.
@@ -124,7 +124,7 @@ impl Stage<'_, '_> {
         let age = |at: &Timestamp| waited(*at, self.view.now);
         // A snapshot that predates a member's process may belong to an earlier change, even to the same
         // version.
-        let started = |seat: &ListedMember<'_>| match seat.incarnation?.process {
+        let started = |entry: &ListedMember<'_>| match entry.incarnation?.process {
             Process::Running { since } => Some(since),
             _ => None,
         };
@@ -137,24 +137,26 @@ impl Stage<'_, '_> {
             return Some(self.wait(format!("waiting for the snapshot before the change to etcd {to}")));
         }
         let failed = states().find_map(|state| match state {
-            SnapshotState::Failed { at, why } if age(at) < RETRY_INTERVAL => Some(why),
+            SnapshotState::Failed { at, why: reason } if age(at) < RETRY_INTERVAL => Some(reason),
             _ => None,
         });
-        if let Some(why) = failed {
+        if let Some(reason) = failed {
             // The snapshot may have failed for lack of space, which a pending volume replacement can fix.
             return storage_replacement::next(self.view).or_else(|| {
-                Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {why}")))
+                Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")))
             });
         }
         // Prefer a member that already has the desired volume, for its space, and then a follower, which is
         // less busy.
         let leader = self.view.leader();
-        let misplaced = |seat: &ListedMember<'_>| {
-            seat.incarnation.is_some_and(|member| storage_replacement::due(self.view.world, member).is_some())
+        let misplaced = |entry: &ListedMember<'_>| {
+            entry
+                .incarnation
+                .is_some_and(|member| storage_replacement::due(self.view.world, member).is_some())
         };
-        let order = |seat: &&ListedMember<'_>| (misplaced(seat), leader == Some(seat.listed.id));
-        let seat = self.view.healthy().min_by_key(order)?;
-        let name = seat.incarnation?.name.clone();
+        let order = |entry: &&ListedMember<'_>| (misplaced(entry), leader == Some(entry.listed.id));
+        let entry = self.view.healthy().min_by_key(order)?;
+        let name = entry.incarnation?.name.clone();
         let reason = format!("taking a snapshot before the change to etcd {to}");
         Some(self.act(Step::Snapshot { name, to }, reason))
     }
@@ -178,24 +180,27 @@ impl Stage<'_, '_> {
             return Some(self.wait("waiting for all members to report their raft snapshot count".into()));
         }
         let none =
-            |seat: &&ListedMember<'_>| report(seat).and_then(|report| report.raft_snapshots) == Some(0);
+            |entry: &&ListedMember<'_>| report(entry).and_then(|report| report.raft_snapshots) == Some(0);
         let missing = self.view.voters.iter().find(none)?.label();
         let is_near = |member: &Incarnation| {
             member.options.snapshot_count.is_none_or(|count| count <= MAX_PADDING_ENTRIES)
         };
         let advance = self.reports().any(|report| report.raft_index >= LONG_LOG)
             && self.view.world.incarnations.iter().all(is_near);
-        let why = format!(
+        let reason = format!(
             "etcd {to} cannot read raft entries written by 3.5, and {missing} has not taken a raft snapshot \
              under {from}"
         );
         match self.downgrade() {
-            None if self.settled(from).is_none() && advance => Some(
-                self.act(Step::AdvanceLog, format!("{why}; appending no-op entries to trigger a snapshot")),
-            ),
+            None if self.settled(from).is_none() && advance => {
+                Some(self.act(
+                    Step::AdvanceLog,
+                    format!("{reason}; appending no-op entries to trigger a snapshot"),
+                ))
+            }
             None if self.settled(from).is_none() => Some(self.act(
                 Step::EnableDowngrade { to: Minor::V3_5 },
-                format!("{why}; temporarily enabling a downgrade to force a snapshot on every member"),
+                format!("{reason}; temporarily enabling a downgrade to force a snapshot on every member"),
             )),
             // A member that started after the cluster version was lowered takes no snapshot. The procedure
             // then starts over.

@@ -70,7 +70,7 @@ pub fn blocker(message: &str) -> Option<Blocker> {
     if is_progress {
         Some(Blocker::Restoring)
     } else if let Some(start) = message.find("the restore is refused: ") {
-        message.get(start..).map(|why| Blocker::RestoreRefused(why.to_owned()))
+        message.get(start..).map(|reason| Blocker::RestoreRefused(reason.to_owned()))
     } else if message.contains("its PVC") || message.starts_with("its volume") {
         Some(Blocker::Volume)
     } else {
@@ -82,12 +82,12 @@ impl Incarnation {
     /// Creates a member with all remaining fields empty.
     pub fn new(
         name: MemberName,
-        recipe: MemberTemplate,
+        template: MemberTemplate,
         created: Timestamp,
         process: Process,
         data: Data,
     ) -> Self {
-        Self::from(&crate::Incarnation::new(name, recipe, created, process, data))
+        Self::from(&crate::Incarnation::new(name, template, created, process, data))
     }
 
     /// Returns the member's template.

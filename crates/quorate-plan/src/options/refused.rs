@@ -150,10 +150,10 @@ mod tests {
 
     #[test]
     fn every_refused_flag_is_named_with_its_reason() {
-        for Refused { flags, why } in REFUSED_FLAGS {
+        for Refused { flags, why: cause } in REFUSED_FLAGS {
             for flag in flags {
-                assert_eq!(refused_flag(flag), Some(format!("--{flag} {why}; remove it")));
-                let (verdict, reason) = why.split_once(": ").unwrap();
+                assert_eq!(refused_flag(flag), Some(format!("--{flag} {cause}; remove it")));
+                let (verdict, reason) = cause.split_once(": ").unwrap();
                 assert!(["is managed by Quorate", "is not allowed"].contains(&verdict), "{flag}: {verdict}");
                 assert!(reason.len() > 20, "{flag}: {reason}");
             }

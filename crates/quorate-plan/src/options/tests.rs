@@ -49,9 +49,9 @@ fn every_hint_names_the_bounds() {
     for EtcdOption { field, takes, hint, .. } in OPTIONS {
         let bounds = match takes {
             Numbers(from, to, others) => {
-                let ends = [from, to].into_iter().chain(*others);
+                let bounds = [from, to].into_iter().chain(*others);
                 // A hint need not mention a lower bound of 1.
-                ends.filter(|end| ![1, i64::MAX].contains(end)).map(i64::to_string).collect()
+                bounds.filter(|end| ![1, i64::MAX].contains(end)).map(i64::to_string).collect()
             }
             Words(words) => words.iter().map(ToString::to_string).collect(),
             AllowedValues::Durations(from, to) => vec![from.to_string(), to.to_string()],

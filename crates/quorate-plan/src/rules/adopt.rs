@@ -20,11 +20,11 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         let adopts = world.desired.adopt && world.incarnations.iter().all(Incarnation::is_adopted);
         return Some(if adopts { adopt(world) } else { Decision::wait(bootstrap(), refusal(world)) });
     }
-    let back: Vec<_> = world.incarnations.iter().filter(|member| member.is_adopted()).collect();
-    if back.is_empty() {
+    let returned: Vec<_> = world.incarnations.iter().filter(|member| member.is_adopted()).collect();
+    if returned.is_empty() {
         return None;
     }
-    if let Some(cluster_id) = common_cluster_id(&back) {
+    if let Some(cluster_id) = common_cluster_id(&returned) {
         let steps = vec![Step::RecordFormed { cluster_id }];
         return Some(Decision::act(
             bootstrap(),
@@ -35,14 +35,14 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if let Some(decision) = recreate::before_formed(world, now) {
         return Some(decision);
     }
-    let ready = back.iter().filter(|member| member.report.as_ref().is_some_and(|r| r.ready)).count();
-    let blocked = back.iter().find_map(|member| start::obstacle(member));
-    let detail = blocked.map(|why| format!("; {why}")).unwrap_or_default();
+    let ready = returned.iter().filter(|member| member.report.as_ref().is_some_and(|r| r.ready)).count();
+    let blocked = returned.iter().find_map(|member| start::obstacle(member));
+    let detail = blocked.map(|reason| format!("; {reason}")).unwrap_or_default();
     Some(Decision::wait(
         bootstrap(),
         format!(
             "waiting for quorum on the adopted volumes: {ready} of {} members are ready{detail}",
-            back.len()
+            returned.len()
         ),
     ))
 }
@@ -73,10 +73,14 @@ fn names<'n>(members: impl Iterator<Item = &'n MemberName>) -> String {
 /// Adopts all leftover volumes. A single leftover volume cannot form a quorum, so its member restarts as a
 /// single-member cluster. That member may already exist if an earlier adoption was interrupted.
 fn adopt(world: &World) -> Decision {
-    let alone = world.orphaned_volumes.len() == 1
+    let is_sole_volume = world.orphaned_volumes.len() == 1
         && world.incarnations.iter().all(|member| world.orphaned_volumes.contains(&member.name));
     let transport = tls_migration::returning(world);
-    let adopt = |name: &MemberName| Step::Adopt { name: name.clone(), alone, transport: transport.clone() };
+    let adopt = |name: &MemberName| Step::Adopt {
+        name: name.clone(),
+        alone: is_sole_volume,
+        transport: transport.clone(),
+    };
     let steps = world.orphaned_volumes.iter().map(adopt).collect();
     Decision::act(
         bootstrap(),
@@ -86,11 +90,11 @@ fn adopt(world: &World) -> Decision {
 }
 
 /// Returns the cluster ID if a quorum of the members is ready and all reports agree on the ID.
-fn common_cluster_id(back: &[&Incarnation]) -> Option<ClusterId> {
-    let reports: Vec<_> = back.iter().filter_map(|member| member.report.as_ref()).collect();
+fn common_cluster_id(returned: &[&Incarnation]) -> Option<ClusterId> {
+    let reports: Vec<_> = returned.iter().filter_map(|member| member.report.as_ref()).collect();
     let serving = reports.iter().filter(|report| report.ready).count();
     let first = reports.first()?.cluster_id;
-    (serving >= quorum(back.len()) && reports.iter().all(|report| report.cluster_id == first))
+    (serving >= quorum(returned.len()) && reports.iter().all(|report| report.cluster_id == first))
         .then_some(first)
 }
 

@@ -46,9 +46,9 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 /// Applies the pending changes early if a user has permissions that are no longer desired.
 pub fn revoke(view: &View<'_>) -> Option<Decision> {
     let (store, users) = view.world.auth.as_deref().zip(view.world.desired.users.as_ref())?;
-    let has_more = |(user, held): (&str, &Vec<Permission>)| {
-        let mut access = held.iter().filter(|permission| !permission.is_password_mark());
-        access.any(|permission| users.get(user).is_none_or(|wanted| !wanted.contains(permission)))
+    let has_more = |(user, granted): (&str, &Vec<Permission>)| {
+        let mut access = granted.iter().filter(|permission| !permission.is_password_mark());
+        access.any(|permission| users.get(user).is_none_or(|desired| !desired.contains(permission)))
     };
     (store.enabled && owned(store).any(has_more)).then(|| decide(view))?
 }
@@ -58,13 +58,13 @@ pub fn close_watches(view: &View<'_>) -> Option<Decision> {
     let store = view.world.auth.as_deref()?;
     // Ignore timestamps in the future, which no restart could satisfy.
     let (at, role) = store.revocations().filter(|(at, _)| *at <= view.now).max()?;
-    let older = view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?)));
+    let older = view.voters.iter().filter_map(|entry| Some((entry, entry.incarnation?)));
     let older = older.filter(|(_, member)| {
         store.enabled && matches!(member.process, Process::Running { since } if since <= at)
     });
     let leader = view.leader();
-    let Some((seat, member)) = older
-        .min_by_key(|(seat, member)| (!seat.is_drained(), leader == Some(seat.listed.id), member.created))
+    let Some((entry, member)) = older
+        .min_by_key(|(entry, member)| (!entry.is_drained(), leader == Some(entry.listed.id), member.created))
     else {
         return Some(act(
             vec![AuthChange::RoleDelete(role.clone())],
@@ -74,8 +74,8 @@ pub fn close_watches(view: &View<'_>) -> Option<Decision> {
     if let Some(reason) = lagging(view) {
         return Some(Decision::wait(Operation::on_draining(OperationKind::Restart, Some(member)), reason));
     }
-    let why = format!("restarting {} to close the watches of a user who lost access", member.name);
-    Some(departure::decide(view, seat, Purpose::Change, &why))
+    let reason = format!("restarting {} to close the watches of a user who lost access", member.name);
+    Some(departure::decide(view, entry, Purpose::Change, &reason))
 }
 
 fn act(changes: Vec<AuthChange>, reason: &str) -> Decision {
@@ -105,20 +105,20 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
         changes.extend(store.users.contains_key(user).then(|| AuthChange::UserDelete(user.into())));
         changes.push(AuthChange::RoleDelete(role_of(user)));
     }
-    let pending = users.iter().filter(|(user, wanted)| store.state(user, wanted) == UserState::Pending);
-    let (with_marks, pending): (Vec<_>, Vec<_>) = pending.partition(|(user, wanted)| {
-        !(password_marks(wanted).is_empty() && password_marks(granted(store, &role_of(user))).is_empty())
+    let pending = users.iter().filter(|(user, desired)| store.state(user, desired) == UserState::Pending);
+    let (with_marks, pending): (Vec<_>, Vec<_>) = pending.partition(|(user, desired)| {
+        !(password_marks(desired).is_empty() && password_marks(granted(store, &role_of(user))).is_empty())
     });
     // Group the changes by kind, because after every change etcd reloads each user and each role that a user
     // has.
-    changes.extend(pending.iter().flat_map(|(user, wanted)| role(store, &role_of(user), wanted)));
+    changes.extend(pending.iter().flat_map(|(user, desired)| role(store, &role_of(user), desired)));
     if store.password_role.is_some() {
         changes.extend(pending.iter().flat_map(|(user, _)| with_password(store, user, role_of(user))));
     } else {
         changes.extend(pending.iter().filter_map(|(user, _)| add(store, user)));
         changes.extend(pending.iter().filter_map(|(user, _)| grant(store, user, role_of(user))));
     }
-    changes.extend(with_marks.iter().flat_map(|(user, wanted)| with_password_mark(store, user, wanted)));
+    changes.extend(with_marks.iter().flat_map(|(user, desired)| with_password_mark(store, user, desired)));
     changes.extend((!store.enabled && world.desired.auth == Some(true)).then_some(AuthChange::Switch(true)));
     changes
 }
@@ -126,12 +126,12 @@ pub fn changes(world: &World, now: Timestamp) -> Vec<AuthChange> {
 /// Returns the changes that record pending restarts. An existing timestamp is deleted before more access is
 /// revoked, so a timestamp is always later than the last revocation.
 fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
-    let (begun, mut times) = (store.roles.contains_key(REVOKING), store.revocations());
+    let (started, mut times) = (store.roles.contains_key(REVOKING), store.revocations());
     let mut changes = Vec::new();
     if store.enabled && revokes_read_access(store, users) {
-        changes.extend((!begun).then(|| AuthChange::RoleAdd(REVOKING.into())));
+        changes.extend((!started).then(|| AuthChange::RoleAdd(REVOKING.into())));
         changes.extend(times.map(|(_, role)| AuthChange::RoleDelete(role.clone())));
-    } else if begun {
+    } else if started {
         changes.extend(times.next().is_none().then(|| AuthChange::RoleAdd(format!("{REVOKED}{now:.3}"))));
         changes.push(AuthChange::RoleDelete(REVOKING.into()));
     }
@@ -150,8 +150,8 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let imported_ca = world.certificates.client.authorities.iter().any(|ca| world.is_imported_ca(&ca.id));
     let marked = store.roles.contains_key(&role_of(CLIENT));
     // An unmanaged user of that name may have a password, or intentionally have no permissions.
-    let own = marked || !store.users.contains_key(CLIENT);
-    names.extend((desired.tls.client != Source::Given && !imported_ca && own).then_some(CLIENT));
+    let is_own = marked || !store.users.contains_key(CLIENT);
+    names.extend((desired.tls.client != Source::Given && !imported_ca && is_own).then_some(CLIENT));
     names.dedup();
     let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
     let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
@@ -197,14 +197,14 @@ fn with_password(store: &AuthStore, user: &str, role: String) -> Vec<AuthChange>
 
 /// Returns the changes for a user that has or needs a password mark. The mark changes only while the user does not
 /// exist, so it always describes the password of an existing user.
-fn with_password_mark(store: &AuthStore, user: &str, wanted: &[Permission]) -> Vec<AuthChange> {
+fn with_password_mark(store: &AuthStore, user: &str, desired: &[Permission]) -> Vec<AuthChange> {
     let own = role_of(user);
     let exists = store.users.contains_key(user);
-    let is_current = exists && password_marks(granted(store, &own)) == password_marks(wanted);
+    let is_current = exists && password_marks(granted(store, &own)) == password_marks(desired);
     let mut changes = Vec::from_iter((exists && !is_current).then(|| AuthChange::UserDelete(user.into())));
-    changes.extend(role(store, &own, wanted));
+    changes.extend(role(store, &own, desired));
     if !is_current {
-        let has_password = store.password_role.is_some() || !password_marks(wanted).is_empty();
+        let has_password = store.password_role.is_some() || !password_marks(desired).is_empty();
         let add = if has_password { AuthChange::UserAddWithPassword } else { AuthChange::UserAdd };
         changes.push(add(user.into()));
     }
@@ -220,17 +220,19 @@ fn granted<'s>(store: &'s AuthStore, role: &str) -> &'s [Permission] {
 
 /// Returns the users that Quorate manages, with their current permissions.
 fn owned(store: &AuthStore) -> impl Iterator<Item = (&str, &Vec<Permission>)> {
-    let all = store.roles.iter().filter_map(|(role, held)| Some((role.strip_prefix(ROLE_PREFIX)?, held)));
+    let all =
+        store.roles.iter().filter_map(|(role, granted)| Some((role.strip_prefix(ROLE_PREFIX)?, granted)));
     all.filter(|(user, _)| {
         !user.starts_with(':') && ![ROOT, CLIENT, ADMIN, store.operator.as_str()].contains(user)
     })
 }
 
 fn revokes_read_access(store: &AuthStore, users: &Users) -> bool {
-    owned(store).any(|(user, held)| {
-        let stays =
-            |permission| users.get(user).is_some_and(|wanted| wanted.iter().any(|new| new.reads(permission)));
-        held.iter().any(|permission| {
+    owned(store).any(|(user, granted)| {
+        let stays = |permission| {
+            users.get(user).is_some_and(|desired| desired.iter().any(|new| new.reads(permission)))
+        };
+        granted.iter().any(|permission| {
             permission.may != AccessLevel::Write && !permission.is_password_mark() && !stays(permission)
         })
     })
@@ -238,11 +240,11 @@ fn revokes_read_access(store: &AuthStore, users: &Users) -> bool {
 
 /// Returns the changes that give a role the desired permissions. Grants come before revocations, so a user
 /// whose access grows never loses it in between.
-fn role(store: &AuthStore, role: &str, wanted: &[Permission]) -> Vec<AuthChange> {
-    let held = granted(store, role);
-    let missing: Vec<_> = wanted.iter().filter(|permission| !held.contains(permission)).collect();
-    let surplus = held.iter().filter(|permission| {
-        !wanted.contains(permission) && !missing.iter().any(|new| new.has_range_of(permission))
+fn role(store: &AuthStore, role: &str, desired: &[Permission]) -> Vec<AuthChange> {
+    let granted = granted(store, role);
+    let missing: Vec<_> = desired.iter().filter(|permission| !granted.contains(permission)).collect();
+    let surplus = granted.iter().filter(|permission| {
+        !desired.contains(permission) && !missing.iter().any(|new| new.has_range_of(permission))
     });
     let mut changes =
         Vec::from_iter((!store.roles.contains_key(role)).then(|| AuthChange::RoleAdd(role.into())));

@@ -105,8 +105,8 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
             step(Step::DropAuthority { side, id: old.id.clone() }, reason)
         }));
     }
-    let why = due(view.world, newest, view.now)?;
-    Some(step(Step::AddAuthority { side }, format!("rotating the {side} CA: {why}")))
+    let reason = due(view.world, newest, view.now)?;
+    Some(step(Step::AddAuthority { side }, format!("rotating the {side} CA: {reason}")))
 }
 
 /// Returns why the issuing CA must be rotated, or `None` if it need not be.
@@ -119,8 +119,9 @@ fn due(world: &World, newest: &Authority, now: Timestamp) -> Option<String> {
     // Certificates have a resolution of one second, so a CA created in the same second satisfies the request.
     // A request dated in the future could never be satisfied, and a CA dated in the future satisfies no
     // request.
-    let since_then = |asked: Timestamp| newest.since.as_second() < asked.as_second() || newest.since > now;
-    if world.desired.rotate.is_some_and(|asked| since_then(asked) && asked <= now) {
+    let since_then =
+        |requested_at: Timestamp| newest.since.as_second() < requested_at.as_second() || newest.since > now;
+    if world.desired.rotate.is_some_and(|requested| since_then(requested) && requested <= now) {
         return Some("a rotation was requested".into());
     }
     (now >= renewal(newest.since, newest.until))
@@ -150,7 +151,7 @@ fn pending_holder(view: &View<'_>, certificates: &Certificates, side: Side) -> O
 /// Returns the listed members that have a TLS listener on `side`.
 fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Incarnation> {
     view.listed_members()
-        .filter_map(|seat| seat.incarnation)
+        .filter_map(|entry| entry.incarnation)
         .filter(move |member| member.transport.get(side).listen != Listen::Plain)
 }
 
@@ -184,8 +185,8 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     }
     if certificates.authorities.len() > 1 {
         let all = certificates.leaves.len();
-        let made = certificates.leaves.iter().filter(|leaf| leaf.issuer == *newest).count();
-        let message = format!("{made} of {all} {side} certificates are issued by the new CA {newest}");
+        let created = certificates.leaves.iter().filter(|leaf| leaf.issuer == *newest).count();
+        let message = format!("{created} of {all} {side} certificates are issued by the new CA {newest}");
         return Some(Rotation { step: "Reissue", message });
     }
     let done = listening(view, side).filter(only).count();
@@ -193,9 +194,9 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
         let message = format!("{done} of {members} members trust only the new {side} CA {newest}");
         return Some(Rotation { step: "Drop", message });
     }
-    let (why, wanted) = (due(view.world, issuer, view.now)?, view.world.desired_size());
+    let (reason, desired) = (due(view.world, issuer, view.now)?, view.world.desired_size());
     let message = format!(
-        "the {side} CA is due for rotation ({why}), which waits until the cluster has {wanted} healthy voters; it \
+        "the {side} CA is due for rotation ({reason}), which waits until the cluster has {desired} healthy voters; it \
          has {}",
         view.healthy().count()
     );

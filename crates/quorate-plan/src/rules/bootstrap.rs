@@ -62,8 +62,8 @@ fn next(world: &World, now: Timestamp) -> Decision {
     if let Some(decision) = complete(world, admission) {
         return decision;
     }
-    if let Some(why) = broken(world, admission) {
-        return discard_all(world, format!("the bootstrap failed: {why}; starting over with new members"));
+    if let Some(reason) = broken(world, admission) {
+        return discard_all(world, format!("the bootstrap failed: {reason}; starting over with new members"));
     }
     if let Some(decision) = admit_rest(world, admission) {
         return decision;
@@ -79,29 +79,29 @@ fn next(world: &World, now: Timestamp) -> Decision {
 
 /// Reserves the initial members, and then admits all of them. Called while no member has been admitted.
 fn prepare(world: &World) -> Decision {
-    let wanted = initial_size(world);
+    let desired = initial_size(world);
     let reserved = &world.incarnations;
-    if let Some(why) = reserved.iter().find_map(|member| outdated(world, member)) {
-        return discard_all(world, why);
+    if let Some(reason) = reserved.iter().find_map(|member| outdated(world, member)) {
+        return discard_all(world, reason);
     }
     if let Some(domain) = world.domain.as_ref().filter(|_| reserved.is_empty()) {
         let reason = match world.desired.restores {
             true => {
                 "creating the first member from restored data; the other members join afterward".to_owned()
             }
-            false => format!("bootstrapping a cluster of {wanted} members"),
+            false => format!("bootstrapping a cluster of {desired} members"),
         };
         return act(found(world, domain), reason);
     }
-    if reserved.len() < wanted {
-        let missing = names(world).take(wanted - reserved.len());
-        let steps = missing.map(|founder| reserve(world, founder, None)).collect();
-        return act(steps, format!("creating {wanted} members for a new cluster"));
+    if reserved.len() < desired {
+        let missing = names(world).take(desired - reserved.len());
+        let steps = missing.map(|initial_member| reserve(world, initial_member, None)).collect();
+        return act(steps, format!("creating {desired} members for a new cluster"));
     }
-    if reserved.len() > wanted {
+    if reserved.len() > desired {
         let steps =
-            reserved.iter().skip(wanted).map(|member| Step::Discard { name: member.name.clone() }).collect();
-        return act(steps, format!("discarding surplus members: the desired size is {wanted}"));
+            reserved.iter().skip(desired).map(|member| Step::Discard { name: member.name.clone() }).collect();
+        return act(steps, format!("discarding surplus members: the desired size is {desired}"));
     }
     let admission = Admission {
         state: ClusterState::New,
@@ -113,7 +113,7 @@ fn prepare(world: &World) -> Decision {
         .iter()
         .map(|member| Step::Admit { name: member.name.clone(), admission: admission.clone() })
         .collect();
-    act(steps, format!("bootstrapping a cluster of {wanted} members"))
+    act(steps, format!("bootstrapping a cluster of {desired} members"))
 }
 
 /// Creates the initial members that are missing because the operator crashed or a request failed partway.
@@ -133,7 +133,7 @@ fn complete(world: &World, admission: &Admission) -> Option<Decision> {
     let steps: Vec<_> = names(world)
         .take(admission.initial_cluster.len())
         .filter(|(_, name)| missing(name))
-        .map(|founder| reserve(world, founder, Some(admission)))
+        .map(|initial_member| reserve(world, initial_member, Some(admission)))
         .collect();
     (steps.len() == absent).then(|| act(steps, "creating the remaining initial members".into()))
 }
@@ -148,15 +148,15 @@ fn outdated(world: &World, member: &Incarnation) -> Option<String> {
             member.name, member.version
         ));
     }
-    let founding = tls_migration::initial_transport(world)?;
+    let initial = tls_migration::initial_transport(world)?;
     Side::ALL.into_iter().find_map(|side| {
-        let (own, wanted) = (member.transport.get(side).listen, founding.get(side).listen);
-        (own != wanted).then(|| {
+        let (current, desired) = (member.transport.get(side).listen, initial.get(side).listen);
+        (current != desired).then(|| {
             format!(
                 "{} was created with {side} TLS: {}, but the spec requires {}",
                 member.name,
-                own.label(),
-                wanted.label()
+                current.label(),
+                desired.label()
             )
         })
     })
@@ -173,8 +173,8 @@ fn broken(world: &World, admission: &Admission) -> Option<String> {
         return Some(format!("{} no longer exists", missing.name));
     }
     world.incarnations.iter().find_map(|member| {
-        let fault = || member.misplaced.clone().or_else(|| member.data_loss_evidence());
-        outdated(world, member).or_else(|| fault().map(|why| format!("{}: {why}", member.name)))
+        let evidence = || member.misplaced.clone().or_else(|| member.data_loss_evidence());
+        outdated(world, member).or_else(|| evidence().map(|reason| format!("{}: {reason}", member.name)))
     })
 }
 
@@ -198,9 +198,9 @@ fn admit_rest(world: &World, admission: &Admission) -> Option<Decision> {
 
 /// Waits for the record to be restored. Without it, a cluster with data is indistinguishable from a failed
 /// attempt, so no member is discarded.
-fn record_lost(member: &Incarnation, did: &str) -> Decision {
+fn record_lost(member: &Incarnation, action: &str) -> Decision {
     wait(format!(
-        "the cluster record was lost: {} {did} a cluster that is not recorded; no changes are made until \
+        "the cluster record was lost: {} {action} a cluster that is not recorded; no changes are made until \
          you restore the record from a copy",
         member.name
     ))
@@ -254,14 +254,14 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
     let ready =
         world.incarnations.iter().filter(|member| member.report.as_ref().is_some_and(|r| r.ready)).count();
     let blocked = world.incarnations.iter().find_map(start::obstacle);
-    let wanted = initial_size(world);
-    if let Some(why) = blocked.as_ref().filter(|_| wanted < world.incarnations.len()) {
+    let desired = initial_size(world);
+    if let Some(reason) = blocked.as_ref().filter(|_| desired < world.incarnations.len()) {
         return discard_all(
             world,
-            format!("the desired size dropped to {wanted}, and {why}; starting over with new members"),
+            format!("the desired size dropped to {desired}, and {reason}; starting over with new members"),
         );
     }
-    let detail = blocked.map(|why| format!("; {why}")).unwrap_or_default();
+    let detail = blocked.map(|reason| format!("; {reason}")).unwrap_or_default();
     wait(format!("the cluster is forming: {ready} of {} members are ready{detail}", world.incarnations.len()))
 }
 
@@ -277,17 +277,17 @@ fn unreachable_reason(world: &World) -> Option<String> {
     if world.incarnations.iter().any(failed) {
         return None;
     }
-    let unheard = world.incarnations.iter().filter(|member| member.report.is_none());
-    let names: Vec<_> = unheard.map(|member| member.name.0.as_str()).collect();
-    let why = world.silent.values().find_map(|silence| match silence {
-        ProbeError::Unheard(why) => Some(format!(" ({why})")),
+    let unresponsive = world.incarnations.iter().filter(|member| member.report.is_none());
+    let names: Vec<_> = unresponsive.map(|member| member.name.0.as_str()).collect();
+    let reason = world.silent.values().find_map(|silence| match silence {
+        ProbeError::Unheard(reason) => Some(format!(" ({reason})")),
         ProbeError::NoLeader => None,
     });
     Some(format!(
         "cannot reach {}{}; the members are running, and are kept unless etcd reports a failure; check that \
          NetworkPolicies and any service mesh allow the operator to reach all member ports",
         names.join(", "),
-        why.unwrap_or_default()
+        reason.unwrap_or_default()
     ))
 }
 

@@ -42,9 +42,9 @@ pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
 /// Removes Quorate's members, and then the key and the user that it created in the source cluster.
 pub fn abandon(view: &View<'_>) -> Option<Decision> {
     let join = view.world.record.open_join().filter(|_| view.world.desired_size() == 0)?;
-    if let Some(seat) = surplus(view).first() {
-        let why = format!("removing {} to abandon the migration", seat.label());
-        return Some(departure::decide(view, seat, Purpose::ScaleIn, &why));
+    if let Some(entry) = surplus(view).first() {
+        let reason = format!("removing {} to abandon the migration", entry.label());
+        return Some(departure::decide(view, entry, Purpose::ScaleIn, &reason));
     }
     let mut steps = vec![Step::ReleaseClaim, record(view, join, JoinPhase::Abandoned)];
     // Delete the user last, because the operator needs it for every request.
@@ -59,8 +59,8 @@ pub fn abandon(view: &View<'_>) -> Option<Decision> {
 /// Waits instead of adding a member while a source member is unhealthy.
 pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
     view.world.record.open_join().filter(|_| view.managed_voters().count() < view.world.desired_size())?;
-    let seat = view.unmanaged().find(|seat| !seat.healthy(view.world))?;
-    let (name, id) = (seat.label(), seat.listed.id);
+    let entry = view.unmanaged().find(|entry| !entry.healthy(view.world))?;
+    let (name, id) = (entry.label(), entry.listed.id);
     Some(Decision::wait(
         operation(),
         format!(
@@ -85,23 +85,23 @@ pub fn retire(view: &View<'_>) -> Option<Decision> {
         return (world.desired.join_request == Some(JoinRequest::Finish)).then(begin);
     }
     let leader = view.leader();
-    let Some(seat) =
-        view.unmanaged().min_by_key(|seat| (seat.healthy(world), leader == Some(seat.listed.id)))
+    let Some(entry) =
+        view.unmanaged().min_by_key(|entry| (entry.healthy(world), leader == Some(entry.listed.id)))
     else {
         return Some(act(
             vec![Step::ReleaseClaim, record(view, join, JoinPhase::Finished)],
             "finishing the migration: all source members are removed",
         ));
     };
-    let why = format!("removing source member {}", seat.label());
+    let reason = format!("removing source member {}", entry.label());
     Some(if waited(join.since, view.now) < world.policy.settle {
         Decision::wait(operation(), "waiting for clients to leave the source members")
-    } else if let Err(refusal) = view.may_lose(seat) {
-        Decision::wait(operation(), format!("{why}; waiting to protect quorum: {refusal}"))
-    } else if leader == Some(seat.listed.id) {
-        departure::transfer_leadership(view, seat, Purpose::ScaleIn, &why)
+    } else if let Err(refusal) = view.may_lose(entry) {
+        Decision::wait(operation(), format!("{reason}; waiting to protect quorum: {refusal}"))
+    } else if leader == Some(entry.listed.id) {
+        departure::transfer_leadership(view, entry, Purpose::ScaleIn, &reason)
     } else {
-        act(vec![Step::Retire { id: seat.listed.id, name: seat.label() }], &why)
+        act(vec![Step::Retire { id: entry.listed.id, name: entry.label() }], &reason)
     })
 }
 

@@ -15,31 +15,31 @@ const MIN_TRANSFER_RATE: u64 = 5_000_000;
 
 /// Admits, promotes or removes the learner. etcd allows at most one learner.
 pub fn decide(view: &View<'_>) -> Option<Decision> {
-    let seat = view.learners.iter().find(|seat| !seat.unmanaged)?;
-    let Some(member) = seat.incarnation else {
+    let entry = view.learners.iter().find(|entry| !entry.unmanaged)?;
+    let Some(member) = entry.incarnation else {
         return Some(remove_learner(
-            seat,
+            entry,
             None,
-            format!("removing learner {}: etcd lists it, but the member no longer exists", seat.label()),
+            format!("removing learner {}: etcd lists it, but the member no longer exists", entry.label()),
         ));
     };
-    if let Some(fault) = fault(view.world, member) {
+    if let Some(evidence) = fault(view.world, member) {
         return Some(remove_learner(
-            seat,
+            entry,
             Some(member),
-            format!("removing learner {}: {fault}", member.name),
+            format!("removing learner {}: {evidence}", member.name),
         ));
     }
     let host_leaves = view.world.host_of(member).is_some_and(|host| host.leaving);
     if view.managed_voters().count() >= view.world.desired_size() || host_leaves {
         return Some(remove_learner(
-            seat,
+            entry,
             Some(member),
             format!("removing learner {}: it is no longer needed", member.name),
         ));
     }
     // Admit before checking the timeout, because on Kubernetes the timeout counts from admission.
-    if let Some(admission) = admission_due(view, seat, member) {
+    if let Some(admission) = admission_due(view, entry, member) {
         let steps = vec![Step::Admit { name: member.name.clone(), admission }];
         return Some(act(member, steps, format!("configuring learner {} to join the cluster", member.name)));
     }
@@ -47,12 +47,12 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
     if elapsed(member.created, view.now) >= limit {
         let seconds = limit.as_secs();
         return Some(remove_learner(
-            seat,
+            entry,
             Some(member),
             format!("replacing learner {}: it did not catch up within {seconds} s", member.name),
         ));
     }
-    Some(promote(view, seat, member))
+    Some(promote(view, entry, member))
 }
 
 /// Returns why a learner is given up without waiting for its timeout. It has no vote and no data of its own.
@@ -74,21 +74,21 @@ fn limit(view: &View<'_>) -> Duration {
 
 /// Promotes the learner if its own report from this pass shows that it has caught up. etcd's check alone
 /// would also promote a stopped learner.
-fn promote(view: &View<'_>, seat: &ListedMember<'_>, member: &Incarnation) -> Decision {
+fn promote(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Decision {
     // Include voters that lost their data directory: they still report the raft index, and may be the only
     // voters that responded in time.
     let serving = view.voters.iter().filter(|voter| voter.serving(view.world));
     let newest = serving.filter_map(ListedMember::report).map(|r| r.raft_index).max();
     match (&member.report, newest) {
         (Some(Report { applied_index, id, .. }), Some(newest))
-            if *id == seat.listed.id && member.data.present =>
+            if *id == entry.listed.id && member.data.present =>
         {
             // A learner receives entries over its own connections, but snapshots only over connections that
             // the leader opens.
             if let Some(old) =
                 view.voters.iter().find(|voter| voter.old.is_some_and(|old| old.misses_learner))
             {
-                let (old, url) = (old.label(), seat.listed.peer_urls.join(", "));
+                let (old, url) = (old.label(), entry.listed.peer_urls.join(", "));
                 return wait(
                     member,
                     format!(
@@ -111,14 +111,14 @@ fn promote(view: &View<'_>, seat: &ListedMember<'_>, member: &Incarnation) -> De
             wait(member, format!("cannot promote learner {} while no voter is serving", member.name))
         }
         _ => {
-            let why = start::cause(member).or_else(|| {
+            let reason = start::cause(member).or_else(|| {
                 view.world
                     .record
                     .open_join()
                     .map(|_| format!("the leader must reach it at {} to send the data", member.peer_url))
             });
-            let why = why.map(|why| format!(": {why}")).unwrap_or_default();
-            wait(member, format!("waiting for learner {} to respond{why}", member.name))
+            let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+            wait(member, format!("waiting for learner {} to respond{reason}", member.name))
         }
     }
 }
@@ -140,12 +140,12 @@ fn wait(member: &Incarnation, reason: String) -> Decision {
 }
 
 /// Removes the learner. It has no vote, so no quorum check is needed.
-fn remove_learner(seat: &ListedMember<'_>, member: Option<&Incarnation>, reason: String) -> Decision {
+fn remove_learner(entry: &ListedMember<'_>, member: Option<&Incarnation>, reason: String) -> Decision {
     let operation = Operation {
         kind: OperationKind::ScaleIn,
         member: member.map(|member| member.name.clone()),
         since: member.map(|member| member.created),
     };
-    let remove = Step::Remove { id: seat.listed.id, name: seat.listed.name.clone() };
+    let remove = Step::Remove { id: entry.listed.id, name: entry.listed.name.clone() };
     Decision::act(operation, vec![remove], reason)
 }

@@ -63,8 +63,8 @@ pub fn reclaim_space(view: &View<'_>) -> Option<Decision> {
 fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
     let full = members(view).filter(|(_, member, report)| is_near_quota(member, report));
     let postponed =
-        full.map(|(seat, member, _)| Some((seat, member, view.world.findings.postponed(&member.name)?)));
-    let (seat, member, since) =
+        full.map(|(entry, member, _)| Some((entry, member, view.world.findings.postponed(&member.name)?)));
+    let (entry, member, since) =
         postponed.collect::<Option<Vec<_>>>()?.into_iter().min_by_key(|(.., since)| *since)?;
     // If no defragmentation has freed space yet, the interruption may achieve nothing.
     let helps = members(view).any(|(_, other, report)| !is_near_quota(other, report));
@@ -73,11 +73,11 @@ fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
             format!("waiting for {} to finish sending a snapshot before it is defragmented", member.name);
         return Some(Decision::wait(Operation::on_cluster(OperationKind::MakeSpace), reason));
     }
-    let why = format!(
+    let reason = format!(
         "restarting {} to end a snapshot that keeps the NOSPACE alarm from being cleared",
         member.name
     );
-    Some(departure::decide(view, seat, Purpose::Change, &why))
+    Some(departure::decide(view, entry, Purpose::Change, &reason))
 }
 
 /// Defragments the next member that has enough free space to reclaim.
@@ -87,27 +87,29 @@ pub fn defragment(view: &View<'_>) -> Option<Decision> {
 
 fn next(view: &View<'_>, due: impl Fn(&Incarnation, &Report) -> bool) -> Option<Decision> {
     let leader = view.leader();
-    let (seat, member, report) = members(view)
+    let (entry, member, report) = members(view)
         .filter(|(_, member, report)| {
             due(member, report) && view.world.findings.postponed(&member.name).is_none()
         })
-        .min_by_key(|(seat, member, _)| {
-            (!seat.is_drained(), leader == Some(seat.listed.id), member.created)
+        .min_by_key(|(entry, member, _)| {
+            (!entry.is_drained(), leader == Some(entry.listed.id), member.created)
         })?;
     if let Some(reason) = lagging(view) {
         return Some(Decision::wait(Operation::on_draining(OperationKind::Defragment, Some(member)), reason));
     }
-    let why = format!(
+    let reason = format!(
         "defragmenting {}: {}% of its {} MB database is free",
         member.name,
         free(report),
         report.db_size / 1_000_000
     );
-    Some(departure::decide(view, seat, Purpose::Defragment, &why))
+    Some(departure::decide(view, entry, Purpose::Defragment, &reason))
 }
 
 fn members<'v>(
     view: &'v View<'v>,
 ) -> impl Iterator<Item = (&'v ListedMember<'v>, &'v Incarnation, &'v Report)> {
-    view.voters.iter().filter_map(|seat| Some((seat, seat.incarnation?, seat.incarnation?.report.as_ref()?)))
+    view.voters
+        .iter()
+        .filter_map(|entry| Some((entry, entry.incarnation?, entry.incarnation?.report.as_ref()?)))
 }

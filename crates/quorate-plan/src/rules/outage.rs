@@ -17,8 +17,10 @@ use crate::{
 
 /// Waits for quorum, with a reason that explains the outage.
 pub fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
-    let Membership::Unknown { why, hearsay } = &world.membership else { return None };
-    Some(Decision::wait(None, explain(world, why, hearsay)))
+    let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
+        return None;
+    };
+    Some(Decision::wait(None, explain(world, reason, unconfirmed_members)))
 }
 
 /// Blocks all removals while a majority of the voters has lost its data, even if their processes are still
@@ -60,15 +62,15 @@ pub fn kind(world: &World, voters: &Voters<'_>) -> Outage {
 }
 
 /// Describes the outage and what to do about it, for the status and the CLI.
-pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
+pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> String {
     if let Some(join) = world.record.open_join() {
         let old = join.endpoints.join(", ");
         return format!(
             "cannot reach a quorum, although the source members ({old}) may still be serving their clients: \
-             {why}"
+             {reason}"
         );
     }
-    let voters = voters(world, hearsay);
+    let voters = voters(world, unconfirmed_members);
     let kind = kind(world, &voters);
     // A restore that was canceled after it removed members may have left only its own new member.
     let is_new = |member: &Incarnation| {
@@ -78,7 +80,7 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             .map_or(!member.data.present, |report| Some(report.cluster_id) != world.record.cluster_id)
     };
     let needs_data = kind == Outage::DataLost || world.incarnations.iter().any(is_new);
-    let way_back = if needs_data { restore::rollback_advice(world) } else { String::new() };
+    let rollback_advice = if needs_data { restore::rollback_advice(world) } else { String::new() };
     let known = format!("{} of {} voters are known to be running", voters.running, voters.count);
     let outage = match kind {
         Outage::DataLost => data_lost(&voters),
@@ -93,16 +95,16 @@ pub fn explain(world: &World, why: &str, hearsay: &[Listed]) -> String {
             format!("quorum lost: {known} and {needed} are needed{details}")
         }
         Outage::Unreachable => format!(
-            "cannot tell whether the cluster is serving: {why}; if this lasts, check that the members' machines \
+            "cannot tell whether the cluster is serving: {reason}; if this lasts, check that the members' machines \
              are up, and that NetworkPolicies and firewalls let Quorate and the members reach each other{}",
             silent_machines(world, &voters)
         ),
         Outage::NoLeader => {
             let details = [unreachable_voters(world, &voters), silent_machines(world, &voters)].concat();
-            format!("{known}, but none can confirm the member list yet: {why}{details}")
+            format!("{known}, but none can confirm the member list yet: {reason}{details}")
         }
     };
-    outage + &way_back
+    outage + &rollback_advice
 }
 
 /// Describes the voters that are down, as a continuation of a message.
@@ -116,14 +118,14 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
     if down().any(|member| member.crash_loop_log().is_some()) {
         message += "; if a change of the spec makes etcd exit, revert it";
     }
-    let held =
+    let blocked =
         down().filter(|member| recreate::loses_data(member) && template::difference(world, member).is_some());
-    let held: Vec<_> = held.map(|member| member.name.0.as_str()).collect();
-    if !held.is_empty() {
+    let blocked: Vec<_> = blocked.map(|member| member.name.0.as_str()).collect();
+    if !blocked.is_empty() {
         message += &format!(
             "; the spec change is not applied to {} until quorum is restored, because recreating the Pod would \
              lose its data: fix what keeps the existing Pod from running",
-            held.join(", ")
+            blocked.join(", ")
         );
     }
     message
@@ -162,14 +164,14 @@ fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
 /// Returns the message for the loss of a majority's data, which Quorate never recovers from automatically.
 fn data_lost(voters: &Voters<'_>) -> String {
     let lost: Vec<_> =
-        voters.lost.iter().map(|(member, fault)| format!("{} ({fault})", member.name)).collect();
-    let kept: Vec<_> = voters.intact.iter().map(|member| member.name.0.as_str()).collect();
-    let rest = match kept.is_empty() {
+        voters.lost.iter().map(|(member, evidence)| format!("{} ({evidence})", member.name)).collect();
+    let intact: Vec<_> = voters.intact.iter().map(|member| member.name.0.as_str()).collect();
+    let rest = match intact.is_empty() {
         true => ". Otherwise, restore a backup with `quorate restore`".to_owned(),
         false => format!(
             ". Otherwise, run `quorate recover` (on Kubernetes, with -n NAMESPACE) to continue with the \
              data of {}",
-            kept.join(", ")
+            intact.join(", ")
         ),
     };
     format!(
@@ -195,8 +197,9 @@ pub fn majority_data_lost(view: &View<'_>) -> Option<String> {
     if !view.majority_data_lost() {
         return None;
     }
-    let fault = |seat: &ListedMember<'_>| Some(format!("{} ({})", seat.label(), seat.data_loss_evidence()?));
-    let lost: Vec<_> = view.voters.iter().filter_map(fault).collect();
+    let evidence =
+        |entry: &ListedMember<'_>| Some(format!("{} ({})", entry.label(), entry.data_loss_evidence()?));
+    let lost: Vec<_> = view.voters.iter().filter_map(evidence).collect();
     Some(format!(
         "{}. The cluster is available only while their processes keep running: do not stop them, and take a \
          snapshot immediately with `etcdctl snapshot save`",

@@ -13,15 +13,15 @@ use crate::{
 /// Updates the peer URL of a member whose host has a new address. The member listens on all addresses of its
 /// host.
 pub fn follow_address(view: &View<'_>) -> Option<Decision> {
-    view.listed_members().find_map(|seat| {
-        let member = seat.incarnation.filter(|member| !member.is_at(&seat.listed.peer_urls))?;
+    view.listed_members().find_map(|entry| {
+        let member = entry.incarnation.filter(|member| !member.is_at(&entry.listed.peer_urls))?;
         view.world.host_of(member).filter(|host| view.world.assigns_hosts() && host.trouble.is_none())?;
-        let peer_url = member.peer_url_under(Scheme::of(seat.listed.peer_urls.first()?))?.to_owned();
+        let peer_url = member.peer_url_under(Scheme::of(entry.listed.peer_urls.first()?))?.to_owned();
         let reason = format!(
             "the address of host {} changed; updating the peer URL of {} to {peer_url}",
             member.node, member.name
         );
-        let step = Step::UpdatePeerUrl { name: member.name.clone(), id: seat.listed.id, peer_url };
+        let step = Step::UpdatePeerUrl { name: member.name.clone(), id: entry.listed.id, peer_url };
         Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))
     })
 }
@@ -31,13 +31,14 @@ pub fn follow_address(view: &View<'_>) -> Option<Decision> {
 pub fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
     let listens = |member: &Incarnation| member.transport.peer.listen.has(scheme) && member.drift.is_none();
-    let all = view.listed_members().all(|seat| seat.incarnation.is_some_and(listens));
+    let all = view.listed_members().all(|entry| entry.incarnation.is_some_and(listens));
     if !all || view.healthy().count() < view.voters.len() {
         return None;
     }
-    let left: Vec<_> = view.listed_members().filter(|seat| !under(&seat.listed.peer_urls, scheme)).collect();
-    let seat = left.first()?;
-    let member = seat.incarnation?;
+    let left: Vec<_> =
+        view.listed_members().filter(|entry| !under(&entry.listed.peer_urls, scheme)).collect();
+    let entry = left.first()?;
+    let member = entry.incarnation?;
     let peer_url = member.peer_url_under(scheme)?.to_owned();
     let reason = format!(
         "switching the peer URL of {} to {} ({} of {} remaining)",
@@ -46,7 +47,7 @@ pub fn update(view: &View<'_>) -> Option<Decision> {
         left.len(),
         view.listed_members().count()
     );
-    let step = Step::UpdatePeerUrl { name: member.name.clone(), id: seat.listed.id, peer_url };
+    let step = Step::UpdatePeerUrl { name: member.name.clone(), id: entry.listed.id, peer_url };
     Some(Decision::act(Operation::on_cluster(OperationKind::Roll), vec![step], reason))
 }
 

@@ -22,22 +22,23 @@ const STEADY: Duration = Duration::from_secs(10);
 /// Recreates a stopped member from the current spec, if the other voters form a quorum without it or if it is
 /// failing with its current template anyway.
 pub fn stopped(view: &View<'_>) -> Option<Decision> {
-    let (seat, member, recipe) = view.listed_members().find_map(|seat| {
-        let member = seat
+    let (entry, member, template) = view.listed_members().find_map(|entry| {
+        let member = entry
             .incarnation
             .filter(|member| stays_down(member, view.now) && view.world.silence(member).is_none())?;
         let fit = member.admission.is_some()
             && member.data_loss_evidence().is_none()
-            && roll::may_update_next(view, seat);
-        let free = seat.listed.learner || fails(member) && !loses_data(member) || view.may_lose(seat).is_ok();
-        let recipe = template::next(view.world, member).filter(|_| fit && free)?;
-        let held = upgrade::needs_preparation(view.world, member, recipe.version);
-        let recipe = if held { within_minor(recipe, member)? } else { recipe };
-        Some((seat, member, recipe))
+            && roll::may_update_next(view, entry);
+        let free =
+            entry.listed.learner || fails(member) && !loses_data(member) || view.may_lose(entry).is_ok();
+        let template = template::next(view.world, member).filter(|_| fit && free)?;
+        let blocked = upgrade::needs_preparation(view.world, member, template.version);
+        let template = if blocked { within_minor(template, member)? } else { template };
+        Some((entry, member, template))
     })?;
-    let why = start::cause(member).unwrap_or_else(|| "it has not started yet".into());
-    let reason = format!("{}: {why}", roll::recreate_reason(view, member));
-    Some(Decision::act(roll::operation(view, seat), vec![step(member, recipe)], reason))
+    let cause = start::cause(member).unwrap_or_else(|| "it has not started yet".into());
+    let reason = format!("{}: {cause}", roll::recreate_reason(view, member));
+    Some(Decision::act(roll::operation(view, entry), vec![step(member, template)], reason))
 }
 
 /// Recreates one failing member while there is no quorum, in case its old template is the cause. No other
@@ -58,9 +59,9 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     };
     let first = world.incarnations.iter().filter(out).find(|member| touched(world, member));
     let member = first.or_else(|| world.incarnations.iter().filter(out).find(|member| fails(member)))?;
-    let recipe = template::next(world, member)?;
-    let stays = recipe.version.minor() == member.version.minor();
-    let recipe = if stays { recipe } else { within_minor(recipe, member)? };
+    let template = template::next(world, member)?;
+    let stays = template.version.minor() == member.version.minor();
+    let template = if stays { template } else { within_minor(template, member)? };
     if !fails(member) || !stays_down(member, now) {
         return None;
     }
@@ -72,12 +73,12 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
     );
     let kind = template::kind(world, Some(member));
     let operation = Operation { kind, member: Some(member.name.clone()), since: None };
-    Some(Decision::act(operation, vec![step(member, recipe)], reason))
+    Some(Decision::act(operation, vec![step(member, template)], reason))
 }
 
-/// Returns `recipe` with the member's current version, to fix a failing member whose minor version must not
+/// Returns `template` with the member's current version, to fix a failing member whose minor version must not
 /// change yet. Returns `None` if the member is not failing or nothing else would change.
-fn within_minor(recipe: MemberTemplate, member: &Incarnation) -> Option<MemberTemplate> {
-    let recipe = MemberTemplate { version: member.version, ..recipe };
-    (fails(member) && changes(&recipe, member)).then_some(recipe)
+fn within_minor(template: MemberTemplate, member: &Incarnation) -> Option<MemberTemplate> {
+    let template = MemberTemplate { version: member.version, ..template };
+    (fails(member) && changes(&template, member)).then_some(template)
 }

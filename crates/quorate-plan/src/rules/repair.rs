@@ -16,46 +16,46 @@ use crate::{
 /// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
 /// afterward under a new name. Voters that are not serving go first.
 pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
-    let (seat, fault) = view
+    let (entry, evidence) = view
         .voters
         .iter()
-        .filter_map(|seat| seat.data_loss_evidence().map(|fault| (seat, fault)))
-        .min_by_key(|(seat, _)| (seat.serving(view.world), !seat.is_drained()))?;
-    let why = format!("replacing {}: {fault}", seat.label());
-    let since = seat.incarnation.and_then(|member| member.lost_since);
+        .filter_map(|entry| entry.data_loss_evidence().map(|evidence| (entry, evidence)))
+        .min_by_key(|(entry, _)| (entry.serving(view.world), !entry.is_drained()))?;
+    let reason = format!("replacing {}: {evidence}", entry.label());
+    let since = entry.incarnation.and_then(|member| member.lost_since);
     if since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
-        let member = seat.incarnation.map(|member| member.name.clone());
+        let member = entry.incarnation.map(|member| member.name.clone());
         return Some(Decision::wait(
             Operation { kind: OperationKind::Replace, member, since },
-            format!("{why}; waiting briefly in case other members have lost their data too"),
+            format!("{reason}; waiting briefly in case other members have lost their data too"),
         ));
     }
-    Some(departure::decide(view, seat, Purpose::Replace, &why))
+    Some(departure::decide(view, entry, Purpose::Replace, &reason))
 }
 
 /// Replaces an unhealthy voter on request.
 pub fn replace_requested_unhealthy(view: &View<'_>) -> Option<Decision> {
-    replace_requested(view, |seat| !seat.healthy(view.world))
+    replace_requested(view, |entry| !entry.healthy(view.world))
 }
 
 /// Replaces a healthy voter on request.
 pub fn replace_requested_healthy(view: &View<'_>) -> Option<Decision> {
-    replace_requested(view, |seat| seat.healthy(view.world))
+    replace_requested(view, |entry| entry.healthy(view.world))
 }
 
-fn replace_requested(view: &View<'_>, which: impl Fn(&ListedMember<'_>) -> bool) -> Option<Decision> {
-    let asked = |seat: &&ListedMember<'_>| {
-        seat.incarnation.is_some_and(|member| member.replace_requested) && which(seat)
+fn replace_requested(view: &View<'_>, filter: impl Fn(&ListedMember<'_>) -> bool) -> Option<Decision> {
+    let is_requested = |entry: &&ListedMember<'_>| {
+        entry.incarnation.is_some_and(|member| member.replace_requested) && filter(entry)
     };
-    let seat = view.voters.iter().filter(asked).min_by_key(|seat| !seat.is_drained())?;
-    let why = format!("replacing {} on request", seat.label());
-    Some(departure::decide(view, seat, Purpose::Replace, &why))
+    let entry = view.voters.iter().filter(is_requested).min_by_key(|entry| !entry.is_drained())?;
+    let reason = format!("replacing {} on request", entry.label());
+    Some(departure::decide(view, entry, Purpose::Replace, &reason))
 }
 
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
 /// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let member = view.managed_voters().find(|seat| !seat.healthy(view.world))?.incarnation?;
+    let member = view.managed_voters().find(|entry| !entry.healthy(view.world))?.incarnation?;
     let detail =
         view.world.unobserved(member).or_else(|| start::cause(member)).unwrap_or_else(|| {
             match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
@@ -77,44 +77,47 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
         return None;
     }
     let hash_of =
-        |seat: &ListedMember<'_>| hashes.iter().find(|(name, _)| seat.is(name)).map(|(_, hash)| *hash);
-    let holders = |hash| view.voters.iter().filter(move |seat| hash_of(seat) == Some(hash));
-    let outvoted = |odd: &&ListedMember<'_>| {
-        let mut others = hashes.iter().filter(|(_, hash)| hash_of(odd).is_some_and(|own| own != *hash));
-        others.any(|(_, hash)| outvote(view, holders(*hash), odd))
+        |entry: &ListedMember<'_>| hashes.iter().find(|(name, _)| entry.is(name)).map(|(_, hash)| *hash);
+    let holders = |hash| view.voters.iter().filter(move |entry| hash_of(entry) == Some(hash));
+    let outvoted = |divergent: &&ListedMember<'_>| {
+        let mut others =
+            hashes.iter().filter(|(_, hash)| hash_of(divergent).is_some_and(|current| current != *hash));
+        others.any(|(_, hash)| outvote(view, holders(*hash), divergent))
     };
-    let odd = view.voters.iter().filter(outvoted);
-    let seat = odd.min_by_key(|seat| (!seat.is_drained(), view.leader() != Some(seat.listed.id)))?;
-    let why = format!("replacing {}: {}", seat.label(), divergence::describe(hashes));
-    Some(departure::decide(view, seat, Purpose::Replace, &why))
+    let divergent = view.voters.iter().filter(outvoted);
+    let entry =
+        divergent.min_by_key(|entry| (!entry.is_drained(), view.leader() != Some(entry.listed.id)))?;
+    let reason = format!("replacing {}: {}", entry.label(), divergence::describe(hashes));
+    Some(departure::decide(view, entry, Purpose::Replace, &reason))
 }
 
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
 pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
-    let (odd, others): (Vec<&ListedMember<'_>>, Vec<_>) =
-        view.voters.iter().partition(|seat| seat.awaits_verdict(view.world));
-    let (seat, compared) = (odd.first()?, view.world.divergence.as_ref()?);
+    let (divergent, others): (Vec<&ListedMember<'_>>, Vec<_>) =
+        view.voters.iter().partition(|entry| entry.awaits_verdict(view.world));
+    let (entry, compared) = (divergent.first()?, view.world.divergence.as_ref()?);
     let agree = compared.outcome == Outcome::Agree
-        && compared.voters == others.iter().map(|seat| seat.listed.id).collect()
-        && outvote(view, others.into_iter(), seat);
-    let why =
-        format!("replacing {}: its data differs from that of all other voters, which agree", seat.label());
-    agree.then(|| departure::decide(view, seat, Purpose::Replace, &why))
+        && compared.voters == others.iter().map(|entry| entry.listed.id).collect()
+        && outvote(view, others.into_iter(), entry);
+    let reason =
+        format!("replacing {}: its data differs from that of all other voters, which agree", entry.label());
+    agree.then(|| departure::decide(view, entry, Purpose::Replace, &reason))
 }
 
-/// Returns whether the `agreeing` voters form a quorum of independent copies against `odd`. A joining member
+/// Returns whether the `agreeing` voters form a quorum of independent copies against `divergent`. A joining member
 /// copies the leader's data, correct or not, so it counts against an older member only if the hashes of all
 /// voters have matched since it joined.
 fn outvote<'s>(
     view: &View<'_>,
     agreeing: impl Iterator<Item = &'s ListedMember<'s>>,
-    odd: &ListedMember<'_>,
+    divergent: &ListedMember<'_>,
 ) -> bool {
-    let until = view.world.findings.agreed.max(odd.incarnation.map(|member| member.created));
-    let founded =
-        |member: &Incarnation| member.admission.as_ref().is_some_and(|told| told.state == ClusterState::New);
+    let until = view.world.findings.agreed.max(divergent.incarnation.map(|member| member.created));
+    let founded = |member: &Incarnation| {
+        member.admission.as_ref().is_some_and(|admission| admission.state == ClusterState::New)
+    };
     let witnesses = agreeing
-        .filter_map(|seat| seat.incarnation)
+        .filter_map(|entry| entry.incarnation)
         .filter(|member| founded(member) || Some(member.created) <= until);
     witnesses.count() >= quorum(view.voters.len())
 }

@@ -25,9 +25,9 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         let steps = found(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
     };
-    if let Some(why) = member.misplaced.clone().or_else(|| member.data_loss_evidence()) {
+    if let Some(reason) = member.misplaced.clone().or_else(|| member.data_loss_evidence()) {
         let steps = vec![Step::Discard { name: member.name.clone() }];
-        return Some(act(steps, format!("recreating {}: {why}", member.name)));
+        return Some(act(steps, format!("recreating {}: {reason}", member.name)));
     }
     let former = &world.incarnations;
     match next {
@@ -66,22 +66,25 @@ pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
 }
 
 fn waiting(world: &World, member: &Incarnation) -> Decision {
-    let detail = start::cause(member).map(|why| format!(": {why}")).unwrap_or_default();
-    let way_back =
+    let detail = start::cause(member).map(|reason| format!(": {reason}")).unwrap_or_default();
+    let rollback_advice =
         if world.incarnations.is_empty() { restore::rollback_advice(world) } else { String::new() };
     Decision::wait(
         operation(),
-        format!("waiting for {} to load the restored data{detail}{way_back}", member.name),
+        format!("waiting for {} to load the restored data{detail}{rollback_advice}", member.name),
     )
 }
 
 /// Discards the previous members. Their data is kept (see `Platform::discard` in `quorate-engine`). Members with
 /// data go first: after a crash, the survivors alone could look like a complete cluster.
-fn discard_previous(former: &[Incarnation], why: String) -> Decision {
+fn discard_previous(former: &[Incarnation], reason: String) -> Decision {
     let mut members: Vec<_> = former.iter().collect();
     members.sort_by_key(|member| member.data_loss_evidence().is_some());
     let steps = members.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
-    act(steps, format!("{why}; removing the {} previous members and moving their data aside", former.len()))
+    act(
+        steps,
+        format!("{reason}; removing the {} previous members and moving their data aside", former.len()),
+    )
 }
 
 fn operation() -> Operation {

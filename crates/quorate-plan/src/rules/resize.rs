@@ -27,16 +27,16 @@ const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn shrink(view: &View<'_>) -> Option<Decision> {
     let surplus = surplus(view);
     let victim = surplus.first()?;
-    let wanted = view.world.desired_size();
+    let desired = view.world.desired_size();
     let count = view.managed_voters().count();
-    let why = format!("removing {} to scale in from {count} to {wanted} voters", victim.label());
-    let mut decision = departure::decide_after_comparison(view, victim, Purpose::ScaleIn, &why);
+    let reason = format!("removing {} to scale in from {count} to {desired} voters", victim.label());
+    let mut decision = departure::decide_after_comparison(view, victim, Purpose::ScaleIn, &reason);
     if let Decision::Act { steps, .. } = &mut decision
         && matches!(steps.as_slice(), [Step::Drain { .. }])
     {
-        let others = surplus.iter().skip(1).filter_map(|seat| seat.incarnation);
-        let told = others.filter(|member| member.running() && member.draining.is_none());
-        steps.extend(told.map(|member| Step::Drain { name: member.name.clone() }));
+        let others = surplus.iter().skip(1).filter_map(|entry| entry.incarnation);
+        let draining = others.filter(|member| member.running() && member.draining.is_none());
+        steps.extend(draining.map(|member| Step::Drain { name: member.name.clone() }));
     }
     Some(decision)
 }
@@ -44,8 +44,8 @@ pub fn shrink(view: &View<'_>) -> Option<Decision> {
 /// Scales in without waiting if a voter is unhealthy or closed to clients, and removes that voter first. Does
 /// nothing while the members' data diverges, because that voter may hold the correct copy.
 pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let open = |seat: &ListedMember<'_>| seat.incarnation.is_none_or(|member| member.closed.is_none());
-    let all_healthy = view.voters.iter().all(|seat| seat.healthy(view.world) && open(seat));
+    let open = |entry: &ListedMember<'_>| entry.incarnation.is_none_or(|member| member.closed.is_none());
+    let all_healthy = view.voters.iter().all(|entry| entry.healthy(view.world) && open(entry));
     if all_healthy || view.data_differs() { None } else { shrink(view) }
 }
 
@@ -66,16 +66,16 @@ pub fn waits_for_more(view: &View<'_>) -> bool {
 
 /// Describes a cluster that cannot get its next member, or else has too few voters to tolerate a failure.
 pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
-    let (voters, wanted) = (view.voters.len(), view.world.desired_size());
-    if voters == 0 || view.managed_voters().count() >= wanted {
+    let (voters, desired) = (view.voters.len(), view.world.desired_size());
+    if voters == 0 || view.managed_voters().count() >= desired {
         return None;
     }
-    let count = format!("with {voters} of {wanted} voters");
+    let count = format!("with {voters} of {desired} voters");
     let few =
         (voters < ClusterSize::MIN as usize).then(|| format!("{count}, the cluster tolerates no failure"));
     match (few, obstacle(view)) {
-        (Some(few), Some(why)) => Some((Reason::TooFewVoters, format!("{few}, and {why}"))),
-        (None, Some(why)) => Some((Reason::TooFewVoters, format!("{count}, {why}"))),
+        (Some(few), Some(reason)) => Some((Reason::TooFewVoters, format!("{few}, and {reason}"))),
+        (None, Some(reason)) => Some((Reason::TooFewVoters, format!("{count}, {reason}"))),
         (few, None) => Some((Reason::MissingVoters, few?)),
     }
 }
@@ -101,41 +101,41 @@ fn is_below_minimum(view: &View<'_>) -> bool {
 /// Adds one learner if voters are missing. The member is reserved first, which fixes its name and address.
 fn grow(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
-    let wanted = world.desired_size();
+    let desired = world.desired_size();
     let count = view.managed_voters().count();
-    if count >= wanted {
+    if count >= desired {
         return None;
     }
-    let reason = format!("scaling out from {count} to {wanted} voters");
-    if let Some(learner) = view.learners.iter().find(|seat| seat.unmanaged) {
+    let reason = format!("scaling out from {count} to {desired} voters");
+    if let Some(learner) = view.learners.iter().find(|entry| entry.unmanaged) {
         return Some(Decision::wait(
             None,
             format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message()),
         ));
     }
-    let place = reserved_member(view);
-    if let Some((member, why)) = place.and_then(|member| Some((member, provisioning_delay(member)?))) {
+    let reserved = reserved_member(view);
+    if let Some((member, cause)) = reserved.and_then(|member| Some((member, provisioning_delay(member)?))) {
         let name = Some(member.name.clone());
         return Some(Decision::wait(
             Operation { kind: OperationKind::ScaleOut, member: name, since: Some(member.created) },
-            format!("{reason}; waiting for {} to be provisioned: {why}", member.name),
+            format!("{reason}; waiting for {} to be provisioned: {cause}", member.name),
         ));
     }
-    let step = match place {
+    let step = match reserved {
         Some(member) => {
             let peer_url = tls_migration::joining_url(world, member).to_owned();
             Step::AddLearner { name: member.name.clone(), peer_url }
         }
         None => {
-            if let Some(why) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
-                return Some(Decision::wait(None, format!("{reason}, but {why}")));
+            if let Some(cause) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
+                return Some(Decision::wait(None, format!("{reason}, but {cause}")));
             }
             let serial = world.record.serial + 1;
             let name = MemberName::nth(&world.cluster, &world.uid, serial);
             Step::Reserve { name, serial, recipe: Box::new(member_template(world)), admission: None }
         }
     };
-    let since = place.map(|member| member.created);
+    let since = reserved.map(|member| member.created);
     let member = Some(MemberName(step.member().to_owned()));
     let operation = Operation { kind: OperationKind::ScaleOut, member, since };
     Some(Decision::act(operation, vec![step], reason))
@@ -146,9 +146,9 @@ fn reserved_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
     // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
     let up_to_date = |member: &Incarnation| member.drift.is_none() && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
-    let wanted = |member: &Incarnation| !member.replace_requested && view.world.silence(member).is_none();
+    let desired = |member: &Incarnation| !member.replace_requested && view.world.silence(member).is_none();
     let member =
-        view.unlisted().find(|member| member.admission.is_none() && up_to_date(member) && wanted(member))?;
+        view.unlisted().find(|member| member.admission.is_none() && up_to_date(member) && desired(member))?;
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
     let fresh = member.supervised || elapsed(member.created, view.now) < view.world.policy.learner / 2;
@@ -162,7 +162,7 @@ fn reserved_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
 /// yet.
 fn provisioning_delay(member: &Incarnation) -> Option<&str> {
     match &member.process {
-        Process::Blocked { why, .. } if member.supervised => Some(why),
+        Process::Blocked { why: reason, .. } if member.supervised => Some(reason),
         _ => None,
     }
 }
@@ -186,7 +186,7 @@ fn member_template(world: &World) -> MemberTemplate {
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
 pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
-    let learns = view.learners.iter().any(|seat| !seat.unmanaged);
+    let learns = view.learners.iter().any(|entry| !entry.unmanaged);
     let grows = view.managed_voters().count() < view.world.desired_size() && !learns;
     let next = reserved_member(view).map(|member| &member.name);
     let gone: Vec<&Incarnation> = view
@@ -199,12 +199,12 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
             format!("deleting {}: etcd confirmed that it is no longer a member", first.name)
         }
         None => {
-            let why = match (view.world.silence(first), &first.misplaced) {
+            let reason = match (view.world.silence(first), &first.misplaced) {
                 (Some(_), _) => &format!("{} does not respond", first.node),
-                (None, Some(why)) => why,
+                (None, Some(reason)) => reason,
                 (None, None) => "it is no longer needed",
             };
-            format!("deleting {}, which was never added to the cluster: {why}", first.name)
+            format!("deleting {}, which was never added to the cluster: {reason}", first.name)
         }
     };
     let steps = gone.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();

@@ -28,20 +28,23 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
     let runs = |member: &Incarnation| member.running() && view.world.silence(member).is_none();
     let unhealthy =
-        |seat: &&ListedMember<'_>| seat.incarnation.is_some_and(runs) && !seat.healthy(view.world);
-    let seat =
-        view.voters.iter().filter(unhealthy).find(|seat| due(view, seat) && may_update_next(view, seat))?;
-    change(view, seat)
+        |entry: &&ListedMember<'_>| entry.incarnation.is_some_and(runs) && !entry.healthy(view.world);
+    let entry = view
+        .voters
+        .iter()
+        .filter(unhealthy)
+        .find(|entry| due(view, entry) && may_update_next(view, entry))?;
+    change(view, entry)
 }
 
 /// Waits for an updated voter to become healthy while other members still have to be updated.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
     let other = view
         .listed_members()
-        .filter_map(|seat| seat.incarnation)
+        .filter_map(|entry| entry.incarnation)
         .find(|member| difference(view.world, member).is_some())?;
-    let seat = blocking_voter(view)?;
-    let member = seat.incarnation?;
+    let entry = blocking_voter(view)?;
+    let member = entry.incarnation?;
     let reason = stopped(view).unwrap_or_else(|| {
         format!(
             "waiting for {} to become healthy: {}; {}",
@@ -63,14 +66,14 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
     let member = blocking_voter(view)?.incarnation?;
     let limit =
         READY_TIMEOUT.max(timing::elections(view.world.incarnations.iter().map(|member| &member.options)));
-    let gives_up = match &member.process {
+    let abandons = match &member.process {
         Process::Exited { failures, .. } => *failures > 0,
         Process::Blocked { at, .. } => !member.supervised || elapsed(*at, view.now) >= limit,
         Process::Running { since } => elapsed(*since, view.now) >= limit,
         Process::NotStarted => false,
     };
     let others = if differing(view) { ", the others are unchanged" } else { "" };
-    gives_up.then(|| {
+    abandons.then(|| {
         format!(
             "the rolling update stopped at {}: {}; {}{others}; fix or revert the spec",
             member.name,
@@ -82,29 +85,31 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
 
 /// Returns the log lines before the last log line of the member that stopped the update, if it exited.
 pub fn last_log(view: &View<'_>) -> Option<String> {
-    let Process::Exited { last_words, .. } = &blocking_voter(view)?.incarnation?.process else { return None };
-    let lines: Vec<_> = evidence::lines_before(last_words).into_iter().map(evidence::shorten).collect();
+    let Process::Exited { last_words: log_tail, .. } = &blocking_voter(view)?.incarnation?.process else {
+        return None;
+    };
+    let lines: Vec<_> = evidence::lines_before(log_tail).into_iter().map(evidence::shorten).collect();
     (!lines.is_empty()).then(|| format!("preceding log lines: {}", lines.join(" | ")))
 }
 
 /// Describes why an updated member is not serving clients.
 fn unready_reason(member: &Incarnation, otherwise: &str) -> String {
-    let closed = member.closed.as_ref().map(|why| format!("clients are not routed to it: {why}"));
+    let closed = member.closed.as_ref().map(|reason| format!("clients are not routed to it: {reason}"));
     start::cause(member).or(closed).unwrap_or_else(|| format!("it is running but {otherwise}"))
 }
 
 /// Returns whether any member differs from the spec.
 fn differing(view: &View<'_>) -> bool {
     view.listed_members()
-        .any(|seat| seat.incarnation.is_some_and(|member| difference(view.world, member).is_some()))
+        .any(|entry| entry.incarnation.is_some_and(|member| difference(view.world, member).is_some()))
 }
 
 /// Returns the updated voter that holds up the rolling update by not serving clients. The last member of an
 /// update counts too, and is recognized by still being drained.
 fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
     let others = differing(view);
-    view.voters.iter().find(|seat| {
-        let Some(member) = seat.incarnation.filter(|member| difference(view.world, member).is_none()) else {
+    view.voters.iter().find(|entry| {
+        let Some(member) = entry.incarnation.filter(|member| difference(view.world, member).is_none()) else {
             return false;
         };
         // These members are out of service for a reason other than the update.
@@ -114,7 +119,7 @@ fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
         {
             return false;
         }
-        match seat.healthy(view.world) {
+        match entry.healthy(view.world) {
             _ if view.world.findings.defragmenting.as_ref() == Some(&member.name) => false,
             true => others && member.closed.is_some(),
             false => {
@@ -129,30 +134,31 @@ fn blocking_voter<'v, 'a>(view: &'v View<'a>) -> Option<&'v ListedMember<'a>> {
 /// Updates or restarts the next healthy voter, the leader last.
 pub fn next(view: &View<'_>) -> Option<Decision> {
     let leader = view.leader();
-    let seat = view.voters.iter().filter(|seat| due(view, seat)).min_by_key(|seat| {
-        let member = seat.incarnation;
+    let entry = view.voters.iter().filter(|entry| due(view, entry)).min_by_key(|entry| {
+        let member = entry.incarnation;
         let open = member.is_none_or(|member| member.closed.is_none());
-        (!seat.is_drained(), open, leader == Some(seat.listed.id), member.map(|member| member.created))
+        (!entry.is_drained(), open, leader == Some(entry.listed.id), member.map(|member| member.created))
     })?;
     if let Some(reason) = lagging(view) {
-        return Some(Decision::wait(operation(view, seat), reason));
+        return Some(Decision::wait(operation(view, entry), reason));
     }
-    change(view, seat)
+    change(view, entry)
 }
 
 /// Returns whether a voter has a pending restart, or an update that it can receive.
-fn due(view: &View<'_>, seat: &ListedMember<'_>) -> bool {
-    seat.incarnation
+fn due(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+    entry
+        .incarnation
         .is_some_and(|member| member.restart_due(view.now) || template::next(view.world, member).is_some())
 }
 
-fn change(view: &View<'_>, seat: &ListedMember<'_>) -> Option<Decision> {
-    let member = seat.incarnation?;
-    let wanted = template::next(view.world, member);
-    let why = match &wanted {
+fn change(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
+    let member = entry.incarnation?;
+    let desired = template::next(view.world, member);
+    let reason = match &desired {
         Some(_) => recreate_reason(view, member),
         None => format!("restarting {} on request", member.name),
     };
-    let prepared = wanted.and_then(|recipe| upgrade::prepare(view, seat, recipe.version));
-    Some(prepared.unwrap_or_else(|| departure::decide(view, seat, Purpose::Change, &why)))
+    let prepared = desired.and_then(|template| upgrade::prepare(view, entry, template.version));
+    Some(prepared.unwrap_or_else(|| departure::decide(view, entry, Purpose::Change, &reason)))
 }

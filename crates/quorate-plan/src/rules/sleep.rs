@@ -17,7 +17,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     }
     if let Membership::Known(list) = &world.membership {
         let view = View::new(world, list, now);
-        let joins = view.learners.iter().any(|seat| !seat.unmanaged);
+        let joins = view.learners.iter().any(|entry| !entry.unmanaged);
         if joins || view.unlisted().any(|member| member.admission.is_some()) {
             return None;
         }

@@ -11,11 +11,11 @@ use crate::{
 
 /// Starts the stopped members that are in etcd's member list.
 pub fn listed(view: &View<'_>) -> Option<Decision> {
-    let needs_admission = |seat: &&ListedMember<'_>| admission::needs_admission(view, seat);
+    let needs_admission = |entry: &&ListedMember<'_>| admission::needs_admission(view, entry);
     let listed: Vec<_> = view
         .listed_members()
-        .filter(|seat| !needs_admission(seat))
-        .filter_map(|seat| seat.incarnation)
+        .filter(|entry| !needs_admission(entry))
+        .filter_map(|entry| entry.incarnation)
         .collect();
     start::decide(view.world, &listed, view.now)
 }

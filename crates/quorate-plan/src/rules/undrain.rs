@@ -40,19 +40,19 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | None => Vec::new(),
     };
     if operation.is_some_and(|operation| operation.kind == OperationKind::ScaleIn) {
-        leaving.extend(surplus(view).iter().filter_map(|seat| Some(&seat.incarnation?.name)));
+        leaving.extend(surplus(view).iter().filter_map(|entry| Some(&entry.incarnation?.name)));
     }
-    let back = view
+    let returned = view
         .healthy()
-        .filter_map(|seat| seat.incarnation)
+        .filter_map(|entry| entry.incarnation)
         .find(|member| member.draining.is_some() && !leaving.contains(&&member.name))?;
     // In these states, no change is made other than starting members.
     if view.world.desired.paused || view.majority_data_lost() {
         return None;
     }
     Some(Decision::act(
-        Operation::on_draining(OperationKind::Recover, Some(back)),
-        vec![Step::Undrain { name: back.name.clone() }],
-        format!("routing clients to {} again", back.name),
+        Operation::on_draining(OperationKind::Recover, Some(returned)),
+        vec![Step::Undrain { name: returned.name.clone() }],
+        format!("routing clients to {} again", returned.name),
     ))
 }

@@ -30,9 +30,9 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
             None => None,
         };
     };
-    let taken = users().filter(|(user, wanted)| store.state(user, wanted) == UserState::Taken);
+    let taken = users().filter(|(user, target)| store.state(user, target) == UserState::Taken);
     let taken: Vec<_> = taken.map(|(user, _)| user.as_str()).take(10).collect();
-    let with_password = || users().filter(|(_, wanted)| !password_marks(wanted).is_empty());
+    let with_password = || users().filter(|(_, target)| !password_marks(target).is_empty());
     let hazard = with_password().next().and_then(|_| passwords::gateway_hazard(world, store));
     let refused = refused_passwords(world);
     if !auth::changes(world, now).is_empty() {
@@ -81,7 +81,7 @@ fn refused_passwords(world: &World) -> Vec<String> {
         (Permission::overlong_password(), overlong),
     ];
     let describe = |(mark, cause): (Permission, String)| {
-        let affected = world.desired.users.iter().flatten().filter(|(_, wanted)| wanted.contains(&mark));
+        let affected = world.desired.users.iter().flatten().filter(|(_, desired)| desired.contains(&mark));
         let names: Vec<_> = affected.map(|(user, _)| user.as_str()).take(10).collect();
         (!names.is_empty()).then(|| format!("{cause} the passwords of these users: {}", names.join(", ")))
     };

@@ -29,7 +29,7 @@ pub(super) fn add(
 ) {
     let generation = status.observed_generation;
     let new = |fact: Fact| fact.into_condition(generation, previous, now);
-    let shown = |kind| previous?.get(kind).cloned();
+    let reported = |kind| previous?.get(kind).cloned();
     match &world.backups {
         Some(backups) => {
             status.backup.clone_from(&backups.newest);
@@ -40,17 +40,20 @@ pub(super) fn add(
         }
         None => {
             status.backup = previous.and_then(|previous| previous.backup.clone());
-            status.conditions.extend([BackedUp, Recording].into_iter().filter_map(shown));
+            status.conditions.extend([BackedUp, Recording].into_iter().filter_map(reported));
         }
     }
     let same_data = previous.is_some_and(|previous| previous.cluster_id == status.cluster_id);
-    let restored = world.restored.as_ref().map(|what| new(Fact::new(Restored, true, Reason::Restored, what)));
-    status.conditions.extend(restored.or_else(|| shown(Restored).filter(|_| same_data)));
+    let restored = world
+        .restored
+        .as_ref()
+        .map(|description| new(Fact::new(Restored, true, Reason::Restored, description)));
+    status.conditions.extend(restored.or_else(|| reported(Restored).filter(|_| same_data)));
 }
 
 fn backed_up(backups: &Backups) -> Option<Fact> {
-    if let Some(why) = &backups.failure {
-        return Some(Fact::new(BackedUp, false, Reason::BackupFailed, why));
+    if let Some(reason) = &backups.failure {
+        return Some(Fact::new(BackedUp, false, Reason::BackupFailed, reason));
     }
     let newest = backups.newest.as_ref()?;
     let mut message = format!(
@@ -75,13 +78,13 @@ fn recording(recording: &backups::Recording, world: &World) -> Fact {
         backups::Recording::Works => {
             Fact::new(Recording, true, Reason::Recorded, "changes are being written to the backup store")
         }
-        backups::Recording::Fails(why) => {
+        backups::Recording::Fails(cause) => {
             let reason = match (world.desired.paused, world.desired.asleep) {
                 (true, _) => Reason::SpecPaused,
                 (_, true) => Reason::Asleep,
                 _ => Reason::NotRecorded,
             };
-            Fact::new(Recording, false, reason, why)
+            Fact::new(Recording, false, reason, cause)
         }
     }
 }

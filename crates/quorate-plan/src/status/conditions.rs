@@ -98,12 +98,12 @@ pub(super) fn all(
 
 /// Returns the conditions for a cluster that could not be observed. Availability is unknown, because its
 /// members keep running.
-pub(super) fn unobserved(why: &str) -> Vec<Fact> {
+pub(super) fn unobserved(reason: &str) -> Vec<Fact> {
     let fact = |kind, status| Fact {
         kind,
         status,
         reason: Reason::NotObserved,
-        message: format!("cannot reconcile the cluster: {why}"),
+        message: format!("cannot reconcile the cluster: {reason}"),
     };
     vec![
         fact(Ready, Some(false)),
@@ -120,10 +120,10 @@ fn ready(
     decision: &Decision,
     [available, applied, degraded]: [&Fact; 3],
 ) -> Fact {
-    let wanted = view.world.desired_size() + view.old().count();
-    let members = format!("{} of {wanted} members are ready", status.ready_members);
+    let desired = view.world.desired_size() + view.old().count();
+    let members = format!("{} of {desired} members are ready", status.ready_members);
     let counted = status.members.len() - view.unmanaged().count() + view.old().count();
-    let complete = status.ready_members == i64::try_from(wanted).unwrap_or_default() && counted == wanted;
+    let complete = status.ready_members == i64::try_from(desired).unwrap_or_default() && counted == desired;
     if available.status != Some(true) {
         return Fact::new(Ready, false, available.reason, available.message.clone());
     }
@@ -159,7 +159,7 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
     if view.world.record.cluster_id.is_none() {
         return Fact::new(Available, false, Reason::Forming, "the cluster has not formed yet");
     }
-    let healthy = view.voters.iter().filter(|seat| seat.serving(view.world)).count();
+    let healthy = view.voters.iter().filter(|entry| entry.serving(view.world)).count();
     if alarms(view).any(|(alarm, _)| alarm == CORRUPT) {
         return Fact::new(
             Available,
@@ -186,9 +186,9 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
 }
 
 fn progressing(view: &View<'_>, decision: &Decision) -> Fact {
-    if let Some(why) = rollout::stopped(view) {
+    if let Some(reason) = rollout::stopped(view) {
         let log = rollout::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
-        return Fact::new(Progressing, false, Reason::RolloutStopped, why + &log);
+        return Fact::new(Progressing, false, Reason::RolloutStopped, reason + &log);
     }
     match decision.operation() {
         Some(operation) => Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason()),
@@ -220,22 +220,22 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     // If a member list is available, unlisted members are being added or removed and do not count as
     // unhealthy.
     let nobody_listed = view.listed_members().next().is_none();
-    let listed = view.listed_members().filter(|_| formed).filter_map(|seat| problem_of(view, seat));
+    let listed = view.listed_members().filter(|_| formed).filter_map(|entry| problem_of(view, entry));
     let others = view.unlisted().filter(|member| if formed { nobody_listed } else { !is_new(member, now) });
-    let troubles: Vec<_> = listed.chain(others.filter_map(|member| problem(view.world, member))).collect();
+    let problems: Vec<_> = listed.chain(others.filter_map(|member| problem(view.world, member))).collect();
     let unmanaged: Vec<_> =
-        view.unmanaged().filter(|seat| seat.old.is_none()).map(ListedMember::unmanaged_message).collect();
+        view.unmanaged().filter(|entry| entry.old.is_none()).map(ListedMember::unmanaged_message).collect();
     let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
-            hosts.retain(|host| !troubles.iter().any(|member| member.contains(host)));
-            Fact::new(Degraded, true, Reason::HostsUnhealthy, [hosts, troubles].concat().join("; "))
+            hosts.retain(|host| !problems.iter().any(|member| member.contains(host)));
+            Fact::new(Degraded, true, Reason::HostsUnhealthy, [hosts, problems].concat().join("; "))
         }
-        _ if !troubles.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, troubles.join("; ")),
+        _ if !problems.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, problems.join("; ")),
         Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
         None if !unmanaged.is_empty() => Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; ")),
         None => match resize::shortage(view).filter(|_| formed) {
-            Some((reason, why)) => Fact::new(Degraded, true, reason, why),
+            Some((reason, cause)) => Fact::new(Degraded, true, reason, cause),
             None if lost.status.is_none() => Fact::unknown(Degraded, lost.reason, lost.message.clone()),
             None if formed && view.managed_voters().count() < view.world.desired_size() => {
                 let message = format!(
@@ -251,21 +251,22 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
 }
 
 /// Describes the problem of a listed member, if it has one.
-fn problem_of(view: &View<'_>, seat: &ListedMember<'_>) -> Option<String> {
-    match seat.incarnation {
-        None if seat.unmanaged && view.world.record.open_join().is_some() => {
-            (!seat.serving(view.world)).then(|| format!("source member {} is not serving", seat.label()))
+fn problem_of(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
+    match entry.incarnation {
+        None if entry.unmanaged && view.world.record.open_join().is_some() => {
+            (!entry.serving(view.world)).then(|| format!("source member {} is not serving", entry.label()))
         }
-        None if seat.unmanaged || seat.listed.learner => None,
-        None => Some(format!("{}: the member no longer exists", seat.label())),
+        None if entry.unmanaged || entry.listed.learner => None,
+        None => Some(format!("{}: the member no longer exists", entry.label())),
         Some(member) if view.world.findings.defragmenting.as_ref() == Some(&member.name) => None,
         // A learner may be slow to start, and counts as unhealthy only if it is crash looping.
-        Some(member) if seat.listed.learner => {
+        Some(member) if entry.listed.learner => {
             member.crash_loop_log().and_then(|_| problem(view.world, member))
         }
-        Some(member) if seat.healthy(view.world) => {
-            member.closed.as_ref().map(|why| format!("clients are not routed to {}: {why}", member.name))
-        }
+        Some(member) if entry.healthy(view.world) => member
+            .closed
+            .as_ref()
+            .map(|reason| format!("clients are not routed to {}: {reason}", member.name)),
         Some(member) => {
             Some(problem(view.world, member).unwrap_or_else(|| format!("{} is not serving", member.name)))
         }
@@ -274,7 +275,7 @@ fn problem_of(view: &View<'_>, seat: &ListedMember<'_>) -> Option<String> {
 
 /// Returns the active alarms, each with the member that reports it.
 fn alarms<'a>(view: &View<'a>) -> impl Iterator<Item = (&'a str, &'a Incarnation)> {
-    let members = view.listed_members().filter_map(|seat| seat.incarnation);
+    let members = view.listed_members().filter_map(|entry| entry.incarnation);
     members.flat_map(|member| {
         member
             .report
@@ -293,8 +294,8 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt && world.record.cluster_id.is_none() {
         return Fact::new(SpecApplied, false, Reason::VolumesLeft, adopt::refusal(world));
     }
-    let places = storage_replacement::pending(world);
-    let left = places.clone().filter(|_| !world.desired.replaces_misplaced);
+    let pending = storage_replacement::pending(world);
+    let left = pending.clone().filter(|_| !world.desired.replaces_misplaced);
     let not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
         .chain(world.incarnations.iter().filter_map(version_mismatch))
@@ -304,12 +305,12 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if !not_applied.is_empty() {
         return Fact::new(SpecApplied, false, Reason::NotApplied, not_applied.join("; "));
     }
-    let hindered = obstacles(world).find(|obstacle| !obstacle.passes);
-    if let Some(obstacle) = hindered {
+    let blocked = obstacles(world).find(|obstacle| !obstacle.passes);
+    if let Some(obstacle) = blocked {
         return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
     }
-    if let Some(why) = rollout::stopped(view) {
-        return Fact::new(SpecApplied, false, Reason::RolloutStopped, why);
+    if let Some(reason) = rollout::stopped(view) {
+        return Fact::new(SpecApplied, false, Reason::RolloutStopped, reason);
     }
     let differing =
         |member: &Incarnation| Some(format!("{} ({})", member.name, template::difference(world, member)?));
@@ -321,7 +322,7 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(message) = peer_urls::unfinished(world) {
         return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
-    if let Some(message) = places {
+    if let Some(message) = pending {
         return Fact::new(SpecApplied, false, Reason::Replacing, message);
     }
     // The CLI detects warnings by the semicolon, so the message must not contain one otherwise.
@@ -356,8 +357,8 @@ fn obstacles(world: &World) -> impl Iterator<Item = Obstacle> {
 fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
     let fact = |status, reason, message| Fact { kind: CertificatesReady, status, reason, message };
-    let wanted = || Side::ALL.into_iter().filter(|side| *world.desired.tls.get(*side) != Source::None);
-    if wanted().next().is_none() {
+    let desired = || Side::ALL.into_iter().filter(|side| *world.desired.tls.get(*side) != Source::None);
+    if desired().next().is_none() {
         return fact(Some(true), Reason::Disabled, "peer TLS and client TLS are disabled".into());
     }
     let (passing, standing): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
@@ -368,15 +369,16 @@ fn certificates(view: &View<'_>) -> Fact {
             return fact(status, first.reason, messages.join("; "));
         }
     }
-    let leaves =
-        || wanted().flat_map(|side| world.certificates.get(side).leaves.iter().map(move |leaf| (side, leaf)));
+    let leaves = || {
+        desired().flat_map(|side| world.certificates.get(side).leaves.iter().map(move |leaf| (side, leaf)))
+    };
     if let Some((side, leaf)) = leaves().find(|(_, leaf)| leaf.until <= view.now) {
         let message =
             format!("the {side} certificate of {} expired at {}", leaf.holder, format_time(leaf.until));
         return fact(Some(false), Reason::Expired, message);
     }
     let authorities = || {
-        wanted().flat_map(|side| world.certificates.get(side).authorities.iter().map(move |ca| (side, ca)))
+        desired().flat_map(|side| world.certificates.get(side).authorities.iter().map(move |ca| (side, ca)))
     };
     let early = leaves().find_map(|(side, leaf)| {
         Some((format!("the {side} certificate of {}", leaf.holder), awaited(leaf.since, view.now)?))
@@ -385,8 +387,8 @@ fn certificates(view: &View<'_>) -> Fact {
         authorities()
             .find_map(|(side, ca)| Some((format!("the {side} CA {}", ca.id), awaited(ca.since, view.now)?)))
     });
-    if let Some((what, valid)) = early {
-        let message = format!("{what} is not valid before {}; check the clocks", format_time(valid));
+    if let Some((description, valid)) = early {
+        let message = format!("{description} is not valid before {}; check the clocks", format_time(valid));
         return fact(Some(false), Reason::NotYetValid, message);
     }
     if let Some((member, ahead)) =
@@ -403,10 +405,10 @@ fn certificates(view: &View<'_>) -> Fact {
         );
         return fact(Some(false), Reason::ClocksDiffer, message);
     }
-    if let Some(why) = wanted().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
-        return fact(Some(false), Reason::ServersOnly, why);
+    if let Some(reason) = desired().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
+        return fact(Some(false), Reason::ServersOnly, reason);
     }
-    let rotations: Vec<_> = wanted().filter_map(|side| authorities::rotation(view, side)).collect();
+    let rotations: Vec<_> = desired().filter_map(|side| authorities::rotation(view, side)).collect();
     if !rotations.is_empty() {
         let parts: Vec<_> = rotations
             .into_iter()
@@ -420,7 +422,7 @@ fn certificates(view: &View<'_>) -> Fact {
             format_time(world.certificates.get(side).expires()?)
         ))
     };
-    let parts: Vec<_> = wanted().filter_map(until).collect();
+    let parts: Vec<_> = desired().filter_map(until).collect();
     let message = if parts.is_empty() { "no certificate is in use yet".into() } else { parts.join(", ") };
     fact(Some(true), Reason::AsExpected, message)
 }
@@ -441,11 +443,11 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
             None => Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list"),
         };
     }
-    let Membership::Unknown { why, hearsay } = &world.membership else {
+    let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
         return Fact::new(QuorumLost, false, Reason::QuorumServes, "a quorum confirms the member list");
     };
-    let message = outage::explain(world, why, hearsay);
-    match outage::kind(world, &outage::voters(world, hearsay)) {
+    let message = outage::explain(world, reason, unconfirmed_members);
+    match outage::kind(world, &outage::voters(world, unconfirmed_members)) {
         _ if world.record.open_join().is_some() => Fact::unknown(QuorumLost, Reason::NoLeader, message),
         Outage::DataLost => Fact::new(QuorumLost, true, Reason::MajorityDataLost, message),
         Outage::Down => Fact::new(QuorumLost, true, Reason::MajorityDown, message),

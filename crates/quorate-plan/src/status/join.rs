@@ -8,7 +8,7 @@ use crate::{
 
 pub(super) fn joined(view: &View<'_>) -> Option<Fact> {
     let world = view.world;
-    let serving = view.healthy().filter(|seat| !seat.unmanaged).count();
+    let serving = view.healthy().filter(|entry| !entry.unmanaged).count();
     let (reason, message) = match (world.record.join()?.phase, world.desired.join_request) {
         (JoinPhase::Joining, None) if serving >= world.desired_size() => (
             Reason::BothServe,

@@ -39,10 +39,10 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     }
     for member in &world.incarnations {
         let name = &member.name;
-        if let Some((_, Some(why))) = findings.defragmented.get(name)
+        if let Some((_, Some(reason))) = findings.defragmented.get(name)
             && findings.postponed(name).is_none()
         {
-            risks.push((Reason::DefragmentFailed, format!("failed to defragment {name}: {why}")));
+            risks.push((Reason::DefragmentFailed, format!("failed to defragment {name}: {reason}")));
         }
         if findings.slow_disks.contains(name) {
             risks.push((
@@ -72,8 +72,8 @@ fn vulnerability(world: &World) -> Option<String> {
     if !world.auth.as_ref().map_or_else(is_expected, |store| store.enabled) {
         return None;
     }
-    let own = world.incarnations.iter().map(|member| &member.report);
-    let reports = own.chain(world.old.iter().map(|member| &member.report)).flatten();
+    let own_reports = world.incarnations.iter().map(|member| &member.report);
+    let reports = own_reports.chain(world.old.iter().map(|member| &member.report)).flatten();
     let reported: Vec<_> = reports.filter_map(|report| advisories::release(&report.version)).collect();
     match reported.is_empty() {
         true => advisories::warning(world.incarnations.iter().map(|member| member.version)),

@@ -13,14 +13,14 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
     let world = view.world;
     let confirmed = matches!(world.membership, Membership::Known(_));
     let leader = view.leader().filter(|_| confirmed);
-    let seats =
-        view.listed_members().map(|seat| listed(world, seat, confirmed, leader == Some(seat.listed.id)));
+    let entries =
+        view.listed_members().map(|entry| listed(world, entry, confirmed, leader == Some(entry.listed.id)));
     let without_list = world.record.cluster_id.is_some() && view.listed_members().next().is_none();
     let others = view.unlisted().map(|member| match without_list && member.data.started {
         true => remembered(existing(world, member), previous),
         false => existing(world, member),
     });
-    let mut members: Vec<_> = seats.chain(others).collect();
+    let mut members: Vec<_> = entries.chain(others).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     if world.sleeps() {
         members.iter_mut().for_each(|member| member.message = Some("the cluster is asleep".into()));
@@ -36,46 +36,46 @@ fn remembered(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberS
     MemberStatus { id: member.id.clone().or_else(|| before?.id.clone()), role: role.to_string(), ..member }
 }
 
-fn listed(world: &World, seat: &ListedMember<'_>, confirmed: bool, leads: bool) -> MemberStatus {
+fn listed(world: &World, entry: &ListedMember<'_>, confirmed: bool, leads: bool) -> MemberStatus {
     let join = world.record.open_join();
-    let base = match seat.incarnation {
+    let base = match entry.incarnation {
         Some(member) => existing(world, member),
-        None if seat.unmanaged && join.is_some() => MemberStatus {
-            name: seat.label(),
-            peer_url: seat.listed.peer_urls.join(","),
-            client_url: seat.old.map(|member| member.client_url.clone()).unwrap_or_default(),
-            message: (!seat.serving(world)).then(|| "this source member is not serving".into()),
-            ..reported(seat.report())
+        None if entry.unmanaged && join.is_some() => MemberStatus {
+            name: entry.label(),
+            peer_url: entry.listed.peer_urls.join(","),
+            client_url: entry.old.map(|member| member.client_url.clone()).unwrap_or_default(),
+            message: (!entry.serving(world)).then(|| "this source member is not serving".into()),
+            ..reported(entry.report())
         },
         None => MemberStatus {
-            name: seat.label(),
-            peer_url: seat.listed.peer_urls.join(","),
-            message: Some(match seat.unmanaged {
-                true => seat.unmanaged_message(),
+            name: entry.label(),
+            peer_url: entry.listed.peer_urls.join(","),
+            message: Some(match entry.unmanaged {
+                true => entry.unmanaged_message(),
                 false => "etcd lists this member, but it no longer exists".into(),
             }),
             ..MemberStatus::default()
         },
     };
-    let unstarted = seat.listed.name.is_empty();
-    let role = match (leads, seat.listed.learner, unstarted) {
+    let unstarted = entry.listed.name.is_empty();
+    let role = match (leads, entry.listed.learner, unstarted) {
         (true, ..) => Role::Leader,
         (_, _, true) => Role::Unstarted,
         (_, true, _) => Role::Learner,
         _ => Role::Voter,
     };
-    let retires = seat.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
-    let draining = seat.is_drained() || retires;
-    let closed = seat.incarnation.and_then(|member| member.closed.clone());
-    let ready = confirmed && !seat.listed.learner && seat.serving(world) && !draining && closed.is_none();
+    let retires = entry.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
+    let draining = entry.is_drained() || retires;
+    let closed = entry.incarnation.and_then(|member| member.closed.clone());
+    let ready = confirmed && !entry.listed.learner && entry.serving(world) && !draining && closed.is_none();
     let message = if ready {
         None
     } else {
         base.message
             .or_else(|| draining.then(|| "its clients are being drained".into()))
-            .or(closed.map(|why| format!("clients are not routed to it: {why}")))
+            .or(closed.map(|reason| format!("clients are not routed to it: {reason}")))
     };
-    MemberStatus { id: Some(seat.listed.id.to_string()), role: role.to_string(), ready, message, ..base }
+    MemberStatus { id: Some(entry.listed.id.to_string()), role: role.to_string(), ready, message, ..base }
 }
 
 fn existing(world: &World, member: &Incarnation) -> MemberStatus {
@@ -107,8 +107,8 @@ fn reported(report: Option<&Report>) -> MemberStatus {
 
 /// Describes why a member is not serving, if the cause is known.
 pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
-    if let Some(why) = member.data_loss_evidence().or_else(|| world.unobserved(member)) {
-        return Some(format!("{}: {why}", member.name));
+    if let Some(reason) = member.data_loss_evidence().or_else(|| world.unobserved(member)) {
+        return Some(format!("{}: {reason}", member.name));
     }
     match &member.process {
         Process::Running { .. } if member.report.is_none() => {

@@ -246,7 +246,7 @@ pub fn describe(
 ) -> ClusterStatus {
     let (list, confirmed): (&[Listed], bool) = match &world.membership {
         Membership::Known(list) => (list, true),
-        Membership::Unknown { hearsay, .. } => (hearsay, false),
+        Membership::Unknown { hearsay: unconfirmed_members, .. } => (unconfirmed_members, false),
     };
     let view = View::new(world, list, now);
     let members = members::all(&view, previous);
@@ -332,7 +332,7 @@ pub fn in_service(world: &World) -> Option<Vec<MemberName>> {
     let voters = view
         .voters
         .iter()
-        .filter_map(|seat| seat.incarnation)
+        .filter_map(|entry| entry.incarnation)
         .filter(|member| member.draining.is_none())
         .map(|member| member.name.clone())
         .collect();
@@ -357,8 +357,8 @@ pub fn amount(bytes: i64) -> String {
         }
         (tenths, unit) = (tenths / 1024, larger);
     }
-    let (whole, tenth) = (tenths / 10, tenths % 10);
-    if whole < 10 && tenth > 0 { format!("{whole}.{tenth}{unit}") } else { format!("{whole}{unit}") }
+    let (integer, tenth) = (tenths / 10, tenths % 10);
+    if integer < 10 && tenth > 0 { format!("{integer}.{tenth}{unit}") } else { format!("{integer}{unit}") }
 }
 
 #[cfg(test)]

@@ -13,15 +13,15 @@ pub(super) fn risk(view: &View<'_>) -> Option<(Reason, String)> {
     node().or_else(|| Some((Reason::MembersShareZone, concentration_risk(view, "zone", |host| &host.zone)?)))
 }
 
-fn concentration_risk(view: &View<'_>, kind: &str, place: impl Fn(&Host) -> &str) -> Option<String> {
+fn concentration_risk(view: &View<'_>, kind: &str, domain_of: impl Fn(&Host) -> &str) -> Option<String> {
     let (world, voters) = (view.world, view.voters.len());
-    let places = || world.hosts.iter().map(&place).filter(|name| !name.is_empty());
+    let domains = || world.hosts.iter().map(&domain_of).filter(|name| !name.is_empty());
     let members = |name: &str| -> Vec<&Incarnation> {
-        let all = view.voters.iter().filter_map(|seat| seat.incarnation);
-        all.filter(|member| world.host_of(member).is_some_and(|host| place(host) == name)).collect()
+        let all = view.voters.iter().filter_map(|entry| entry.incarnation);
+        all.filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name)).collect()
     };
-    let crowded = places().find(|name| voters - members(name).len() < quorum(voters))?;
-    places().find(|name| *name != crowded)?;
+    let crowded = domains().find(|name| voters - members(name).len() < quorum(voters))?;
+    domains().find(|name| *name != crowded)?;
     let members = members(crowded);
     // The youngest member is the least likely to lead, and the advice stays the same across elections.
     let moved = members.iter().max_by_key(|member| member.created)?;

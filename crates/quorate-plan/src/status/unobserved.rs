@@ -5,18 +5,19 @@ use jiff::Timestamp;
 use super::{ClusterStatus, conditions};
 
 /// Returns the status for a cluster that could not be observed: the previous status, with conditions that
-/// report the error `why`. No member counts as ready, because none is known to be.
-pub fn unobserved(previous: Option<&ClusterStatus>, why: &str, now: Timestamp) -> ClusterStatus {
+/// report the error `reason`. No member counts as ready, because none is known to be.
+pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp) -> ClusterStatus {
     let mut status = previous.cloned().unwrap_or_default();
     status.operation = None;
-    status.ready = status.ready.split_once('/').map(|(_, wanted)| format!("?/{wanted}")).unwrap_or_default();
+    status.ready =
+        status.ready.split_once('/').map(|(_, desired)| format!("?/{desired}")).unwrap_or_default();
     status.ready_members = 0;
     for member in &mut status.members {
         member.ready = false;
         member.message = Some("its state is unknown, because the cluster cannot be observed".into());
     }
     let generation = status.observed_generation;
-    for fact in conditions::unobserved(why) {
+    for fact in conditions::unobserved(reason) {
         let condition = fact.into_condition(generation, previous, now);
         match status.conditions.iter_mut().find(|known| known.kind == condition.kind) {
             Some(known) => *known = condition,

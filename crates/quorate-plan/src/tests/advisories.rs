@@ -46,12 +46,15 @@ fn a_cluster_is_at_risk_while_authentication_runs_on_an_affected_version() {
         let mut world = server_only_on("3.6.16", members);
         world.desired.server_only = false;
         world.auth = Some(AuthStore { enabled, ..AuthStore::default() }.into());
-        world.status().condition("AtRisk").map(|one| format!("{}: {}", one.reason, one.message))
+        world
+            .status()
+            .condition("AtRisk")
+            .map(|condition| format!("{}: {}", condition.reason, condition.message))
     };
     let other_image = ["3.6.16 3.6.16", "3.6.16 3.6.4-custom", "3.6.16 -"];
     let text = risk(other_image, true).unwrap();
-    for words in ["VulnerableVersion: ", "etcd 3.6.4", "CVE-2026-33413", "fixed in 3.6.9"] {
-        assert!(text.contains(words), "{text}");
+    for expected in ["VulnerableVersion: ", "etcd 3.6.4", "CVE-2026-33413", "fixed in 3.6.9"] {
+        assert!(text.contains(expected), "{text}");
     }
     assert_eq!(risk(other_image, false), None);
     assert_eq!(risk(["3.6.4 3.6.16"; 3], true), None, "the reported version counts");

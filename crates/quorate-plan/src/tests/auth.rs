@@ -18,13 +18,13 @@ fn with_users(world: World, users: &[(&str, &str, AccessLevel)]) -> World {
 
 /// Applies changes until none is pending, and returns the names of the etcd calls.
 fn settle(world: &mut World) -> String {
-    let mut made = Vec::new();
+    let mut created = Vec::new();
     while let Some(change) = auth_changes(world, ago(1)).first() {
         Arc::make_mut(world.auth.as_mut().unwrap()).apply(change);
-        made.push(change.name());
-        assert!(made.len() < 100, "{made:?}");
+        created.push(change.name());
+        assert!(created.len() < 100, "{created:?}");
     }
-    made.join(" ")
+    created.join(" ")
 }
 
 fn enabled() -> World {
@@ -68,7 +68,7 @@ fn revocation_does_not_wait_for_other_operations() {
     let defragments = |world: &mut World| world.findings.defragmenting = Some(name(2));
     assert_eq!(kinds(with_users(enabled(), &[]).with(defragments)), revoked);
     assert_eq!(
-        kinds(with_users(enabled(), &[]).learner(4, true).change(4, |one| one.report = None)),
+        kinds(with_users(enabled(), &[]).learner(4, true).change(4, |member| member.report = None)),
         revoked
     );
     let mut world = with_users(enabled(), &[]).unplaced();

@@ -3,13 +3,13 @@
 use super::builder::*;
 use crate::{Admission, ClusterState, Data, Incarnation, Process, Record, Report, Step, World};
 
-/// Returns `count` reserved members, of which the first `told` are admitted.
-fn reserved_members(count: u64, told: u64) -> World {
+/// Returns `count` reserved members, of which the first `admitted` are admitted.
+fn reserved_members(count: u64, admitted: u64) -> World {
     none(3).with(|world| {
         world.record.serial = count;
         world.incarnations = (1..=count).map(reserved_member).collect();
-        for one in world.incarnations.iter_mut().take(told as usize) {
-            one.admission = Some(admission(ClusterState::New, 1..=3));
+        for member in world.incarnations.iter_mut().take(admitted as usize) {
+            member.admission = Some(admission(ClusterState::New, 1..=3));
         }
     })
 }
@@ -17,10 +17,10 @@ fn reserved_members(count: u64, told: u64) -> World {
 /// Returns three running initial members, of which those in `ready` are ready.
 fn running(ready: &[u64], seconds: i64) -> World {
     reserved_members(3, 3).with(|world| {
-        for (one, serial) in world.incarnations.iter_mut().zip(1..) {
-            one.process = Process::Running { since: ago(seconds) };
-            one.data = Data { started: true, present: true };
-            one.report = ready.contains(&serial).then(|| report(serial, Some(1)));
+        for (member, serial) in world.incarnations.iter_mut().zip(1..) {
+            member.process = Process::Running { since: ago(seconds) };
+            member.data = Data { started: true, present: true };
+            member.report = ready.contains(&serial).then(|| report(serial, Some(1)));
         }
     })
 }
@@ -80,7 +80,7 @@ fn newer(world: &mut World) {
 fn the_bootstrap_timeout_grows_with_the_election_timeout() {
     let slow = |seconds| {
         running(&[1, 2], seconds).with(|world| {
-            world.incarnations.iter_mut().for_each(|one| one.options.election_timeout = Some(50_000));
+            world.incarnations.iter_mut().for_each(|member| member.options.election_timeout = Some(50_000));
         })
     };
     check([
@@ -91,16 +91,17 @@ fn the_bootstrap_timeout_grows_with_the_election_timeout() {
 
 #[test]
 fn members_of_two_clusters_are_no_cluster() {
-    let world = running(&[1, 2, 3], 5).change(3, |one| {
-        one.report = Some(Report { cluster_id: crate::ClusterId(9), ..report(3, Some(3)) });
+    let world = running(&[1, 2, 3], 5).change(3, |member| {
+        member.report = Some(Report { cluster_id: crate::ClusterId(9), ..report(3, Some(3)) });
     });
     assert_eq!(world.decision_summary(), "wait");
 }
 
 #[test]
 fn a_lost_record_stops_everything() {
-    let joined = |one: &mut Incarnation| {
-        one.admission = Some(Admission { state: ClusterState::Existing, ..one.admission.clone().unwrap() });
+    let joined = |member: &mut Incarnation| {
+        member.admission =
+            Some(Admission { state: ClusterState::Existing, ..member.admission.clone().unwrap() });
     };
     let lost = cluster(3, 3).with(|world| world.record.cluster_id = None);
     lost.clone().change(2, joined).waits_for("record was lost");
@@ -109,17 +110,17 @@ fn a_lost_record_stops_everything() {
     lost.clone().with(newer).with(|w| w.record = Record::default()).emptied(2).waits_for("record was lost");
     // Only having served clients distinguishes initial members from a bootstrap in progress.
     let served = lost.with(|world| {
-        world.incarnations.iter_mut().for_each(|one| one.returned = Some(ago(400)));
+        world.incarnations.iter_mut().for_each(|member| member.returned = Some(ago(400)));
     });
-    let silent = |one: &mut Incarnation| one.report = None;
+    let silent = |member: &mut Incarnation| member.report = None;
     check([("all serve, so its ID is known", served.clone(), "RecordFormed")]);
-    for trouble in [
+    for world in [
         served.clone().change(3, silent),
         served.clone().change(3, silent).with(newer),
         served.clone().emptied(2),
         served.with(|world| drop(world.incarnations.remove(2))).change(2, silent),
     ] {
-        trouble.waits_for("record was lost");
+        world.waits_for("record was lost");
     }
 }
 
@@ -134,7 +135,11 @@ fn each_attempt_has_its_own_token_and_one_list() {
             _ => None,
         })
         .collect();
-    assert!(admissions.iter().all(|one| *one == admissions[0] && one.state == ClusterState::New));
+    assert!(
+        admissions
+            .iter()
+            .all(|admission| *admission == admissions[0] && admission.state == ClusterState::New)
+    );
     assert_eq!(admissions[0].initial_cluster.len(), 3);
     assert!(admissions[0].token.starts_with("demo-uid-"), "{}", admissions[0].token);
     let later = reserved_members(3, 0).with(|world| {

@@ -9,19 +9,19 @@ use crate::{
 };
 
 /// Makes a sidecar of the member's Pod unready.
-pub fn closed(one: &mut Incarnation) {
-    one.closed = Some("its Pod is not ready: sidecar".into());
-    one.returned = Some(ago(0));
+pub fn closed(member: &mut Incarnation) {
+    member.closed = Some("its Pod is not ready: sidecar".into());
+    member.returned = Some(ago(0));
 }
 
 /// Gives a member a Pod from an outdated template.
-pub fn outdated(one: &mut Incarnation) {
-    one.drift = Some(Drift::new(DriftCause::Pod("a".into()), "image: a → b"));
+pub fn outdated(member: &mut Incarnation) {
+    member.drift = Some(Drift::new(DriftCause::Pod("a".into()), "image: a → b"));
 }
 
 /// Makes a running member unready.
-pub fn unready(one: &mut Incarnation) {
-    one.report.as_mut().unwrap().ready = false;
+pub fn unready(member: &mut Incarnation) {
+    member.report.as_mut().unwrap().ready = false;
 }
 
 /// Makes the members' data diverge.
@@ -42,7 +42,7 @@ impl World {
 
     pub fn change(self, serial: u64, change: impl FnOnce(&mut Incarnation)) -> Self {
         self.with(|world| {
-            change(world.incarnations.iter_mut().find(|one| one.name == name(serial)).unwrap());
+            change(world.incarnations.iter_mut().find(|member| member.name == name(serial)).unwrap());
         })
     }
 
@@ -51,26 +51,26 @@ impl World {
         self.exited(serial, 1, 100, "signal: killed")
     }
 
-    pub fn exited(self, serial: u64, failures: u32, seconds: i64, last_words: &str) -> Self {
-        let process = Process::Exited { at: ago(seconds), failures, last_words: last_words.into() };
-        self.change(serial, |one| {
-            one.process = process;
-            one.report = None;
+    pub fn exited(self, serial: u64, failures: u32, seconds: i64, log_tail: &str) -> Self {
+        let process = Process::Exited { at: ago(seconds), failures, last_words: log_tail.into() };
+        self.change(serial, |member| {
+            member.process = process;
+            member.report = None;
         })
     }
 
     pub fn emptied(self, serial: u64) -> Self {
-        self.change(serial, |one| one.data.present = false)
+        self.change(serial, |member| member.data.present = false)
     }
 
     /// Drains a member long enough ago that its clients have left.
     pub fn drained(self, serial: u64) -> Self {
-        self.change(serial, |one| one.draining = Some(Draining::seen(ago(10))))
+        self.change(serial, |member| member.draining = Some(Draining::seen(ago(10))))
     }
 
     pub fn led_by(self, serial: u64) -> Self {
         self.with(|world| {
-            for report in world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
+            for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
                 report.leader = Some(MemberId(serial));
             }
         })
@@ -79,30 +79,31 @@ impl World {
     pub fn list(&mut self) -> &mut Vec<Listed> {
         match &mut self.membership {
             Membership::Known(list) => list,
-            Membership::Unknown { hearsay, .. } => hearsay,
+            Membership::Unknown { hearsay: unconfirmed_members, .. } => unconfirmed_members,
         }
     }
 
     pub fn unlisted(self, serial: u64) -> Self {
-        self.with(|world| world.list().retain(|one| one.id != MemberId(serial)))
+        self.with(|world| world.list().retain(|item| item.id != MemberId(serial)))
     }
 
     /// Makes the member list unconfirmed, although a member still returns it.
     pub fn no_quorum(self) -> Self {
         self.with(|world| {
-            let hearsay = std::mem::take(world.list());
-            world.membership = Membership::Unknown { why: "request timed out".into(), hearsay };
-            for one in &mut world.incarnations {
-                one.report = None;
+            let unconfirmed_members = std::mem::take(world.list());
+            world.membership =
+                Membership::Unknown { why: "request timed out".into(), hearsay: unconfirmed_members };
+            for member in &mut world.incarnations {
+                member.report = None;
             }
         })
     }
 
-    /// Adds a learner to the member list. `told` is whether it has been admitted.
-    pub fn learner(self, serial: u64, told: bool) -> Self {
+    /// Adds a learner to the member list. `reported` is whether it has been admitted.
+    pub fn learner(self, serial: u64, reported: bool) -> Self {
         self.with(|world| {
             let (mut listed, mut one) = learner(serial);
-            if !told {
+            if !reported {
                 listed.name = String::new();
                 one = Incarnation { created: ago(10), ..reserved_member(serial) };
             }
@@ -149,11 +150,11 @@ impl World {
     }
 
     #[track_caller]
-    pub fn waits_for(&self, words: &str) {
+    pub fn waits_for(&self, expected: &str) {
         let decision = self.decide();
         assert!(
-            matches!(decision, Decision::Wait { .. }) && decision.reason().contains(words),
-            "{words}: {decision:?}"
+            matches!(decision, Decision::Wait { .. }) && decision.reason().contains(expected),
+            "{expected}: {decision:?}"
         );
     }
 }

@@ -9,11 +9,11 @@ use crate::{
     divergence::{Divergence, Outcome},
 };
 
-/// Returns a cluster whose last comparison finished `seconds` ago and took `took` on the slowest voter.
-fn last(outcome: Outcome, seconds: i64, took: Duration) -> World {
+/// Returns a cluster whose last comparison finished `seconds` ago and took `elapsed` on the slowest voter.
+fn last(outcome: Outcome, seconds: i64, elapsed: Duration) -> World {
     cluster(3, 3).with(|world| {
         let voters = (1..=3).map(MemberId).collect();
-        world.divergence = Some(Divergence { at: ago(seconds), took, voters, outcome });
+        world.divergence = Some(Divergence { at: ago(seconds), took: elapsed, voters, outcome });
     })
 }
 
@@ -40,26 +40,33 @@ fn all_voters_are_asked_at_a_revision_that_each_has_and_the_leader_last() {
     let world = || {
         cluster(3, 3).learner(4, true).with(|world| {
             world.divergence = None;
-            for (one, revision) in world.incarnations.iter_mut().zip([7, 5, 6, 1]) {
-                one.report.as_mut().unwrap().revision = revision;
+            for (member, revision) in world.incarnations.iter_mut().zip([7, 5, 6, 1]) {
+                member.report.as_mut().unwrap().revision = revision;
             }
         })
     };
-    let asked = |world: &World| {
+    let requested = |world: &World| {
         due(world, second(NOW)).map(|question| {
             let members: Vec<_> = question.members.iter().map(|(_, id)| id.0).collect();
             (members, question.voters, question.revision)
         })
     };
-    let silent = |world: World| world.change(2, |one| one.report = None);
+    let silent = |world: World| world.change(2, |member| member.report = None);
     let compared = |world: World| {
         world.with(|world| world.divergence = last(Outcome::Agree, 99, Duration::ZERO).divergence)
     };
-    assert_eq!(asked(&world()), Some((vec![2, 3, 1], 3, 5)));
-    assert_eq!(asked(&silent(world())), Some((vec![3, 1], 3, 6)), "the first one does without who is silent");
-    assert_eq!(asked(&silent(compared(world()))), None);
-    assert_eq!(asked(&world().no_quorum()), None);
+    assert_eq!(requested(&world()), Some((vec![2, 3, 1], 3, 5)));
+    assert_eq!(
+        requested(&silent(world())),
+        Some((vec![3, 1], 3, 6)),
+        "the first one does without who is silent"
+    );
+    assert_eq!(requested(&silent(compared(world()))), None);
+    assert_eq!(requested(&world().no_quorum()), None);
     let first = due(&silent(world()), second(NOW)).unwrap();
     let known = first.answered(second(NOW), Duration::ZERO, Outcome::Unclear("one is silent".into()));
-    assert!(asked(&world().with(|world| world.divergence = Some(known))).is_some(), "as soon as it answers");
+    assert!(
+        requested(&world().with(|world| world.divergence = Some(known))).is_some(),
+        "as soon as it answers"
+    );
 }

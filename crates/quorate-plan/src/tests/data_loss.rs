@@ -30,17 +30,17 @@ fn a_member_that_exited_is_restarted_with_its_data() {
 fn one_that_cannot_start_does_not_hold_up_the_others() {
     // Execution stops at the first failed step, so the start that is likely to fail comes last.
     let blocked = |seconds| Process::Blocked { why: "its port is taken".into(), at: ago(seconds) };
-    let world = cluster(5, 5).dead(4).change(1, |one| one.process = blocked(5));
+    let world = cluster(5, 5).dead(4).change(1, |member| member.process = blocked(5));
     check([
         ("blocked last", world.clone(), "Start 4, Start 1"),
         (
             "of several, the one tried longest ago",
-            world.change(2, |one| one.process = blocked(9)),
+            world.change(2, |member| member.process = blocked(9)),
             "Start 4, Start 2, Start 1",
         ),
         (
             "left alone for a while, so that others get their turn",
-            cluster(5, 5).change(1, |one| one.process = blocked(3)).emptied(2),
+            cluster(5, 5).change(1, |member| member.process = blocked(3)).emptied(2),
             "Drain 2",
         ),
     ]);
@@ -67,10 +67,14 @@ fn lost_data_is_replaced() {
         ("dead before running", cluster(5, 5).emptied(2).dead(4).emptied(4), "Remove 4"),
         (
             "just started: its files may not be there yet",
-            cluster(3, 3).emptied(3).change(3, |one| one.report = None),
+            cluster(3, 3).emptied(3).change(3, |member| member.report = None),
             "wait",
         ),
-        ("another does not answer", cluster(3, 3).emptied(3).change(2, |one| one.report = None), "wait"),
+        (
+            "another does not answer",
+            cluster(3, 3).emptied(3).change(2, |member| member.report = None),
+            "wait",
+        ),
     ]);
 }
 
@@ -81,8 +85,8 @@ fn data_loss_on_a_majority_needs_an_administrator() {
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).no_quorum().waits_for(lost);
     cluster(3, 3).dead(2).emptied(2).dead(3).emptied(3).waits_for(lost);
     cluster(3, 5).emptied(2).emptied(3).learner(4, true).waits_for(lost);
-    let asked = |one: &mut Incarnation| one.replace_requested = true;
-    cluster(3, 3).emptied(2).emptied(3).change(3, asked).change(1, asked).waits_for(lost);
+    let is_requested = |member: &mut Incarnation| member.replace_requested = true;
+    cluster(3, 3).emptied(2).emptied(3).change(3, is_requested).change(1, is_requested).waits_for(lost);
 }
 
 #[test]
@@ -106,7 +110,7 @@ fn nothing_is_removed_or_wiped_without_a_confirmed_list() {
         cluster(5, 3).no_quorum(),
         cluster(3, 3).unlisted(3).no_quorum(),
         cluster(3, 3).dead(2).emptied(2).no_quorum(),
-        cluster(3, 3).change(1, |one| one.replace_requested = true).no_quorum(),
+        cluster(3, 3).change(1, |member| member.replace_requested = true).no_quorum(),
         cluster(3, 3).learner(4, true).emptied(4).no_quorum(),
     ] {
         assert_eq!(world.decision_summary(), "wait", "{world:?}");
@@ -115,7 +119,7 @@ fn nothing_is_removed_or_wiped_without_a_confirmed_list() {
 
 #[test]
 fn a_report_with_the_wrong_member_id_counts_as_unhealthy() {
-    let other = |world: World| world.change(3, |one| one.report.as_mut().unwrap().id = MemberId(9));
+    let other = |world: World| world.change(3, |member| member.report.as_mut().unwrap().id = MemberId(9));
     check([
         ("another member", other(cluster(3, 5)), "wait"),
         ("a shrink takes it first", other(cluster(5, 3)), "Drain 3, Drain 5"),
@@ -124,10 +128,10 @@ fn a_report_with_the_wrong_member_id_counts_as_unhealthy() {
 
 #[test]
 fn the_seat_is_found_by_id_before_name_and_by_url_before_it_started() {
-    let told = |one: &mut Incarnation| {
-        one.admission = Some(Admission { id: Some(MemberId(3)), ..one.admission.clone().unwrap() });
+    let admission = |member: &mut Incarnation| {
+        member.admission = Some(Admission { id: Some(MemberId(3)), ..member.admission.clone().unwrap() });
     };
-    let renamed = cluster(3, 3).change(3, told).with(|world| world.list()[2].name = "else".into());
+    let renamed = cluster(3, 3).change(3, admission).with(|world| world.list()[2].name = "else".into());
     assert_eq!(renamed.decision_summary(), "settled");
 }
 
@@ -138,6 +142,9 @@ fn the_initial_corruption_check_runs_only_when_peers_respond() {
         other => panic!("no start: {other:?}"),
     };
     assert!(check(&cluster(3, 3).dead(2), 2), "two of three answer");
-    let alone = cluster(3, 3).dead(2).change(1, |one| one.report = None).change(3, |one| one.report = None);
+    let alone = cluster(3, 3)
+        .dead(2)
+        .change(1, |member| member.report = None)
+        .change(3, |member| member.report = None);
     assert!(!check(&alone, 2), "nobody answers, and each would be waited for");
 }

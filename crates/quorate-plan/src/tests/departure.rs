@@ -3,31 +3,31 @@
 use super::builder::*;
 use crate::{Draining, EtcdOptions, Incarnation, MemberId, MissingRole, Process, Step, World};
 
-fn request_restart(one: &mut Incarnation) {
-    one.restart_requested = Some(ago(1));
+fn request_restart(member: &mut Incarnation) {
+    member.restart_requested = Some(ago(1));
 }
 
-fn request_replacement(one: &mut Incarnation) {
-    one.replace_requested = true;
+fn request_replacement(member: &mut Incarnation) {
+    member.replace_requested = true;
 }
 
 /// Changes the desired options, and gives them to the first member only.
 fn rolled(world: World) -> World {
-    let wanted = EtcdOptions { snapshot_count: Some(5), ..EtcdOptions::default() };
-    let world = world.change(1, |one| one.options = wanted.clone());
-    world.with(|world| world.desired.options = wanted)
+    let desired = EtcdOptions { snapshot_count: Some(5), ..EtcdOptions::default() };
+    let world = world.change(1, |member| member.options = desired.clone());
+    world.with(|world| world.desired.options = desired)
 }
 
 /// Makes a member's process start `seconds` ago.
 fn started_ago(world: World, serial: u64, seconds: i64) -> World {
-    world.change(serial, |one| one.process = Process::Running { since: ago(seconds) })
+    world.change(serial, |member| member.process = Process::Running { since: ago(seconds) })
 }
 
 /// Places the first four members on one node and the others on another.
 fn on_two_nodes(world: World) -> World {
     world.with(|world| {
-        for (index, one) in world.incarnations.iter_mut().enumerate() {
-            one.node = if index < 4 { "node1" } else { "node2" }.into();
+        for (index, member) in world.incarnations.iter_mut().enumerate() {
+            member.node = if index < 4 { "node1" } else { "node2" }.into();
         }
     })
 }
@@ -47,19 +47,24 @@ fn the_victim_of_a_shrink() {
         ("one is gone, its data not yet", cluster(5, 3).drained(5).drained(4).unlisted(5), "Discard 5"),
         (
             "told, and clients are still sent to it",
-            cluster(5, 3).change(2, |one| one.draining = Some(Draining { since: ago(60), spread: None })),
+            cluster(5, 3)
+                .change(2, |member| member.draining = Some(Draining { since: ago(60), spread: None })),
             "wait",
         ),
         (
             "told a moment ago",
-            cluster(5, 3).change(2, |one| one.draining = Some(Draining::seen(ago(1)))),
+            cluster(5, 3).change(2, |member| member.draining = Some(Draining::seen(ago(1)))),
             "wait",
         ),
         ("clients are not sent to it", cluster(5, 3).change(1, closed), "Drain 1, Drain 5"),
         ("nor does a roll wait for it", rolled(cluster(5, 3).change(1, closed)), "Drain 1, Drain 5"),
         ("not to another one either", cluster(5, 3).drained(4).drained(5).change(1, closed), "Remove 5"),
         ("one after it", cluster(5, 3).change(1, closed).drained(1).drained(5).led_by(2), "Remove 1"),
-        ("crowded node first", cluster(5, 3).change(2, |one| one.node = "node1".into()), "Drain 2, Drain 5"),
+        (
+            "crowded node first",
+            cluster(5, 3).change(2, |member| member.node = "node1".into()),
+            "Drain 2, Drain 5",
+        ),
         (
             "no more from a node than it is crowded",
             on_two_nodes(cluster(7, 3)),
@@ -98,7 +103,7 @@ fn leadership_moves_first_to_the_oldest_healthy() {
         ("the leader", cluster(5, 3).led_by(5).drained(5), "MoveLeader 1"),
         (
             "not to one that does not answer",
-            cluster(5, 5).emptied(5).led_by(5).drained(5).change(1, |one| one.report = None),
+            cluster(5, 5).emptied(5).led_by(5).drained(5).change(1, |member| member.report = None),
             "MoveLeader 2",
         ),
         ("a restart, too", cluster(3, 3).change(1, request_restart).drained(1), "MoveLeader 2"),
@@ -112,15 +117,15 @@ fn leadership_moves_first_to_the_oldest_healthy() {
 #[test]
 fn an_unknown_leader_may_be_the_one_that_goes() {
     let nobody = cluster(5, 3).drained(5).with(|world| {
-        for report in world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
+        for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
             report.leader = None;
         }
     });
     nobody.waits_for("leader");
     // A partitioned member reports no leader in the same term, but the other members do.
-    let cut_off = cluster(5, 3).led_by(4).drained(4).change(5, |one| {
-        one.report = Some(crate::Report { ready: false, ..report(5, None) });
-        one.replace_requested = false;
+    let cut_off = cluster(5, 3).led_by(4).drained(4).change(5, |member| {
+        member.report = Some(crate::Report { ready: false, ..report(5, None) });
+        member.replace_requested = false;
     });
     assert_eq!(cut_off.emptied(4).decision_summary(), "MoveLeader 1");
 }
@@ -225,14 +230,14 @@ fn operations_that_need_the_root_role_are_not_started() {
     let degraded = forbidden(cluster(3, 3)).condition("Degraded");
     assert_eq!((&*degraded.status, &*degraded.reason), ("True", "RoleMissing"));
     let user = |user: &str| MissingRole { user: Some(user.into()) }.to_string();
-    for (told, words) in [
+    for (reported, expected) in [
         (degraded.message, "spec.tls.client.mode: Managed it connects as user quorate-operator"),
         (
             user("app"),
             "as user app, which does not have the root role (run `etcdctl user add app --no-password`",
         ),
     ] {
-        assert!(told.contains(words), "{told}");
+        assert!(reported.contains(expected), "{reported}");
     }
     let status = forbidden(cluster(3, 3)).status();
     assert!(status.is("Ready") && status.is("Available") && status.ready_members == 3, "{status:?}");

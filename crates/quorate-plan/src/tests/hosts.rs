@@ -12,7 +12,8 @@ pub fn on_hosts(world: World, zones: &str) -> World {
         (world.platform, world.desired.replaces_misplaced) = (PlatformKind::Hosts, true);
         for (index, zone) in zones.chars().enumerate() {
             let name = format!("host{}", index + 1);
-            let occupied = world.incarnations.get_mut(index).map(|one| one.node.clone_from(&name)).is_some();
+            let occupied =
+                world.incarnations.get_mut(index).map(|member| member.node.clone_from(&name)).is_some();
             world.hosts.push(Host { name, zone: zone.into(), occupied, ..Host::default() });
         }
     })
@@ -20,7 +21,7 @@ pub fn on_hosts(world: World, zones: &str) -> World {
 
 fn leaving(world: World, serial: u64) -> World {
     world
-        .change(serial, |one| one.misplaced = Some("its host leaves".into()))
+        .change(serial, |member| member.misplaced = Some("its host leaves".into()))
         .with(|world| world.hosts[serial as usize - 1].leaving = true)
 }
 
@@ -31,7 +32,7 @@ fn silent(world: World, host: usize) -> World {
 #[test]
 fn adding_or_moving_a_member_needs_a_spare_host() {
     let moved =
-        || on_hosts(cluster(3, 3), "aaa").change(2, |one| one.peer_url = "http://10.0.0.9:2380".into());
+        || on_hosts(cluster(3, 3), "aaa").change(2, |member| member.peer_url = "http://10.0.0.9:2380".into());
     check([
         ("a spare", on_hosts(cluster(3, 5), "aaaa"), "Reserve 4"),
         ("none", on_hosts(cluster(3, 5), "aaa"), "wait"),

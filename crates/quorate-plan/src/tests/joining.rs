@@ -4,7 +4,7 @@ use super::builder::*;
 use crate::{Admission, ClusterState, Data, Incarnation, Listed, MemberId, Process, Step, World};
 
 fn lagging(world: World, applied: u64) -> World {
-    world.change(4, |one| one.report.as_mut().unwrap().applied_index = applied)
+    world.change(4, |member| member.report.as_mut().unwrap().applied_index = applied)
 }
 
 /// Returns three of five desired members, and a fourth that was reserved `seconds` ago.
@@ -14,7 +14,7 @@ fn reserved(seconds: i64) -> World {
             world.incarnations.push(reserved_member(4));
             world.record.serial = 4;
         })
-        .change(4, |one| one.created = ago(seconds))
+        .change(4, |member| member.created = ago(seconds))
 }
 
 #[test]
@@ -24,7 +24,11 @@ fn step_by_step() {
         ("the place is there", reserved(1), "AddLearner 4"),
         ("the answer was lost and it is listed", cluster(3, 5).learner(4, false), "Admit 4"),
         ("told", cluster(3, 5).learner(4, true).change(4, stopped), "Start 4"),
-        ("it does not answer", cluster(3, 5).learner(4, true).change(4, |one| one.report = None), "wait"),
+        (
+            "it does not answer",
+            cluster(3, 5).learner(4, true).change(4, |member| member.report = None),
+            "wait",
+        ),
         ("far behind", lagging(cluster(3, 5).learner(4, true), 400), "wait"),
         (
             "far behind a voter whose folder was emptied",
@@ -34,7 +38,7 @@ fn step_by_step() {
         ("near", lagging(cluster(3, 5).learner(4, true), 500), "Promote 4"),
         ("a voter", cluster(4, 5), "Reserve 5"),
         ("all are there", cluster(5, 5), "settled"),
-        ("a voter is not healthy", cluster(3, 5).change(2, |one| one.report = None), "wait"),
+        ("a voter is not healthy", cluster(3, 5).change(2, |member| member.report = None), "wait"),
         (
             "no voter is healthy: nobody to compare with",
             (1..=3).fold(cluster(3, 5).learner(4, true), |world, n| world.change(n, unready)),
@@ -43,14 +47,14 @@ fn step_by_step() {
     ]);
 }
 
-fn ahead(one: &mut Incarnation) {
-    one.report.as_mut().unwrap().raft_index = 5000;
+fn ahead(member: &mut Incarnation) {
+    member.report.as_mut().unwrap().raft_index = 5000;
 }
 
-fn stopped(one: &mut Incarnation) {
-    one.process = Process::NotStarted;
-    one.data = Data { started: false, present: false };
-    one.report = None;
+fn stopped(member: &mut Incarnation) {
+    member.process = Process::NotStarted;
+    member.data = Data { started: false, present: false };
+    member.report = None;
 }
 
 #[test]
@@ -61,23 +65,27 @@ fn a_learner_gets_the_current_member_list_and_its_id() {
         panic!("{decision:?}")
     };
     assert_eq!((*state, *id, initial_cluster.len()), (ClusterState::Existing, Some(MemberId(4)), 4));
-    let stale = cluster(3, 5).learner(4, true).change(4, |one| {
-        stopped(one);
-        one.admission.as_mut().unwrap().initial_cluster.pop();
+    let stale = cluster(3, 5).learner(4, true).change(4, |member| {
+        stopped(member);
+        member.admission.as_mut().unwrap().initial_cluster.pop();
     });
     assert_eq!(stale.decision_summary(), "Admit 4", "the membership changed before it ever started");
 }
 
 /// Returns a cluster with an 8 GB database and a learner that is `seconds` old.
 fn large(seconds: i64) -> World {
-    let sized = |one: &mut Incarnation| one.report.as_mut().unwrap().db_size = 8_000_000_000;
-    cluster(3, 5).learner(4, true).change(1, sized).change(4, |one| one.created = ago(seconds))
+    let sized = |member: &mut Incarnation| member.report.as_mut().unwrap().db_size = 8_000_000_000;
+    cluster(3, 5).learner(4, true).change(1, sized).change(4, |member| member.created = ago(seconds))
 }
 
 #[test]
 fn a_failed_or_unneeded_learner_is_removed() {
     check([
-        ("not in time", cluster(3, 5).learner(4, true).change(4, |one| one.created = ago(300)), "Remove 4"),
+        (
+            "not in time",
+            cluster(3, 5).learner(4, true).change(4, |member| member.created = ago(300)),
+            "Remove 4",
+        ),
         ("it has 8 GB to get", lagging(large(300), 0), "wait"),
         ("not even then", lagging(large(1900), 0), "Remove 4"),
         ("emptied", cluster(3, 5).learner(4, true).emptied(4), "Remove 4"),
@@ -94,12 +102,12 @@ fn a_failed_or_unneeded_learner_is_removed() {
 
 #[test]
 fn a_crash_looping_learner_is_reported() {
-    let ending =
+    let crashing =
         |failures| cluster(3, 5).learner(4, true).exited(4, failures, 0, "flag provided but not defined");
-    ending(3).waits_for("etcd exited 3 times in a row; last log line: flag provided but not defined");
-    let told = ending(3).condition("Degraded");
-    assert!(told.status == "True" && told.message.contains(&name(4).0), "{told:?}");
-    assert_eq!(ending(1).condition("Degraded").status, "False", "a single exit is not a crash loop");
+    crashing(3).waits_for("etcd exited 3 times in a row; last log line: flag provided but not defined");
+    let reported = crashing(3).condition("Degraded");
+    assert!(reported.status == "True" && reported.message.contains(&name(4).0), "{reported:?}");
+    assert_eq!(crashing(1).condition("Degraded").status, "False", "a single exit is not a crash loop");
 }
 
 #[test]
@@ -120,10 +128,14 @@ fn nothing_joins_or_leaves_while_members_differ() {
         ("grow", cluster(3, 5).with(differ), "wait"),
         ("shrink", cluster(5, 3).with(differ), "wait"),
         ("shrink by one that is down", cluster(5, 3).with(differ).exited(4, 5, 1, ""), "wait"),
-        ("restart", cluster(3, 3).with(differ).change(2, |one| one.restart_requested = Some(ago(1))), "wait"),
+        (
+            "restart",
+            cluster(3, 3).with(differ).change(2, |member| member.restart_requested = Some(ago(1))),
+            "wait",
+        ),
         (
             "a person names the wrong one",
-            cluster(3, 3).with(differ).change(2, |one| one.replace_requested = true),
+            cluster(3, 3).with(differ).change(2, |member| member.replace_requested = true),
             "Drain 2",
         ),
         ("a member that ended is started", cluster(3, 3).with(differ).dead(2), "Start 2"),
@@ -158,10 +170,10 @@ fn a_manually_added_member_is_left_unchanged() {
         let (status, degraded) = (world.status(), world.condition("Degraded"));
         assert!(status.is("Ready") && status.is("Available"), "{status:?}");
         assert_eq!((&*degraded.status, &*degraded.reason), ("True", "AddedByHand"));
-        let shown = status.members.iter().find(|one| one.id.as_deref() == Some("63")).unwrap();
-        for told in [&degraded.message, shown.message.as_ref().unwrap()] {
-            assert!(told.contains("http://10.0.0.9:2380 was added manually"), "{told}");
-            assert!(told.contains("`etcdctl member remove 63`"), "{told}");
+        let shown = status.members.iter().find(|member| member.id.as_deref() == Some("63")).unwrap();
+        for reported in [&degraded.message, shown.message.as_ref().unwrap()] {
+            assert!(reported.contains("http://10.0.0.9:2380 was added manually"), "{reported}");
+            assert!(reported.contains("`etcdctl member remove 63`"), "{reported}");
         }
     }
     let url = "http://10.0.0.9:2380";
@@ -172,27 +184,32 @@ fn a_manually_added_member_is_left_unchanged() {
         ("a learner is in the way", with_unmanaged_member(cluster(3, 5), true), "wait"),
         (
             "of four voters three have to stay",
-            with_unmanaged_member(cluster(3, 3).change(2, |one| one.replace_requested = true), false),
+            with_unmanaged_member(cluster(3, 3).change(2, |member| member.replace_requested = true), false),
             "wait",
         ),
     ]);
     with_unmanaged_member(cluster(3, 5), true).waits_for("etcd already has a learner: member 63");
     let decision = with_unmanaged_member(cluster(3, 5).learner(4, false), false).decide();
     let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
-    let told = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
-    assert_eq!(told.name, "63", "etcd requires a name for every entry");
+    let admitted = admission.initial_cluster.iter().find(|peer| peer.url == "http://10.0.0.9:2380").unwrap();
+    assert_eq!(admitted.name, "63", "etcd requires a name for every entry");
 }
 
 #[test]
 fn a_cluster_is_degraded_below_three_voters_or_if_it_cannot_grow() {
-    let blocked = |voters, seconds| cluster(voters, 5).unplaced().change(4, |one| one.created = ago(seconds));
+    let blocked =
+        |voters, seconds| cluster(voters, 5).unplaced().change(4, |member| member.created = ago(seconds));
     for (case, world, expected) in [
         ("one voter", blocked(1, 60), "TooFewVoters"),
         ("two voters", blocked(2, 60), "TooFewVoters"),
         ("three voters", blocked(3, 60), "TooFewVoters"),
         ("an ordinary scale-out", blocked(3, 59), "AsExpected"),
         ("ordinary provisioning", blocked(1, 59), "MissingVoters"),
-        ("provisioned", blocked(1, 60).change(4, |one| one.process = Process::NotStarted), "MissingVoters"),
+        (
+            "provisioned",
+            blocked(1, 60).change(4, |member| member.process = Process::NotStarted),
+            "MissingVoters",
+        ),
         ("not reserved yet", cluster(1, 3), "MissingVoters"),
         ("a learner is catching up", cluster(2, 3).learner(3, true), "MissingVoters"),
     ] {

@@ -15,7 +15,7 @@ const MB: i64 = 1_000_000;
 fn sized(file: i64, in_use: i64) -> World {
     cluster(3, 3).with(|world| {
         world.desired.maintenance = Maintenance { defragment: true, make_space: true, replace_corrupt: true };
-        for report in world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
+        for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
             (report.db_size, report.db_size_in_use, report.revision) = (file * MB, in_use * MB, 5000);
         }
     })
@@ -23,12 +23,12 @@ fn sized(file: i64, in_use: i64) -> World {
 
 fn done(world: World, serials: &[u64]) -> World {
     world.with(|world| {
-        world.findings.defragmented.extend(serials.iter().map(|one| (name(*one), (ago(5), None))))
+        world.findings.defragmented.extend(serials.iter().map(|serial| (name(*serial), (ago(5), None))))
     })
 }
 
 fn full(file: i64) -> World {
-    sized(file, file).change(2, |one| one.report.as_mut().unwrap().alarms = vec![NOSPACE.into()])
+    sized(file, file).change(2, |member| member.report.as_mut().unwrap().alarms = vec![NOSPACE.into()])
 }
 
 fn never(world: &mut World) {
@@ -38,7 +38,7 @@ fn never(world: &mut World) {
 #[test]
 fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
     let busy = |world: &mut World| world.findings.defragmenting = Some(name(2));
-    let status = sized(100, 55).drained(2).with(busy).change(2, |one| one.report = None).status();
+    let status = sized(100, 55).drained(2).with(busy).change(2, |member| member.report = None).status();
     assert!(status.is("SpecApplied") && status.is("Progressing") && !status.is("Degraded"), "{status:?}");
     check([
         ("too small", sized(99, 1), "settled"),
@@ -56,7 +56,7 @@ fn one_member_at_a_time_is_defragmented_and_never_the_leader() {
 #[test]
 fn a_member_that_sends_a_snapshot_is_not_defragmented() {
     let sends = |seconds| move |world: &mut World| world.findings.postpone(name(2), ago(seconds));
-    let shrunk = |one: &mut crate::Incarnation| one.report.as_mut().unwrap().db_size = MB;
+    let shrunk = |member: &mut crate::Incarnation| member.report.as_mut().unwrap().db_size = MB;
     let last = || full(2100).change(1, shrunk).change(3, shrunk);
     check([
         ("another goes first", sized(100, 55).with(sends(1)), "Drain 3"),
@@ -67,7 +67,11 @@ fn a_member_that_sends_a_snapshot_is_not_defragmented() {
         ("it may finish soon", last().with(sends(1)), "wait"),
         ("it alone blocks writes", last().with(sends(60)), "Drain 2"),
         ("so it is restarted", last().drained(2).with(sends(60)), "Stop 2"),
-        ("unless that loses its data", last().change(2, |one| one.ephemeral = true).with(sends(60)), "wait"),
+        (
+            "unless that loses its data",
+            last().change(2, |member| member.ephemeral = true).with(sends(60)),
+            "wait",
+        ),
     ]);
     assert_eq!(sized(100, 55).with(sends(1)).status().condition("AtRisk"), None);
 }
@@ -101,7 +105,7 @@ fn space_is_made_within_the_retention() {
         ("a further member has no place", full(1900).unplaced(), "DisarmNospace"),
         (
             "all else waits for that",
-            done(full(2100), &[1, 2, 3]).unplaced().change(2, |one| one.replace_requested = true),
+            done(full(2100), &[1, 2, 3]).unplaced().change(2, |member| member.replace_requested = true),
             "wait",
         ),
     ]);
@@ -117,7 +121,7 @@ fn space_is_made_within_the_retention() {
         let world = full(2100).with(|world| {
             world.desired.options.auto_compaction_mode = Some(mode.into());
             world.desired.options.auto_compaction_retention = Some(retention.into());
-            world.incarnations.iter_mut().for_each(|one| one.options = world.desired.options.clone());
+            world.incarnations.iter_mut().for_each(|member| member.options = world.desired.options.clone());
             world.findings.compacted = Some(100);
             let samples = [(3700, 200), (400, 300), (10, 400)];
             world.findings.samples =
@@ -137,8 +141,8 @@ fn hashed(hashes: &[u32]) -> World {
 
 /// Makes a member join 100 seconds ago. The hashes of all voters last matched `agreed` seconds ago.
 fn joined(world: World, serial: u64, agreed: Option<i64>) -> World {
-    let told = Some(admission(ClusterState::Existing, 1..=3));
-    let world = world.change(serial, |one| (one.admission, one.created) = (told, ago(100)));
+    let admission = Some(admission(ClusterState::Existing, 1..=3));
+    let world = world.change(serial, |member| (member.admission, member.created) = (admission, ago(100)));
     world.with(|world| world.findings.agreed = agreed.map(ago))
 }
 
@@ -174,9 +178,9 @@ fn only_a_quorum_outvotes_a_member() {
 #[test]
 fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
     let found = |voters: u64, outcome| {
-        let last_words = "checkInitialHashKV failed: 3 found data inconsistency with peers".to_owned();
-        let process = Process::Exited { at: ago(0), failures: 3, last_words };
-        sized(1, 1).dead(3).change(3, |one| one.process = process).with(|world| {
+        let log_tail = "checkInitialHashKV failed: 3 found data inconsistency with peers".to_owned();
+        let process = Process::Exited { at: ago(0), failures: 3, last_words: log_tail };
+        sized(1, 1).dead(3).change(3, |member| member.process = process).with(|world| {
             world.divergence = compared(outcome);
             world.divergence.as_mut().unwrap().voters = (1..=voters).map(MemberId).collect();
         })
@@ -192,12 +196,13 @@ fn a_member_that_does_not_start_on_its_data_is_outvoted_by_all_others() {
 
 #[test]
 fn upcoming_problems_are_reported() {
-    let told =
-        |world: World| world.status().condition("AtRisk").map(|one| one.message.clone()).unwrap_or_default();
+    let reported = |world: World| {
+        world.status().condition("AtRisk").map(|condition| condition.message.clone()).unwrap_or_default()
+    };
     let sampled = |count: i64, size: fn(i64) -> i64| {
         let samples =
             (0..count).map(|n| Sample { at: ago((count - n) * 900), revision: n, in_use: size(n) << 20 });
-        told(sized(1, 1).with(|world| world.findings.samples = samples.collect()))
+        reported(sized(1, 1).with(|world| world.findings.samples = samples.collect()))
     };
     assert_eq!(
         sampled(96, |n| 4 * n),
@@ -207,10 +212,10 @@ fn upcoming_problems_are_reported() {
     assert_eq!(sampled(96, |n| 500 - n), "", "it shrinks");
     assert_eq!(sampled(8, |n| 100 * n), "", "too early to say");
     assert!(
-        told(sized(1, 1).change(2, |one| one.clock_offset = Some(SignedDuration::from_secs(-30))))
+        reported(sized(1, 1).change(2, |member| member.clock_offset = Some(SignedDuration::from_secs(-30))))
             .contains("clock")
     );
-    assert!(told(sized(1, 1).with(|world| world.findings.slow_disks = vec![name(2)])).contains("disk"));
+    assert!(reported(sized(1, 1).with(|world| world.findings.slow_disks = vec![name(2)])).contains("disk"));
     let slow = |(all, slow)| Syncs { all, slow }.slow_since(Syncs { all: 1000, slow: 50 });
     assert_eq!([(2000, 61), (2000, 60), (1002, 51), (100, 2)].map(slow), [true, false, false, true]);
 }

@@ -6,8 +6,8 @@ use crate::{Membership, Presence, Process, Report, World};
 /// Puts the members on machines whose supervisors respond, one for each letter of `zones`.
 fn supervised(world: World, zones: &str) -> World {
     on_hosts(world, zones).with(|world| {
-        for one in &mut world.incarnations {
-            (one.supervised, one.supervisor_responded) = (true, true);
+        for member in &mut world.incarnations {
+            (member.supervised, member.supervisor_responded) = (true, true);
         }
     })
 }
@@ -24,7 +24,7 @@ fn silent(world: World, serial: u64) -> World {
 }
 
 fn unresponsive(world: World, serial: u64) -> World {
-    world.change(serial, |one| (one.report, one.supervisor_responded) = (None, false))
+    world.change(serial, |member| (member.report, member.supervisor_responded) = (None, false))
 }
 
 fn off(world: World, serial: u64) -> World {
@@ -42,7 +42,7 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
     for (case, world, expected) in [
         ("healthy", nodes(), Presence::Running),
         ("exited", nodes().dead(2), Presence::Down),
-        ("only the guard responds", nodes().change(2, |one| one.report = None), Presence::Running),
+        ("only the guard responds", nodes().change(2, |member| member.report = None), Presence::Running),
         ("only the kubelet is silent", silent(nodes(), 2), Presence::Running),
         ("not noticed yet", unresponsive(nodes(), 2), Presence::Unobserved),
         ("last seen running", off(nodes(), 2), Presence::Unobserved),
@@ -58,8 +58,9 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
 #[test]
 fn a_silent_majority_is_a_lost_quorum_on_every_platform() {
     let leaderless = Some(Report { ready: false, ..report(1, None) });
-    let lose =
-        |world: World| off(off(world.no_quorum(), 2), 3).change(1, |one| one.report = leaderless.clone());
+    let lose = |world: World| {
+        off(off(world.no_quorum(), 2), 3).change(1, |member| member.report = leaderless.clone())
+    };
     for (world, advice) in [
         (lose(on_nodes(cluster(3, 3), "abc")), "run `kubectl delete node host2 host3` and"),
         (lose(supervised(cluster(3, 3), "abc")), "silent hosts: host2, host3. The cluster needs them back"),
@@ -84,7 +85,10 @@ fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
         let verdicts = ["Ready", "Available", "QuorumLost"].map(|kind| verdict(&world, kind));
         assert_eq!(verdicts, ["False Unreachable", "Unknown Unreachable", "Unknown Unreachable"]);
         let status = world.status();
-        assert!(status.ready == "?/3" && status.members.iter().all(|one| one.role == "voter"), "{status:?}");
+        assert!(
+            status.ready == "?/3" && status.members.iter().all(|member| member.role == "voter"),
+            "{status:?}"
+        );
     }
 }
 
@@ -93,35 +97,37 @@ fn a_new_member_is_not_waited_for_if_it_cannot_start() {
     let reserved = || on_nodes(cluster(3, 3).unplaced(), "abca");
     let learner = || on_nodes(cluster(3, 5).learner(4, true), "abca");
     let volume_gone = |world: World| {
-        world.change(4, |one| {
-            one.process = Process::Blocked { why: "its volume is gone".into(), at: ago(1) };
-            (one.misplaced, one.report, one.data.started) = (Some("its volume is gone".into()), None, false);
+        world.change(4, |member| {
+            member.process = Process::Blocked { why: "its volume is gone".into(), at: ago(1) };
+            (member.misplaced, member.report, member.data.started) =
+                (Some("its volume is gone".into()), None, false);
         })
     };
-    let asked = |world: World| world.change(4, |one| one.replace_requested = true);
+    let is_requested = |world: World| world.change(4, |member| member.replace_requested = true);
     check([
         ("ordinary provisioning", reserved(), "wait"),
         ("its node is silent", off(reserved(), 4), "Discard 4"),
         ("its volume is gone", volume_gone(reserved()), "Discard 4"),
-        ("on request", asked(reserved()), "Discard 4"),
+        ("on request", is_requested(reserved()), "Discard 4"),
         ("a learner's node is silent", off(learner(), 4), "Remove 4"),
         ("a learner's volume is gone", volume_gone(learner()), "Remove 4"),
-        ("a learner, on request", asked(learner()), "Remove 4"),
+        ("a learner, on request", is_requested(learner()), "Remove 4"),
         ("an agent missed one response", off(supervised(cluster(3, 5).learner(4, true), "abca"), 4), "wait"),
     ]);
     let late = reserved()
-        .change(4, |one| one.process = Process::Blocked { why: "no node fits".into(), at: ago(60) });
+        .change(4, |member| member.process = Process::Blocked { why: "no node fits".into(), at: ago(60) });
     late.waits_for(&format!("run `quorate replace {}`", name(4)));
 }
 
 #[test]
 fn nothing_is_restarted_while_a_node_is_silent() {
-    let restart =
-        |serial| on_nodes(cluster(3, 3), "abc").change(serial, |one| one.restart_requested = Some(ago(1)));
+    let restart = |serial| {
+        on_nodes(cluster(3, 3), "abc").change(serial, |member| member.restart_requested = Some(ago(1)))
+    };
     silent(restart(2), 2).waits_for("host2 is silent");
     silent(restart(3), 2).waits_for("only 1 of 3 voters would remain healthy");
     let replaced =
-        off(on_nodes(cluster(3, 3), "abc"), 2).change(2, |one| one.replace_requested = true).drained(2);
+        off(on_nodes(cluster(3, 3), "abc"), 2).change(2, |member| member.replace_requested = true).drained(2);
     assert_eq!(replaced.decision_summary(), "Remove 2");
     assert_eq!(verdict(&replaced, "SpecApplied"), "True Applied", "this is no rolling update");
 }
@@ -134,9 +140,12 @@ fn scaling_in_keeps_the_spread_over_zones() {
 #[test]
 fn a_quorum_on_one_node_or_in_one_zone_is_a_risk() {
     let risk = |world: World| {
-        world.status().condition("AtRisk").map(|one| format!("{}: {}", one.reason, one.message))
+        world
+            .status()
+            .condition("AtRisk")
+            .map(|condition| format!("{}: {}", condition.reason, condition.message))
     };
-    let sharing = |zones| on_nodes(cluster(3, 3), zones).change(3, |one| one.node = "host1".into());
+    let sharing = |zones| on_nodes(cluster(3, 3), zones).change(3, |member| member.node = "host1".into());
     let node = risk(sharing("abc")).unwrap();
     assert!(node.starts_with("MembersShareNode: node host1 has 2 of 3 voters"), "{node}");
     assert!(node.ends_with(&format!("`quorate replace {}`", name(3))), "{node}");
@@ -144,8 +153,9 @@ fn a_quorum_on_one_node_or_in_one_zone_is_a_risk() {
         risk(on_nodes(cluster(3, 3), "aaab")).unwrap().starts_with("MembersShareZone: zone a has 3 of 3")
     );
     assert!(risk(supervised(cluster(3, 3), "aab")).unwrap().ends_with("`quorate host remove host2`"));
-    let alone = (2..=3)
-        .fold(on_nodes(cluster(3, 3), "a"), |world, n| world.change(n, |one| one.node = "host1".into()));
+    let alone = (2..=3).fold(on_nodes(cluster(3, 3), "a"), |world, n| {
+        world.change(n, |member| member.node = "host1".into())
+    });
     for world in [
         alone,
         on_nodes(cluster(3, 3), "aaa"),

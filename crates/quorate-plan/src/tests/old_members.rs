@@ -14,9 +14,13 @@ use crate::{
 /// leader.
 fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) -> World {
     cluster(old + new, 3).with(|world| {
-        let answers = world.incarnations.drain(..old as usize);
-        world.old = answers
-            .map(|one| OldMember { client_url: one.client_url, report: one.report, misses_learner: false })
+        let responses = world.incarnations.drain(..old as usize);
+        world.old = responses
+            .map(|member| OldMember {
+                client_url: member.client_url,
+                report: member.report,
+                misses_learner: false,
+            })
             .collect();
         for listed in world.list().iter_mut().take(old as usize) {
             (listed.name, listed.peer_urls) =
@@ -27,7 +31,7 @@ fn joined(old: u64, new: u64, phase: JoinPhase, request: Option<JoinRequest>) ->
             cluster_id: CLUSTER,
             phase,
             since: ago(10),
-            endpoints: world.old.iter().map(|one| one.client_url.clone()).collect(),
+            endpoints: world.old.iter().map(|member| member.client_url.clone()).collect(),
             version: world.desired.version,
             tls: Sides::default(),
             authorities: [].into(),
@@ -74,13 +78,13 @@ fn the_source_members_keep_a_quorum_until_the_migration_is_finished() {
 
 #[test]
 fn the_expiry_of_an_imported_ca_is_reported_in_advance() {
-    let told = |days: i64| {
+    let reported = |days: i64| {
         let world = joined(0, 3, JoinPhase::Finished, None).secured().with(|world| {
             let authority = world.certificates.client.authorities.last_mut().unwrap();
             authority.until = ago(-days * 24 * 3600);
             world.record.join.as_mut().unwrap().authorities.insert(authority.id.clone());
         });
-        world.status().condition("AtRisk").map(|one| one.reason.clone())
+        world.status().condition("AtRisk").map(|condition| condition.reason.clone())
     };
-    assert_eq!([told(15), told(13)], [None, Some("AuthorityEnds".into())]);
+    assert_eq!([reported(15), reported(13)], [None, Some("AuthorityEnds".into())]);
 }

@@ -45,7 +45,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("delete-removed", |w, _| w.with(|w| w.incarnations.push(member(8, 1)))),
     ("follow-address", |w, n| {
         let host = Host { name: format!("node{n}"), occupied: true, ..Host::default() };
-        w.change(n, |one| one.peer_url = "http://moved:2380".into())
+        w.change(n, |member| member.peer_url = "http://moved:2380".into())
             .with(|w| (w.platform, w.hosts) = (PlatformKind::Hosts, vec![host]))
     }),
     ("promote-learner", |w, _| w.learner(6, true)),
@@ -53,10 +53,10 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("replace-lost", |w, n| w.emptied(n)),
     ("replace-outvoted", |w, n| {
         w.exited(n, 3, 0, "checkInitialHashKV failed: 3 found data inconsistency with peers").with(|w| {
-            w.divergence.as_mut().unwrap().voters = (1..=5).filter(|one| *one != n).map(MemberId).collect();
+            w.divergence.as_mut().unwrap().voters = (1..=5).filter(|item| *item != n).map(MemberId).collect();
         })
     }),
-    ("replace-unhealthy", |w, n| silent(w, n).change(n, |one| one.replace_requested = true)),
+    ("replace-unhealthy", |w, n| silent(w, n).change(n, |member| member.replace_requested = true)),
     ("replace-failing-storage", |w, n| misplaced(w, n).exited(n, 3, 0, "no space left on device")),
     ("scale-in-unhealthy", |w, n| resized(silent(w, n), 3)),
     ("users", |w, _| {
@@ -73,9 +73,9 @@ const PRECEDENCE: &[(&str, Situation)] = &[
         w.with(|w| w.old[0].report = None)
     }),
     ("scale-out", |w, _| resized(w, 7)),
-    ("replace-healthy", |w, n| w.change(n, |one| one.replace_requested = true)),
+    ("replace-healthy", |w, n| w.change(n, |member| member.replace_requested = true)),
     ("replace-corrupt", |w, n| {
-        let hashes = (1..=5).map(|one| (name(one), u32::from(one == n))).collect();
+        let hashes = (1..=5).map(|item| (name(item), u32::from(item == n))).collect();
         w.with(|w| w.divergence = compared(Outcome::Differ(hashes)))
     }),
     ("wait-while-data-differs", |w, _| w.with(differ)),
@@ -83,14 +83,14 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("rotate-authority", |w, _| without_authority(w)),
     ("scale-in", |w, _| resized(w, 3)),
     ("update-peer-urls", |w, _| w.managed().all(Listen::Both)),
-    ("roll", |w, n| w.change(n, |one| one.restart_requested = Some(ago(1)))),
+    ("roll", |w, n| w.change(n, |member| member.restart_requested = Some(ago(1)))),
     ("make-space", full),
     ("end-watches", |w, _| revoked(w)),
     ("finish-upgrade", |w, n| reporting(w, n, |report| report.storage = Some(Minor::V3_5))),
     ("wait-for-authority", |w, _| {
         w.managed().all(Listen::Tls).https(1..=5).with(|w| {
             w.certificates.peer.authorities.push(authority("9f3c", 1));
-            w.incarnations.iter_mut().for_each(|one| _ = one.transport.peer.trust.insert(id("9f3c")));
+            w.incarnations.iter_mut().for_each(|member| _ = member.transport.peer.trust.insert(id("9f3c")));
         })
     }),
     ("replace-storage", misplaced),
@@ -123,16 +123,16 @@ fn resized(world: World, size: i64) -> World {
 }
 
 fn silent(world: World, serial: u64) -> World {
-    world.change(serial, |one| one.report = None)
+    world.change(serial, |member| member.report = None)
 }
 
 fn misplaced(world: World, serial: u64) -> World {
-    let world = world.change(serial, |one| one.misplaced = Some("its volume is too small".into()));
+    let world = world.change(serial, |member| member.misplaced = Some("its volume is too small".into()));
     world.with(|world| world.desired.replaces_misplaced = true)
 }
 
 fn reporting(world: World, serial: u64, change: fn(&mut Report)) -> World {
-    world.change(serial, |one| one.report.iter_mut().for_each(change))
+    world.change(serial, |member| member.report.iter_mut().for_each(change))
 }
 
 fn full(world: World, serial: u64) -> World {
@@ -238,7 +238,7 @@ fn of_two_competing_rules_the_earlier_wins() {
 #[test]
 fn only_urgent_rules_override_a_waiting_scale_out() {
     let of = |count| cluster(count, 5).with(|world| world.desired.maintenance.make_space = true);
-    let requested = |world: World| world.change(2, |one| one.replace_requested = true);
+    let requested = |world: World| world.change(2, |member| member.replace_requested = true);
     for (case, world, expected) in [
         ("the database is full", requested(full(of(3), 2)).unplaced(), "make-space"),
         ("access was revoked", requested(revoked(of(3))).unplaced(), "end-watches"),

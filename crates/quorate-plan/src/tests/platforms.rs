@@ -7,7 +7,7 @@ use crate::{
 
 fn supervised(mut world: World) -> World {
     world.on_kubernetes("demo-peers.ns.svc");
-    world.incarnations.iter_mut().for_each(|one| one.supervised = true);
+    world.incarnations.iter_mut().for_each(|member| member.supervised = true);
     world
 }
 
@@ -15,9 +15,9 @@ fn use_kubernetes_policy(world: &mut World) {
     world.policy = Policy::kubernetes();
 }
 
-fn blocked(one: &mut Incarnation) {
-    one.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(60) };
-    one.report = None;
+fn blocked(member: &mut Incarnation) {
+    member.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(60) };
+    member.report = None;
 }
 
 /// Returns three admitted initial members. The guards of those in `waiting` are ready to start etcd, and the
@@ -26,10 +26,10 @@ fn initial_members(waiting: &[u64]) -> World {
     supervised(none(3).with(|world| {
         world.record.serial = 3;
         world.incarnations = (1..=3).map(reserved_member).collect();
-        for (one, serial) in world.incarnations.iter_mut().zip(1..) {
-            one.admission = Some(admission(ClusterState::New, 1..=3));
+        for (member, serial) in world.incarnations.iter_mut().zip(1..) {
+            member.admission = Some(admission(ClusterState::New, 1..=3));
             if !waiting.contains(&serial) {
-                blocked(one);
+                blocked(member);
             }
         }
     }))
@@ -38,7 +38,7 @@ fn initial_members(waiting: &[u64]) -> World {
 #[test]
 fn initial_members_are_reserved_with_their_bootstrap_configuration() {
     let decision = supervised(none(3)).decide();
-    let told: Vec<&Admission> = decision
+    let admission: Vec<&Admission> = decision
         .steps()
         .iter()
         .filter_map(|step| match step {
@@ -46,11 +46,14 @@ fn initial_members_are_reserved_with_their_bootstrap_configuration() {
             _ => None,
         })
         .collect();
-    assert_eq!(told.len(), 3, "{decision:?}");
-    assert!(told.iter().all(|one| *one == told[0] && one.state == ClusterState::New), "{told:?}");
-    let urls: Vec<_> = told[0].initial_cluster.iter().map(|peer| peer.url.clone()).collect();
+    assert_eq!(admission.len(), 3, "{decision:?}");
+    assert!(
+        admission.iter().all(|item| *item == admission[0] && item.state == ClusterState::New),
+        "{admission:?}"
+    );
+    let urls: Vec<_> = admission[0].initial_cluster.iter().map(|peer| peer.url.clone()).collect();
     assert_eq!(urls[0], format!("http://{}.demo-peers.ns.svc:2380", name(1)));
-    assert!(told[0].token.ends_with(name(1).suffix()), "{}", told[0].token);
+    assert!(admission[0].token.ends_with(name(1).suffix()), "{}", admission[0].token);
 }
 
 #[test]
@@ -65,7 +68,7 @@ fn reducing_the_size_discards_a_blocked_bootstrap() {
             world.incarnations.iter_mut().for_each(change);
         })
     };
-    let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(5) };
+    let running = |member: &mut Incarnation| member.process = Process::Running { since: ago(5) };
     check([
         ("five are wanted", five(5, |_| {}), "wait"),
         ("three", five(3, |_| {}), "Discard 1, Discard 2, Discard 3, Discard 4, Discard 5"),
@@ -111,7 +114,7 @@ fn the_first_start_waits_for_the_places() {
         ),
         (
             "on volumes of a class that was corrected",
-            initial_members(&[]).change(2, |one| one.misplaced = Some("spec.storage".into())),
+            initial_members(&[]).change(2, |member| member.misplaced = Some("spec.storage".into())),
             "Discard 1, Discard 2, Discard 3",
         ),
         ("made anew once the image was corrected", initial_members(&[]).change(2, outdated), "Renew 2"),
@@ -121,9 +124,9 @@ fn the_first_start_waits_for_the_places() {
 #[test]
 fn a_member_that_its_platform_starts_is_left_to_it() {
     let crashing = |world: World| {
-        world.change(2, |one| {
-            one.process = Process::Exited { at: ago(60), failures: 3, last_words: "flag".into() };
-            one.report = None;
+        world.change(2, |member| {
+            member.process = Process::Exited { at: ago(60), failures: 3, last_words: "flag".into() };
+            member.report = None;
         })
     };
     check([
@@ -137,7 +140,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
                 .change(2, blocked)
                 .emptied(2)
                 .with(use_kubernetes_policy)
-                .change(2, |one| one.lost_since = Some(ago(1))),
+                .change(2, |member| member.lost_since = Some(ago(1))),
             "wait",
         ),
         (
@@ -146,7 +149,7 @@ fn a_member_that_its_platform_starts_is_left_to_it() {
                 .change(2, blocked)
                 .emptied(2)
                 .with(use_kubernetes_policy)
-                .change(2, |one| one.lost_since = Some(ago(9))),
+                .change(2, |member| member.lost_since = Some(ago(9))),
             "Remove 2",
         ),
     ]);
@@ -171,7 +174,7 @@ fn a_member_is_added_to_etcd_once_it_is_provisioned() {
         ("its guard waits after a long time", place_of(true, 900), "AddLearner 4"),
         (
             "etcd heard of it, and it did not",
-            supervised(cluster(3, 5).learner(4, false)).change(4, |one| one.created = ago(900)),
+            supervised(cluster(3, 5).learner(4, false)).change(4, |member| member.created = ago(900)),
             "Admit 4",
         ),
     ]);
@@ -191,7 +194,11 @@ fn a_blocked_reservation_is_discarded_once_the_spec_is_fixed() {
     check([
         ("the spec is the same", stuck(|_| {}), "wait"),
         ("another image or podTemplate", stuck(outdated), "Discard 3"),
-        ("another class, and others stay", stuck(|one| one.misplaced = Some("class".into())), "Discard 3"),
+        (
+            "another class, and others stay",
+            stuck(|member| member.misplaced = Some("class".into())),
+            "Discard 3",
+        ),
     ]);
 }
 
@@ -242,7 +249,8 @@ fn volumes_of_a_previous_cluster_are_never_ignored() {
         ("a quorum serves", adopted(&[11, 12, 13], &[11, 12]), "RecordFormed"),
         (
             "they name different clusters",
-            adopted(&[11, 12, 13], &[11, 12]).change(12, |one| one.report.as_mut().unwrap().cluster_id.0 = 7),
+            adopted(&[11, 12, 13], &[11, 12])
+                .change(12, |member| member.report.as_mut().unwrap().cluster_id.0 = 7),
             "wait",
         ),
     ]);
@@ -275,7 +283,7 @@ fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
         let world = adopted(&[11, 12, 13], &[11]);
         let world = [12, 13]
             .into_iter()
-            .fold(world, |world, serial| world.change(serial, |one| one.process = blocked(60)));
+            .fold(world, |world, serial| world.change(serial, |member| member.process = blocked(60)));
         world.with(change)
     };
     let corrected = |world: &mut World| {
@@ -286,7 +294,7 @@ fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
         ("those that serve are left alone", stuck(corrected), "Renew 12, Renew 13"),
         (
             "an image may still be on its way",
-            stuck(corrected).change(12, |one| one.process = blocked(1)),
+            stuck(corrected).change(12, |member| member.process = blocked(1)),
             "Renew 13",
         ),
         (
@@ -297,8 +305,8 @@ fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
     ]);
     let newer = stuck(corrected).with(|world| world.desired.version = "3.7.3".parse().unwrap());
     for step in newer.decide().steps() {
-        let Step::Recreate { recipe, .. } = step else { panic!("{step:?}") };
-        assert_eq!(recipe.version, newer.incarnations[0].version);
+        let Step::Recreate { recipe: template, .. } = step else { panic!("{step:?}") };
+        assert_eq!(template.version, newer.incarnations[0].version);
     }
 }
 
@@ -315,10 +323,10 @@ fn clients_are_sent_to_voters_that_stay() {
 fn unreachable_initial_members_are_not_discarded() {
     // The kubelet reports the Pods as running, but their guards do not respond.
     let unreached = || {
-        let running = |one: &mut Incarnation| one.process = Process::Running { since: ago(900) };
+        let running = |member: &mut Incarnation| member.process = Process::Running { since: ago(900) };
         (1..=3).fold(initial_members(&[]), |world, serial| world.change(serial, running)).with(|world| {
-            let why = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
-            world.silent = (1..=3).map(|serial| (name(serial), why.clone())).collect();
+            let reason = ProbeError::Unheard("http://10.0.0.1:2379: no answer".into());
+            world.silent = (1..=3).map(|serial| (name(serial), reason.clone())).collect();
         })
     };
     let says =

@@ -83,16 +83,23 @@ fn arb_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
 }
 
 fn bare_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
-    let told = option::weighted(0.9, (any::<bool>(), any::<bool>()));
+    let reported = option::weighted(0.9, (any::<bool>(), any::<bool>()));
     let requests =
         (option::weighted(0.2, 0..9i64), option::weighted(0.2, 0..9i64), prop::bool::weighted(0.2));
     let data = (prop::bool::weighted(0.9), prop::bool::weighted(0.9));
-    (arb_process(), option::weighted(0.8, arb_report(serial)), told, requests, data, 0..1000i64).prop_map(
-        move |(process, report, told, (draining, restart, replace_requested), (started, present), age)| {
+    (arb_process(), option::weighted(0.8, arb_report(serial)), reported, requests, data, 0..1000i64).prop_map(
+        move |(
+            process,
+            report,
+            admitted,
+            (draining, restart, replace_requested),
+            (started, present),
+            age,
+        )| {
             Incarnation {
                 process,
                 report,
-                admission: told.map(|(new, id)| Admission {
+                admission: admitted.map(|(new, id)| Admission {
                     id: id.then_some(MemberId(serial)),
                     ..admission(if new { ClusterState::New } else { ClusterState::Existing }, 1..=3)
                 }),
@@ -127,7 +134,7 @@ fn with_peer_url(listed: Listed, one: Option<&Incarnation>) -> Listed {
 
 /// Generates up to eight members, each in etcd's member list, on the platform, in both or in neither.
 fn arb_world() -> impl Strategy<Value = World> {
-    let seats: Vec<_> = (1..9u64)
+    let entries: Vec<_> = (1..9u64)
         .map(|serial| {
             let pair =
                 (option::weighted(0.6, arb_listed(serial)), option::weighted(0.6, arb_incarnation(serial)));
@@ -142,11 +149,11 @@ fn arb_world() -> impl Strategy<Value = World> {
         compared(Outcome::Unclear(String::new())),
         compared(Outcome::Differ(Vec::new())),
     ]);
-    let all = (seats, shape, prop::bool::weighted(0.05), arb_tls_state(), divergence);
-    all.prop_map(|(seats, shape, paused, secrecy, divergence)| {
+    let all = (entries, shape, prop::bool::weighted(0.05), arb_tls_state(), divergence);
+    all.prop_map(|(entries, shape, paused, tls_state, divergence)| {
         let (size, (formed, serial), known) = shape;
-        let (peer, client, rotate) = secrecy;
-        let (list, incarnations): (Vec<_>, Vec<_>) = seats.into_iter().unzip();
+        let (peer, client, rotate) = tls_state;
+        let (list, incarnations): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
         let list = list.into_iter().flatten().collect();
         none(size).with(|world| {
             world.desired.paused = paused;
@@ -165,17 +172,17 @@ fn arb_world() -> impl Strategy<Value = World> {
     })
 }
 
-fn listed_of<'a>(world: &'a World, one: &Incarnation) -> Option<&'a Listed> {
+fn listed_of<'a>(world: &'a World, member: &Incarnation) -> Option<&'a Listed> {
     let Membership::Known(list) = &world.membership else { return None };
-    list.iter().find(|listed| one.name == name(listed.id.0))
+    list.iter().find(|listed| member.name == name(listed.id.0))
 }
 
 /// Returns whether a voter is serving and has its data.
 fn healthy(world: &World, listed: &Listed) -> bool {
-    let sits = |one: &&Incarnation| one.name == name(listed.id.0);
-    world.incarnations.iter().find(sits).is_some_and(|one| {
+    let is_listed = |member: &&Incarnation| member.name == name(listed.id.0);
+    world.incarnations.iter().find(is_listed).is_some_and(|member| {
         let ready = |report: &Report| report.ready && report.cluster_id == ClusterId(0xc1);
-        one.running() && one.report.as_ref().is_some_and(ready) && one.data_loss_evidence().is_none()
+        member.running() && member.report.as_ref().is_some_and(ready) && member.data_loss_evidence().is_none()
     })
 }
 

@@ -10,7 +10,7 @@ fn misplaced(count: u64, size: i64, serials: &[u64]) -> World {
     let world = cluster(count, size).with(|world| world.desired.replaces_misplaced = true);
     serials
         .iter()
-        .fold(world, |world, serial| world.change(*serial, |one| one.misplaced = Some(REASON.into())))
+        .fold(world, |world, serial| world.change(*serial, |member| member.misplaced = Some(REASON.into())))
 }
 
 fn without_replacement(world: World) -> World {
@@ -26,21 +26,25 @@ fn applied(world: &World) -> (String, String) {
 fn followers_first_the_leader_last_and_one_at_a_time() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
     let gone = || misplaced(3, 3, &[1, 3]).unlisted(2);
-    let removed = || gone().with(|world| world.incarnations.retain(|one| one.name != name(2)));
+    let removed = || gone().with(|world| world.incarnations.retain(|member| member.name != name(2)));
     let joined = || {
         misplaced(4, 3, &[1, 3]).unlisted(2).with(|world| {
-            world.incarnations.retain(|one| one.name != name(2));
+            world.incarnations.retain(|member| member.name != name(2));
         })
     };
     check([
         ("the oldest follower is told first", all(), "Drain 2"),
-        ("its clients leave", all().change(2, |one| one.draining = Some(Draining::seen(ago(1)))), "wait"),
+        (
+            "its clients leave",
+            all().change(2, |member| member.draining = Some(Draining::seen(ago(1)))),
+            "wait",
+        ),
         ("it goes before another comes", all().drained(2), "Remove 2"),
         ("its remains", gone(), "Discard 2"),
         ("its successor", removed(), "Reserve 4"),
         ("a learner holds up the next", removed().learner(4, true), "Promote 4"),
         ("the next, once it is a voter", joined(), "Drain 3"),
-        ("its clients need a moment", joined().change(4, |one| one.returned = Some(ago(1))), "wait"),
+        ("its clients need a moment", joined().change(4, |member| member.returned = Some(ago(1))), "wait"),
         ("not while it is not ready", joined().change(4, unready), "wait"),
         ("not while it is behind", joined().change(4, behind), "wait"),
         ("the leader at the end", misplaced(3, 3, &[1]), "Drain 1"),
@@ -55,8 +59,8 @@ fn followers_first_the_leader_last_and_one_at_a_time() {
     assert!(decision.reason().contains(&words), "{}", decision.reason());
 }
 
-fn behind(one: &mut Incarnation) {
-    one.report.as_mut().unwrap().raft_index = 9000;
+fn behind(member: &mut Incarnation) {
+    member.report.as_mut().unwrap().raft_index = 9000;
 }
 
 #[test]
@@ -81,15 +85,15 @@ fn repairs_and_other_changes_come_first() {
         ("not without a quorum", all().exited(3, 5, 0, "no space").change(2, unready), "wait"),
         ("lost data", all().emptied(3), "Drain 3"),
         ("a missing voter", misplaced(2, 3, &[1, 2]), "Reserve 3"),
-        ("a request", all().change(3, |one| one.replace_requested = true), "Drain 3"),
+        ("a request", all().change(3, |member| member.replace_requested = true), "Drain 3"),
         ("a roll", edited, "Drain 2"),
     ]);
     let rolled = all().with(|world| world.desired.options.snapshot_count = Some(5)).drained(2).decide();
     assert!(matches!(rolled.steps(), [Step::Recreate { .. }]), "{rolled:?}");
     // The quorum check allows neither of the two remaining voters to go down.
-    let two = misplaced(3, 3, &[1, 2]).exited(3, 0, 0, "").change(3, |one| {
-        one.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(500) };
-        one.supervised = true;
+    let two = misplaced(3, 3, &[1, 2]).exited(3, 0, 0, "").change(3, |member| {
+        member.process = Process::Blocked { why: "its Pod can't be scheduled".into(), at: ago(500) };
+        member.supervised = true;
     });
     two.waits_for("can't be scheduled");
 }
@@ -97,11 +101,12 @@ fn repairs_and_other_changes_come_first() {
 #[test]
 fn a_member_that_a_bad_spec_reached_keeps_its_data() {
     // A single edit requests more storage and a flag that etcd rejects. The rolling update comes first.
-    let edited = |changed: &[u64], words: &str| {
+    let edited = |changed: &[u64], expected: &str| {
         let bad = EtcdOptions { snapshot_count: Some(5), ..EtcdOptions::default() };
         let world = misplaced(3, 3, &[1, 2, 3]).with(|world| world.desired.options = bad.clone());
-        let made = |world: World, serial: &u64| world.change(*serial, |one| one.options = bad.clone());
-        changed.iter().fold(world, made).drained(2).exited(2, 3, 0, words)
+        let created =
+            |world: World, serial: &u64| world.change(*serial, |member| member.options = bad.clone());
+        changed.iter().fold(world, created).drained(2).exited(2, 3, 0, expected)
     };
     check([
         ("the first that was changed ends", edited(&[2], "flag provided but not defined"), "wait"),
@@ -142,8 +147,8 @@ fn the_status_says_what_is_left_and_what_to_do() {
     let left = without_replacement(misplaced(3, 3, &[2, 3]));
     let (reason, message) = applied(&left);
     assert_eq!(reason, "NotApplied");
-    for words in [REASON, &name(3).0, "set spec.storage.resizePolicy to Replace"] {
-        assert!(message.contains(words), "{words}: {message}");
+    for expected in [REASON, &name(3).0, "set spec.storage.resizePolicy to Replace"] {
+        assert!(message.contains(expected), "{expected}: {message}");
     }
     let status = left.status();
     assert_eq!((status.updated_members, status.ready_members), (1, 3));
@@ -160,10 +165,10 @@ fn a_joining_member_gets_options_that_are_compatible_with_all_members() {
         ..EtcdOptions::default()
     };
     let reserved = |world: World| match world.decide().steps() {
-        [Step::Reserve { recipe, .. }] => (**recipe).clone(),
+        [Step::Reserve { recipe: template, .. }] => (**template).clone(),
         other => panic!("{other:?}"),
     };
-    let grows = |wanted: EtcdOptions| cluster(3, 5).with(|world| world.desired.options = wanted.clone());
+    let grows = |desired: EtcdOptions| cluster(3, 5).with(|world| world.desired.options = desired.clone());
     assert_eq!(reserved(grows(timed(200, 2000))).options, timed(200, 2000));
     assert_eq!(
         reserved(grows(timed(500, 5000))).options,
@@ -172,8 +177,9 @@ fn a_joining_member_gets_options_that_are_compatible_with_all_members() {
     );
     // Options that are for another version, or that keep etcd from starting, are left to the rolling update.
     let upgrade = grows(timed(200, 2000)).with(|world| world.desired.version = "3.7.3".parse().unwrap());
-    let recipe = reserved(upgrade);
-    assert_eq!((recipe.version, recipe.options), (version(), EtcdOptions::default()));
-    let unfit = grows(timed(200, 2000)).with(|world| world.desired.unfit = vec!["no such flag".into()]);
-    assert_eq!(reserved(unfit).options, EtcdOptions::default());
+    let template = reserved(upgrade);
+    assert_eq!((template.version, template.options), (version(), EtcdOptions::default()));
+    let incompatible =
+        grows(timed(200, 2000)).with(|world| world.desired.unfit = vec!["no such flag".into()]);
+    assert_eq!(reserved(incompatible).options, EtcdOptions::default());
 }

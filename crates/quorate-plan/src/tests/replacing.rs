@@ -101,7 +101,7 @@ fn the_status_names_the_way_back_once_the_previous_members_are_gone() {
 #[test]
 fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
     let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
-    let emptied = next(true).map(|one| Incarnation { data: Data { started: true, present: false }, ..one });
+    let emptied = next(true).map(|item| Incarnation { data: Data { started: true, present: false }, ..item });
     check([
         ("it is made first", with_data_request(cluster(3, 3), None), "Reserve 4"),
         ("the others serve meanwhile", with_data_request(cluster(3, 3), next(false)), "wait"),
@@ -137,7 +137,7 @@ fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
 #[test]
 fn the_message_of_a_restoring_guard_is_reported_in_full() {
     let failure = format!("cannot restore the backup: {}; retrying", "a long explanation ".repeat(40));
-    for (why, blocker, expected) in [
+    for (reason, blocker, expected) in [
         (
             "fetching (40 %): s3://a/b",
             Some(Blocker::Restoring),
@@ -146,7 +146,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
         ("missing: s3://a/b", None, "data: it cannot start: missing: s3://a/b".to_owned()),
         (&failure, None, format!("data: it cannot start: {failure}")),
     ] {
-        let process = Process::Blocked { why: why.into(), at: ago(5) };
+        let process = Process::Blocked { why: reason.into(), at: ago(5) };
         for world in [cluster(3, 3), cluster(3, 3).no_quorum(), cluster(3, 3).change(2, unready)] {
             let member = next(false).map(|member| Incarnation {
                 process: process.clone(),

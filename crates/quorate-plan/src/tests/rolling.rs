@@ -20,18 +20,18 @@ fn edited() -> World {
 fn with_options(count: i64) -> World {
     cluster(3, 3).with(|world| {
         world.desired.options = options(count);
-        world.incarnations.iter_mut().for_each(|one| one.options = options(count));
+        world.incarnations.iter_mut().for_each(|member| member.options = options(count));
     })
 }
 
-fn changed(one: &mut Incarnation) {
-    one.options = options(2);
+fn changed(member: &mut Incarnation) {
+    member.options = options(2);
 }
 
 /// Makes a member restart and receive clients again `seconds` ago.
-fn back(one: &mut Incarnation, seconds: i64) {
-    one.process = Process::Running { since: ago(seconds) };
-    one.returned = Some(ago(seconds));
+fn back(member: &mut Incarnation, seconds: i64) {
+    member.process = Process::Running { since: ago(seconds) };
+    member.returned = Some(ago(seconds));
 }
 
 #[test]
@@ -42,22 +42,22 @@ fn followers_first_and_the_leader_last() {
         ("changed, and down", edited().drained(2).change(2, changed).exited(2, 0, 0, ""), "Start 2"),
         ("not ready yet", edited().drained(2).change(2, changed).change(2, unready), "wait"),
         ("ready: clients may come back", edited().drained(2).change(2, changed), "Undrain 2"),
-        ("clients need a moment", edited().change(2, changed).change(2, |one| back(one, 2)), "wait"),
-        ("the next", edited().change(2, changed).change(2, |one| back(one, 3)), "Drain 3"),
+        ("clients need a moment", edited().change(2, changed).change(2, |member| back(member, 2)), "wait"),
+        ("the next", edited().change(2, changed).change(2, |member| back(member, 3)), "Drain 3"),
         ("the leader", edited().change(2, changed).change(3, changed), "Drain 1"),
         ("hands over", edited().change(2, changed).change(3, changed).drained(1), "MoveLeader 2"),
         ("led by another", edited().led_by(2), "Drain 1"),
         ("all", edited().change(1, changed).change(2, changed).change(3, changed), "settled"),
     ]);
     // The process started long ago, but has only just become ready.
-    let slow = |one: &mut Incarnation| {
-        changed(one);
-        one.returned = Some(ago(1));
+    let slow = |member: &mut Incarnation| {
+        changed(member);
+        member.returned = Some(ago(1));
     };
     edited().change(2, slow).waits_for("clients to reconnect");
     edited()
         .change(2, changed)
-        .change(2, |one| one.report = Some(Report { applied_index: 400, ..report(2, Some(1)) }))
+        .change(2, |member| member.report = Some(Report { applied_index: 400, ..report(2, Some(1)) }))
         .waits_for("to catch up: 600 of 1000 entries behind");
 }
 
@@ -65,7 +65,7 @@ fn followers_first_and_the_leader_last() {
 fn unhealthy_members_are_updated_first() {
     check([
         ("runs, and does not serve", edited().change(3, unready), "Drain 3"),
-        ("does not answer", edited().change(3, |one| one.report = None).drained(3), "Renew 3"),
+        ("does not answer", edited().change(3, |member| member.report = None).drained(3), "Renew 3"),
         ("is down", edited().dead(3), "Renew 3"),
         ("is down, and no other can be missed", edited().dead(3).change(2, unready), "Start 3"),
         ("it fails with what it has", edited().exited(3, 2, 9, "").change(2, unready), "Renew 3"),
@@ -77,7 +77,7 @@ fn unhealthy_members_are_updated_first() {
 fn five(world: &World) -> World {
     let mut five = cluster(5, 5);
     five.desired.options = world.desired.options.clone();
-    five.incarnations.iter_mut().for_each(|one| one.options = options(1));
+    five.incarnations.iter_mut().for_each(|member| member.options = options(1));
     five
 }
 
@@ -103,10 +103,10 @@ fn a_roll_stops_at_the_first_that_does_not_come_back() {
     for kind in ["Progressing", "SpecApplied"] {
         let condition = stopped.condition(kind).unwrap();
         assert_eq!((&*condition.status, &*condition.reason), ("False", "RolloutStopped"));
-        for words in
+        for expected in
             ["last log line: flag provided but not defined: -x", "1 of 3 members updated", "revert the spec"]
         {
-            assert!(condition.message.contains(words), "{words}: {}", condition.message);
+            assert!(condition.message.contains(expected), "{expected}: {}", condition.message);
         }
     }
     let log = "preceding log lines: it begins | it reads its flags";
@@ -123,10 +123,10 @@ fn a_roll_stops_at_the_first_that_does_not_come_back() {
 #[test]
 fn a_roll_waits_for_as_long_as_elections_last() {
     let changed = |seconds, election| {
-        let world = edited().change(2, changed).change(2, unready).change(2, |one| back(one, seconds));
+        let world = edited().change(2, changed).change(2, unready).change(2, |member| back(member, seconds));
         world.with(|world| {
             world.desired.options.election_timeout = election;
-            world.incarnations.iter_mut().for_each(|one| one.options.election_timeout = election);
+            world.incarnations.iter_mut().for_each(|member| member.options.election_timeout = election);
         })
     };
     let applied = |world: World| world.condition("SpecApplied").reason;
@@ -179,7 +179,7 @@ fn a_roll_stops_at_a_member_that_clients_are_not_sent_to() {
 #[test]
 fn a_spec_change_never_destroys_the_last_copies_of_the_data() {
     let kept_in_pods =
-        |world: World| world.with(|w| w.incarnations.iter_mut().for_each(|one| one.ephemeral = true));
+        |world: World| world.with(|w| w.incarnations.iter_mut().for_each(|member| member.ephemeral = true));
     let down = || kept_in_pods(edited().exited(1, 3, 100, "").exited(2, 3, 100, "").no_quorum());
     check([
         ("without a quorum", down(), "Start 1, Start 2"),
@@ -197,7 +197,7 @@ fn a_spec_change_never_destroys_the_last_copies_of_the_data() {
 
 #[test]
 fn a_member_that_runs_the_wrong_minor_version_is_reported() {
-    let other = cluster(3, 3).change(2, |one| one.report.as_mut().unwrap().version = "3.7.3".into());
+    let other = cluster(3, 3).change(2, |member| member.report.as_mut().unwrap().version = "3.7.3".into());
     let applied = other.condition("SpecApplied");
     assert_eq!((&*applied.status, &*applied.reason), ("False", "NotApplied"));
     assert!(applied.message.contains("runs etcd 3.7.3 but is configured for 3.6.16"), "{}", applied.message);
@@ -205,27 +205,36 @@ fn a_member_that_runs_the_wrong_minor_version_is_reported() {
 
 #[test]
 fn a_spec_that_etcd_is_known_to_reject_is_not_rolled_out() {
-    let unfit = |world: &mut World| world.desired.unfit = vec!["etcd 3.7 does not know it".into()];
+    let incompatible = |world: &mut World| world.desired.unfit = vec!["etcd 3.7 does not know it".into()];
     check([
-        ("healthy", edited().with(unfit), "settled"),
-        ("down", edited().with(unfit).dead(2), "Start 2"),
-        ("a restart brings it back as it was", edited().with(unfit).drained(2).change(2, restart), "Stop 2"),
+        ("healthy", edited().with(incompatible), "settled"),
+        ("down", edited().with(incompatible).dead(2), "Start 2"),
+        (
+            "a restart brings it back as it was",
+            edited().with(incompatible).drained(2).change(2, restart),
+            "Stop 2",
+        ),
     ]);
 }
 
-fn restart(one: &mut Incarnation) {
-    one.restart_requested = Some(ago(1));
+fn restart(member: &mut Incarnation) {
+    member.restart_requested = Some(ago(1));
 }
 
 #[test]
 fn restarts_of_all_go_one_by_one_and_no_request_lasts_for_ever() {
     let all = || (1..=3).fold(cluster(3, 3), |world, n| world.change(n, restart));
-    let done = |world: World, n| world.change(n, |one| one.process = Process::Running { since: ago(0) });
+    let done =
+        |world: World, n| world.change(n, |member| member.process = Process::Running { since: ago(0) });
     check([
         ("a follower", all(), "Drain 2"),
         ("the leader last", done(done(all(), 2), 3), "wait"),
         ("done", done(done(done(all(), 1), 2), 3), "settled"),
-        ("in the future", cluster(3, 3).change(2, |one| one.restart_requested = Some(ago(-60))), "settled"),
+        (
+            "in the future",
+            cluster(3, 3).change(2, |member| member.restart_requested = Some(ago(-60))),
+            "settled",
+        ),
         ("with a change: both at once", edited().change(3, restart).drained(3), "Renew 3"),
     ]);
     assert_eq!(all().decide().operation().unwrap().kind, OperationKind::Restart);
@@ -250,9 +259,9 @@ fn versions(from: &str, to: &str) -> World {
     let minor = version(from).minor();
     cluster(3, 3).with(|world| {
         world.desired.version = version(to);
-        for one in &mut world.incarnations {
-            one.version = version(from);
-            one.report = one.report.take().map(|report| with_cluster_version(report, minor));
+        for member in &mut world.incarnations {
+            member.version = version(from);
+            member.report = member.report.take().map(|report| with_cluster_version(report, minor));
         }
     })
 }
@@ -264,7 +273,9 @@ fn with_cluster_version(report: Report, cluster: Minor) -> Report {
 }
 
 fn reports(world: World, change: impl Fn(&mut Report)) -> World {
-    world.with(|world| world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()).for_each(change))
+    world.with(|world| {
+        world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()).for_each(change)
+    })
 }
 
 fn with_saved_snapshot(to: Minor, seconds: i64) -> impl FnOnce(&mut World) {
@@ -312,7 +323,7 @@ fn a_snapshot_comes_before_a_minor_version() {
         ("one for another version", up().with(with_saved_snapshot(V3_7, 9)), "Snapshot 2"),
         ("kept", up().with(with_saved_snapshot(V3_6, 9)), "Drain 2"),
         ("not for a patch release", versions("3.6.16", "3.6.17"), "Drain 2"),
-        ("not for the second member", up().change(2, |one| one.version = version("3.6.16")), "Drain 3"),
+        ("not for the second member", up().change(2, |member| member.version = version("3.6.16")), "Drain 3"),
         ("one is down: it stays as it is", up().dead(3), "Start 3"),
     ]);
     assert_eq!(up().decide().operation().unwrap().kind, OperationKind::Upgrade);
@@ -325,32 +336,34 @@ fn a_snapshot_that_lacks_room_waits_for_volumes_that_are_replaced() {
     // The volumes cannot be expanded, so their members are due for replacement.
     let small = |serials: &[u64], seconds| {
         let up = versions("3.5.35", "3.6.16").with(|world| world.desired.replaces_misplaced = true);
-        let narrow = |one: &mut Incarnation| one.misplaced = Some("its volume has 1Gi, 2Gi is wanted".into());
+        let narrow =
+            |member: &mut Incarnation| member.misplaced = Some("its volume has 1Gi, 2Gi is wanted".into());
         let world = serials.iter().fold(up, |world, serial| world.change(*serial, narrow));
         world.with(state(V3_6, failed(seconds)))
     };
-    let kept = |world: World| world.with(|world| world.desired.replaces_misplaced = false);
+    let is_kept = |world: World| world.with(|world| world.desired.replaces_misplaced = false);
     check([
         ("the members go first", small(&[1, 2, 3], 5), "Drain 2"),
         ("one after the other", small(&[1, 2, 3], 5).drained(2), "Remove 2"),
         ("the first that has room takes it", small(&[1, 2], 60), "Snapshot 3"),
-        ("they keep their volumes", kept(small(&[1, 2, 3], 5)), "wait"),
+        ("they keep their volumes", is_kept(small(&[1, 2, 3], 5)), "wait"),
     ]);
     // With five members, the quorum check alone would allow a removal while another member is unhealthy.
     let five = || {
         small(&[1, 2, 3], 5).with(|world| {
             world.desired.size = ClusterSize::new(5).unwrap();
             for serial in [4, 5] {
-                let one = &world.incarnations[0];
-                let report = Report { id: MemberId(serial), ..one.report.clone().unwrap() };
-                let made = Incarnation { version: one.version, report: Some(report), ..member(serial, 1) };
-                world.incarnations.push(made);
+                let incarnation = &world.incarnations[0];
+                let report = Report { id: MemberId(serial), ..incarnation.report.clone().unwrap() };
+                let created =
+                    Incarnation { version: incarnation.version, report: Some(report), ..member(serial, 1) };
+                world.incarnations.push(created);
                 world.list().push(listed(serial));
             }
         })
     };
-    let ill = || five().change(5, unready);
-    check([("all of five are healthy", five(), "Drain 2"), ("one of five is not", ill(), "wait")]);
+    let unhealthy = || five().change(5, unready);
+    check([("all of five are healthy", five(), "Drain 2"), ("one of five is not", unhealthy(), "wait")]);
 }
 
 #[test]
@@ -370,7 +383,7 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
         ),
         (
             "one of three has none",
-            up().change(3, |one| one.report.as_mut().unwrap().raft_snapshots = Some(0)),
+            up().change(3, |member| member.report.as_mut().unwrap().raft_snapshots = Some(0)),
             "EnableDowngrade",
         ),
         ("enabled", enabled(none(up())), "wait"),
@@ -389,16 +402,20 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
 #[test]
 fn a_failing_member_is_fixed_without_changing_its_minor_version() {
     let up = || versions("3.6.16", "3.7.3");
-    let wrong = || up().change(2, |one| one.options = options(7)).exited(2, 2, 100, "");
+    let wrong = || up().change(2, |member| member.options = options(7)).exited(2, 2, 100, "");
     check([
         ("with a quorum", wrong(), "Renew 2"),
         ("without one", wrong().exited(3, 1, 0, "").no_quorum(), "Renew 2"),
-        ("it does not fail", up().change(2, |one| one.options = options(7)).exited(2, 0, 0, ""), "Start 2"),
+        (
+            "it does not fail",
+            up().change(2, |member| member.options = options(7)).exited(2, 0, 0, ""),
+            "Start 2",
+        ),
         ("nothing but the version differs", up().exited(2, 2, 100, ""), "Start 2"),
     ]);
     let decision = wrong().decide();
-    let [Step::Recreate { recipe, .. }] = decision.steps() else { panic!("{decision:?}") };
-    assert_eq!((recipe.version, &recipe.options), (version("3.6.16"), &EtcdOptions::default()));
+    let [Step::Recreate { recipe: template, .. }] = decision.steps() else { panic!("{decision:?}") };
+    assert_eq!((template.version, &template.options), (version("3.6.16"), &EtcdOptions::default()));
 }
 
 #[test]
@@ -415,10 +432,10 @@ fn down_by_etcds_own_downgrade() {
         ("not enabled", down(), "EnableDowngrade"),
         ("not followed yet", enabled(down()), "wait"),
         ("one by one", lowered(down()), "Drain 2"),
-        ("the next", lowered(down()).change(2, |one| one.version = version("3.5.35")), "Drain 3"),
+        ("the next", lowered(down()).change(2, |member| member.version = version("3.5.35")), "Drain 3"),
         (
             "an upgrade that did not finish is taken back without it",
-            versions("3.5.35", "3.5.35").change(2, |one| one.version = version("3.6.16")),
+            versions("3.5.35", "3.5.35").change(2, |member| member.version = version("3.6.16")),
             "Drain 2",
         ),
     ]);
@@ -427,14 +444,15 @@ fn down_by_etcds_own_downgrade() {
 
 #[test]
 fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
-    let all = |wanted: &str, storage| reports(versions(wanted, wanted), |report| report.storage = storage);
+    let all = |desired: &str, storage| reports(versions(desired, desired), |report| report.storage = storage);
     check([
         ("older", all("3.6.16", Some(V3_5)), "wait"),
         ("followed", all("3.6.16", Some(V3_6)), "settled"),
         ("3.5 does not tell it", all("3.5.35", None), "settled"),
         (
             "a cluster that was just made begins with an older one",
-            all("3.7.3", Some(V3_5)).with(|w| w.incarnations.iter_mut().for_each(|one| one.created = ago(9))),
+            all("3.7.3", Some(V3_5))
+                .with(|w| w.incarnations.iter_mut().for_each(|member| member.created = ago(9))),
             "settled",
         ),
         (
@@ -452,7 +470,7 @@ fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
 
 #[test]
 fn unsupported_version_changes_are_reported_and_not_applied() {
-    for (from, to, words) in [
+    for (from, to, expected) in [
         ("3.5.35", "3.7.3", "go through 3.6 first"),
         ("3.5.19", "3.6.16", "upgrade to 3.5.32 or later first"),
         ("3.6.10", "3.7.3", "upgrade to 3.6.11 or later first"),
@@ -461,13 +479,13 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
         let world = versions(from, to);
         assert_eq!(world.decision_summary(), "settled", "{from} → {to}");
         let applied = world.condition("SpecApplied");
-        assert!(applied.status == "False" && applied.message.contains(words), "{}", applied.message);
+        assert!(applied.status == "False" && applied.message.contains(expected), "{}", applied.message);
         let other = world.with(|world| world.desired.options = options(2)).drained(2);
         let decision = other.decide();
-        let [Step::Recreate { recipe, .. }] = decision.steps() else { panic!("{decision:?}") };
-        assert_eq!(recipe.version, version(from), "options are applied, the version stays");
+        let [Step::Recreate { recipe: template, .. }] = decision.steps() else { panic!("{decision:?}") };
+        assert_eq!(template.version, version(from), "options are applied, the version stays");
     }
     // One member on the intermediate version does not make the change valid.
-    let mixed = versions("3.5.35", "3.7.3").change(2, |one| one.version = version("3.6.16"));
+    let mixed = versions("3.5.35", "3.7.3").change(2, |member| member.version = version("3.6.16"));
     assert_eq!(mixed.decision_summary(), "settled");
 }

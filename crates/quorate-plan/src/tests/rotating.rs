@@ -12,7 +12,7 @@ fn peers() -> World {
     cluster(3, 3).secured().with(|world| {
         world.desired.tls.client = Source::None;
         world.certificates.client = Certificates::default();
-        world.incarnations.iter_mut().for_each(|one| one.transport.client = Default::default());
+        world.incarnations.iter_mut().for_each(|member| member.transport.client = Default::default());
     })
 }
 
@@ -25,8 +25,8 @@ fn with_second_ca(seconds: i64) -> World {
     peers().with(|world| world.certificates.peer.authorities.push(authority("9f3c", seconds)))
 }
 
-fn trusting(one: &mut Incarnation) {
-    one.transport.peer.trust = [id("1a2b"), id("9f3c")].into();
+fn trusting(member: &mut Incarnation) {
+    member.transport.peer.trust = [id("1a2b"), id("9f3c")].into();
 }
 
 fn all_trust(world: World) -> World {
@@ -61,14 +61,18 @@ fn step_by_step() {
             "one of the future proves nothing about a wish",
             peers().with(|w| {
                 w.desired.rotate = Some(ago(10));
-                w.certificates.peer.authorities.iter_mut().for_each(|one| one.since = ago(-3600));
+                w.certificates.peer.authorities.iter_mut().for_each(|authority| authority.since = ago(-3600));
             }),
             "AddAuthority",
         ),
         (
             "one that is not valid yet is replaced",
             peers().with(|w| {
-                w.certificates.peer.authorities.iter_mut().for_each(|one| one.since = ago(-4 * 3600));
+                w.certificates
+                    .peer
+                    .authorities
+                    .iter_mut()
+                    .for_each(|authority| authority.since = ago(-4 * 3600));
             }),
             "AddAuthority",
         ),
@@ -105,7 +109,9 @@ fn step_by_step() {
         (
             "done",
             dropped().with(|w| {
-                w.incarnations.iter_mut().for_each(|one| one.transport.peer.trust = [id("9f3c")].into());
+                w.incarnations
+                    .iter_mut()
+                    .for_each(|member| member.transport.peer.trust = [id("9f3c")].into());
             }),
             "settled",
         ),
@@ -122,26 +128,30 @@ fn step_by_step() {
 
 #[test]
 fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
-    let given = |trusted: &[&str]| {
+    let external = |trusted: &[&str]| {
         peers().with(|world| {
             world.desired.tls.peer = Source::Given;
             let peer = &mut world.certificates.peer;
             peer.issuer = None;
-            peer.authorities = trusted.iter().map(|one| authority(one, 50)).collect();
+            peer.authorities = trusted.iter().map(|item| authority(item, 50)).collect();
         })
     };
     let signed_anew = |world: &mut World| world.certificates.peer.leaves[0].issuer = id("9f3c");
     check([
-        ("one was added", given(&["1a2b", "9f3c"]), "Drain 2"),
-        ("exchanged, and the certificates in use are of the old one", given(&["9f3c"]), "settled"),
-        ("signed anew before all trust it", given(&["1a2b", "9f3c"]).with(signed_anew), "settled"),
-        ("signed anew after all trust it", all_trust(given(&["1a2b", "9f3c"])).with(signed_anew), "settled"),
+        ("one was added", external(&["1a2b", "9f3c"]), "Drain 2"),
+        ("exchanged, and the certificates in use are of the old one", external(&["9f3c"]), "settled"),
+        ("signed anew before all trust it", external(&["1a2b", "9f3c"]).with(signed_anew), "settled"),
+        (
+            "signed anew after all trust it",
+            all_trust(external(&["1a2b", "9f3c"])).with(signed_anew),
+            "settled",
+        ),
     ]);
 }
 
 #[test]
 fn the_status_says_which_step_it_is_and_how_far() {
-    for (world, step, words) in [
+    for (world, step, expected) in [
         (with_second_ca(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer CA 9f3c"),
         (
             used(9).with(|w| w.certificates.peer.leaves[1].issuer = id("1a2b")),
@@ -158,10 +168,10 @@ fn the_status_says_which_step_it_is_and_how_far() {
     ] {
         let status = world.status();
         let peer = status.certificates.clone().unwrap().peer.unwrap();
-        assert_eq!((peer.step.as_deref(), peer.message.as_deref()), (Some(step), Some(words)));
+        assert_eq!((peer.step.as_deref(), peer.message.as_deref()), (Some(step), Some(expected)));
         let ready = status.condition("CertificatesReady").unwrap();
         assert_eq!((&*ready.status, &*ready.reason), ("True", "Rotating"));
-        assert_eq!(ready.message, format!("{step}: {words}"));
+        assert_eq!(ready.message, format!("{step}: {expected}"));
     }
     let settled = peers().status();
     let certificates = settled.certificates.clone().unwrap();
@@ -176,17 +186,21 @@ fn the_status_says_which_step_it_is_and_how_far() {
     let early = |since| ready(peers().with(|w| w.certificates.peer.leaves[2].since = since)).reason;
     assert_eq!(early(second(NOW) + hour), "AsExpected");
     assert_eq!(early(second(NOW) + hour * 4), "NotYetValid");
-    let clock = |ahead| peers().change(2, |one| one.clock_offset = Some(ahead));
-    for (ahead, words) in [(hour, "60 min ahead of"), (-hour, "60 min behind")] {
-        let told = ready(clock(ahead));
-        assert_eq!((&*told.status, &*told.reason), ("False", "ClocksDiffer"));
-        assert!(told.message.contains(words) && clock(ahead).status().is("Ready"), "{}", told.message);
+    let clock = |ahead| peers().change(2, |member| member.clock_offset = Some(ahead));
+    for (ahead, expected) in [(hour, "60 min ahead of"), (-hour, "60 min behind")] {
+        let reported = ready(clock(ahead));
+        assert_eq!((&*reported.status, &*reported.reason), ("False", "ClocksDiffer"));
+        assert!(
+            reported.message.contains(expected) && clock(ahead).status().is("Ready"),
+            "{}",
+            reported.message
+        );
     }
     assert_eq!(ready(clock(hour / 30)).reason, "AsExpected");
     let short = peers().with(|w| w.certificates.peer.shortcoming = Some("it is not for clients".into()));
-    let told = ready(short.clone());
+    let reported = ready(short.clone());
     assert_eq!(
-        (&*told.status, &*told.reason, &*told.message),
+        (&*reported.status, &*reported.reason, &*reported.message),
         ("False", "ServersOnly", "it is not for clients")
     );
     assert!(short.status().is("Ready"), "members use it");
@@ -207,13 +221,13 @@ fn initial_members_are_created_with_tls() {
         ready().with(|world| {
             world.record.serial = 3;
             world.incarnations = (1..=3).map(reserved_member).collect();
-            world.incarnations.iter_mut().for_each(|one| listens(one, listen, &["1a2b"]));
+            world.incarnations.iter_mut().for_each(|member| listens(member, listen, &["1a2b"]));
         })
     };
-    let told = |listen| {
+    let admission = |listen| {
         placed(listen).with(|world| {
-            for one in &mut world.incarnations {
-                one.admission = Some(admission(ClusterState::New, 1..=3));
+            for member in &mut world.incarnations {
+                member.admission = Some(admission(ClusterState::New, 1..=3));
             }
         })
     };
@@ -226,11 +240,11 @@ fn initial_members_are_created_with_tls() {
         ("authorities first", bare.clone(), "AddAuthority, AddAuthority"),
         ("then places", ready(), "Reserve 1, Reserve 2, Reserve 3"),
         ("then all are told", placed(Tls), "Admit 1, Admit 2, Admit 3"),
-        ("and start", told(Tls), "Start 1, Start 2, Start 3"),
+        ("and start", admission(Tls), "Start 1, Start 2, Start 3"),
         ("the spec was edited before that", placed(Tls).disabled(), "Discard 1, Discard 2, Discard 3"),
-        ("the spec was edited before it formed", told(Plain), "Discard 1, Discard 2, Discard 3"),
+        ("the spec was edited before it formed", admission(Plain), "Discard 1, Discard 2, Discard 3"),
         ("certificates are missing: nobody is made", none(3).managed().with(missing), "wait"),
-        ("they went missing later: it goes on", told(Tls).with(missing), "Start 1, Start 2, Start 3"),
+        ("they went missing later: it goes on", admission(Tls).with(missing), "Start 1, Start 2, Start 3"),
     ]);
     none(3)
         .managed()
@@ -240,11 +254,11 @@ fn initial_members_are_created_with_tls() {
     let Step::Admit { admission, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
     assert!(admission.initial_cluster.iter().all(|peer| peer.url.starts_with("https://")), "{admission:?}");
     let placeless = ready().with(|world| world.on_kubernetes("p.ns.svc")).decide();
-    let Step::Reserve { admission: Some(told), recipe, .. } = &placeless.steps()[0] else {
+    let Step::Reserve { admission: Some(admitted), recipe: template, .. } = &placeless.steps()[0] else {
         panic!("{placeless:?}")
     };
-    assert_eq!(told.initial_cluster[0].url, format!("https://{}.p.ns.svc:2383", name(1)));
-    assert_eq!((recipe.transport.peer.listen, recipe.transport.client.listen), (Tls, Tls));
+    assert_eq!(admitted.initial_cluster[0].url, format!("https://{}.p.ns.svc:2383", name(1)));
+    assert_eq!((template.transport.peer.listen, template.transport.client.listen), (Tls, Tls));
 }
 
 #[test]
@@ -257,17 +271,17 @@ fn an_adopted_cluster_listens_on_both_peer_schemes() {
         })
     };
     left(false).waits_for("volumes of a previous cluster");
-    let unmade = left(true).with(|world| world.certificates = Default::default());
-    assert_eq!(unmade.decision_summary(), "AddAuthority, AddAuthority");
+    let missing = left(true).with(|world| world.certificates = Default::default());
+    assert_eq!(missing.decision_summary(), "AddAuthority, AddAuthority");
     let decision = left(true).decide();
     let Step::Adopt { transport, .. } = &decision.steps()[0] else { panic!("{decision:?}") };
     assert_eq!((transport.peer.listen, transport.client.listen), (Both, Tls));
     let back = left(true).with(|world| {
         world.orphaned_volumes.clear();
         world.incarnations = (1..=3).map(|n| member(n, 1)).collect();
-        for one in &mut world.incarnations {
-            one.admission = Some(Admission::over_data());
-            listens(one, Both, &["1a2b"]);
+        for member in &mut world.incarnations {
+            member.admission = Some(Admission::over_data());
+            listens(member, Both, &["1a2b"]);
         }
     });
     assert_eq!(back.decision_summary(), "RecordFormed");
@@ -286,17 +300,22 @@ fn both_sides_are_rotated_without_a_stop() {
             Decision::Settled => break,
             Decision::Wait { .. } => panic!("{decision:?}"),
         }
-        for one in &world.incarnations {
+        for member in &world.incarnations {
             let strange = |side: Side| {
                 let issuers = world.certificates.get(side).leaves.iter().map(|leaf| &leaf.issuer);
-                issuers.filter(|issuer| !one.transport.get(side).trust.contains(*issuer)).count()
+                issuers.filter(|issuer| !member.transport.get(side).trust.contains(*issuer)).count()
             };
-            assert_eq!(strange(Side::Peer) + strange(Side::Client), 0, "{decision:?}: {:?}", one.transport);
+            assert_eq!(
+                strange(Side::Peer) + strange(Side::Client),
+                0,
+                "{decision:?}: {:?}",
+                member.transport
+            );
         }
     }
     for side in Side::ALL {
         let known = world.certificates.get(side);
         assert_eq!(known.trusted(), [id("0b01")].into(), "the second that was made is the only one");
-        assert!(world.incarnations.iter().all(|one| one.transport.get(side).trust == known.trusted()));
+        assert!(world.incarnations.iter().all(|member| member.transport.get(side).trust == known.trusted()));
     }
 }

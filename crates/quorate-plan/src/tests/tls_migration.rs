@@ -30,7 +30,7 @@ fn plain_text_to_tls_in_three_rounds() {
         ("the leader", tls_requested().one(2, Both).one(3, Both), "Drain 1"),
         ("all listen in both ways", both(), "UpdatePeerUrl 1"),
         ("the list was read back", both().https([1]), "UpdatePeerUrl 2"),
-        ("one is not healthy", both().https([1]).change(3, |one| one.report = None), "wait"),
+        ("one is not healthy", both().https([1]).change(3, |member| member.report = None), "wait"),
         ("its platform has not made it anew", both().change(3, outdated), "Drain 3"),
         ("all URLs are https", both().https(1..=3), "Drain 2"),
         ("the next", both().https(1..=3).one(2, Tls), "Drain 3"),
@@ -69,10 +69,10 @@ fn reverting_the_spec_reverses_the_switch_from_any_stage() {
 fn the_client_side_alone_needs_no_url_of_peers() {
     let only = |world: World| world.with(|w| w.desired.tls.peer = Source::None);
     let client = |world: World, serial: u64, listen: Listen| {
-        world.change(serial, |one| {
-            listens(one, Plain, &[]);
+        world.change(serial, |member| {
+            listens(member, Plain, &[]);
             let trust = if listen == Plain { Default::default() } else { [id("1a2b")].into() };
-            one.transport.client = crate::transport::Channel { listen, trust };
+            member.transport.client = crate::transport::Channel { listen, trust };
         })
     };
     let all = |listen| (1..=3).fold(only(tls_requested()), |world, n| client(world, n, listen));
@@ -91,17 +91,17 @@ fn the_client_side_alone_needs_no_url_of_peers() {
 /// members on one scheme.
 fn assert_reachable(world: &World) {
     let Membership::Known(list) = &world.membership else { panic!("{world:?}") };
-    for url in list.iter().flat_map(|one| &one.peer_urls) {
-        for one in &world.incarnations {
+    for url in list.iter().flat_map(|item| &item.peer_urls) {
+        for member in &world.incarnations {
             assert!(
-                one.transport.peer.listen.has(Scheme::of(url)),
+                member.transport.peer.listen.has(Scheme::of(url)),
                 "{url}: {} {:?}",
-                one.name,
-                one.transport
+                member.name,
+                member.transport
             );
         }
     }
-    let clients = |scheme| world.incarnations.iter().all(|one| one.transport.client.listen.has(scheme));
+    let clients = |scheme| world.incarnations.iter().all(|member| member.transport.client.listen.has(scheme));
     assert!(clients(Scheme::Http) || clients(Scheme::Https), "{:?}", world.incarnations);
 }
 
@@ -127,9 +127,12 @@ fn walk(mut world: World, edits: &[usize]) -> usize {
             Decision::Act { .. } => world.apply_decision(&decision),
             Decision::Settled if edit.is_none() => {
                 let listen = if world.desired.tls.peer == Source::None { Plain } else { Tls };
-                for one in &world.incarnations {
-                    assert_eq!((one.transport.peer.listen, one.transport.client.listen), (listen, listen));
-                    assert!(one.draining.is_none());
+                for member in &world.incarnations {
+                    assert_eq!(
+                        (member.transport.peer.listen, member.transport.client.listen),
+                        (listen, listen)
+                    );
+                    assert!(member.draining.is_none());
                 }
                 assert_eq!(peer_urls::unfinished(&world), None);
                 return steps;
@@ -181,17 +184,17 @@ fn a_member_that_joins_in_the_middle_talks_to_all() {
         let trusts = transport.peer.trust == [id("1a2b")].into();
         assert_eq!(trusts, listen != Plain, "{case}: {:?}", transport.peer.trust);
         let placed = world.clone().with(|world| {
-            let mut one = reserved_member(4);
-            one.created = ago(1);
-            set_transport(&mut one, &transport);
-            world.incarnations.push(one);
+            let mut member = reserved_member(4);
+            member.created = ago(1);
+            set_transport(&mut member, &transport);
+            world.incarnations.push(member);
         });
         let decision = placed.decide();
-        let [Step::AddLearner { peer_url: told, .. }] = decision.steps() else {
+        let [Step::AddLearner { peer_url: url, .. }] = decision.steps() else {
             panic!("{case}: {decision:?}")
         };
-        assert_eq!(*told, peer_url(4, scheme), "{case}");
-        let turned = placed.change(4, |one| listens(one, if listen == Tls { Plain } else { Tls }, &[]));
+        assert_eq!(*url, peer_url(4, scheme), "{case}");
+        let turned = placed.change(4, |member| listens(member, if listen == Tls { Plain } else { Tls }, &[]));
         assert_eq!(
             turned.decision_summary(),
             "Discard 4",
@@ -208,12 +211,12 @@ fn a_learner_gets_the_peer_urls_of_the_member_list() {
         let listed = Listed { learner: true, name: String::new(), ..listed(4) };
         world.list().push(Listed { peer_urls: vec![peer_url(4, Scheme::Https)], ..listed });
     });
-    let world = world.change(4, |one| listens(one, Both, &["1a2b"]));
+    let world = world.change(4, |member| listens(member, Both, &["1a2b"]));
     let decision = world.decide();
     let [Step::Admit { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
-    let mut told: Vec<_> = admission.initial_cluster.iter().map(|peer| peer.url.clone()).collect();
-    told.sort();
-    assert_eq!(told, [url(1), url(3), peer_url(2, Scheme::Https), peer_url(4, Scheme::Https)]);
+    let mut admitted: Vec<_> = admission.initial_cluster.iter().map(|peer| peer.url.clone()).collect();
+    admitted.sort();
+    assert_eq!(admitted, [url(1), url(3), peer_url(2, Scheme::Https), peer_url(4, Scheme::Https)]);
 }
 
 #[test]
@@ -227,9 +230,9 @@ fn the_status_says_what_is_left_between_two_rounds() {
     assert_eq!(between.message, "2 of 3 peer URLs in the member list still have to be switched to https");
     assert_eq!(applied(cluster(3, 3).secured()).status, "True");
     let trust = tls_migration::difference(&cluster(3, 3).secured().incarnations[0].transport, &{
-        let mut one = member(1, 1);
-        listens(&mut one, Tls, &["1a2b", "9f3c"]);
-        one.transport
+        let mut member = member(1, 1);
+        listens(&mut member, Tls, &["1a2b", "9f3c"]);
+        member.transport
     });
     assert_eq!(trust.unwrap(), "trusted peer CAs: 1a2b → 1a2b + 9f3c");
 }
@@ -238,7 +241,7 @@ fn the_status_says_what_is_left_between_two_rounds() {
 fn missing_certificates_are_reported_and_restart_no_member() {
     let missing =
         |world: World| world.with(|w| w.certificates.peer.problem = Some("Secret x is missing".into()));
-    let given = |world: World| {
+    let external = |world: World| {
         missing(world).with(|w| {
             w.desired.tls.peer = Source::Given;
             w.certificates.peer.authorities.clear();
@@ -251,12 +254,12 @@ fn missing_certificates_are_reported_and_restart_no_member() {
         ("under TLS", missing(secured()), "settled"),
         ("in the first round", missing(tls_requested().one(2, Both)).with(client_done), "settled"),
         ("between the rounds", missing(tls_requested().all(Both)).with(client_done), "settled"),
-        ("given by others", given(secured()), "settled"),
+        ("given by others", external(secured()), "settled"),
         ("signed by somebody else", secured().with(other), "settled"),
         ("one joins all the same", missing(cluster(3, 5).secured()), "Reserve 4"),
         ("one that is down is started as it was", missing(secured()).dead(2), "Start 2"),
     ]);
-    for (world, reason, words) in [
+    for (world, reason, expected) in [
         (missing(secured()), "NotUsable", "Secret x is missing"),
         (secured().with(other), "Untrusted", "9f3c"),
         (
@@ -267,7 +270,7 @@ fn missing_certificates_are_reported_and_restart_no_member() {
     ] {
         let ready = world.condition("CertificatesReady");
         assert_eq!((&*ready.status, &*ready.reason), ("False", reason), "{}", ready.message);
-        assert!(ready.message.contains(words), "{}", ready.message);
+        assert!(ready.message.contains(expected), "{}", ready.message);
         assert_eq!(world.condition("SpecApplied").reason, "CertificatesNotReady");
         assert_eq!(world.decision_summary(), "settled", "{reason}");
     }
@@ -276,5 +279,5 @@ fn missing_certificates_are_reported_and_restart_no_member() {
 /// Disables client TLS in the spec and on all members, so that only peer TLS has pending changes.
 fn client_done(world: &mut World) {
     world.desired.tls.client = Source::None;
-    world.incarnations.iter_mut().for_each(|one| one.transport.client = Default::default());
+    world.incarnations.iter_mut().for_each(|member| member.transport.client = Default::default());
 }

@@ -28,23 +28,26 @@ pub fn peer_url(serial: u64, scheme: Scheme) -> String {
 }
 
 /// Sets the listeners and trusted CAs of a member for both peer and client connections.
-pub fn listens(one: &mut Incarnation, listen: Listen, trust: &[&str]) {
-    let trust =
-        if listen == Listen::Plain { Default::default() } else { trust.iter().map(|one| id(one)).collect() };
+pub fn listens(member: &mut Incarnation, listen: Listen, trust: &[&str]) {
+    let trust = if listen == Listen::Plain {
+        Default::default()
+    } else {
+        trust.iter().map(|item| id(item)).collect()
+    };
     let channel = Channel { listen, trust };
-    set_transport(one, &Transport { peer: channel.clone(), client: channel });
+    set_transport(member, &Transport { peer: channel.clone(), client: channel });
 }
 
 /// Sets a member's transport and the matching peer URLs.
-pub fn set_transport(one: &mut Incarnation, transport: &Transport) {
-    let serial = (0..20).find(|n| name(*n) == one.name).unwrap();
+pub fn set_transport(member: &mut Incarnation, transport: &Transport) {
+    let serial = (0..20).find(|n| name(*n) == member.name).unwrap();
     let of = |scheme| peer_url(serial, scheme);
-    (one.peer_url, one.second_peer_url) = match transport.peer.listen {
+    (member.peer_url, member.second_peer_url) = match transport.peer.listen {
         Listen::Plain => (of(Scheme::Http), None),
         Listen::Both => (of(Scheme::Http), Some(of(Scheme::Https))),
         Listen::Tls => (of(Scheme::Https), None),
     };
-    one.transport = transport.clone();
+    member.transport = transport.clone();
 }
 
 #[allow(missing_docs, reason = "the names are self-explanatory")]
@@ -71,7 +74,7 @@ impl World {
 
     /// Gives every member certificates that `issuer` issued long ago.
     pub fn issue(&mut self, issuer: &str) {
-        let holders: Vec<_> = self.incarnations.iter().map(|one| one.name.0.clone()).collect();
+        let holders: Vec<_> = self.incarnations.iter().map(|member| member.name.0.clone()).collect();
         for side in Side::ALL {
             self.certificates.get_mut(side).leaves =
                 holders.iter().map(|holder| leaf(holder, issuer, 900)).collect();
@@ -80,20 +83,20 @@ impl World {
 
     /// Sets the listeners of all members, and makes them trust `1a2b`.
     pub fn all(self, listen: Listen) -> Self {
-        self.with(|world| world.incarnations.iter_mut().for_each(|one| listens(one, listen, &["1a2b"])))
+        self.with(|world| world.incarnations.iter_mut().for_each(|member| listens(member, listen, &["1a2b"])))
     }
 
     /// Sets the listeners of one member, and makes it trust `1a2b`.
     pub fn one(self, serial: u64, listen: Listen) -> Self {
-        self.change(serial, |one| listens(one, listen, &["1a2b"]))
+        self.change(serial, |member| listens(member, listen, &["1a2b"]))
     }
 
     /// Switches these members' peer URLs in the member list to `https`.
     pub fn https(self, serials: impl IntoIterator<Item = u64>) -> Self {
         self.with(|world| {
             for serial in serials {
-                let at = world.list().iter().position(|one| one.name == name(serial).0).unwrap();
-                world.list()[at].peer_urls = vec![peer_url(serial, Scheme::Https)];
+                let index = world.list().iter().position(|item| item.name == name(serial).0).unwrap();
+                world.list()[index].peer_urls = vec![peer_url(serial, Scheme::Https)];
             }
         })
     }
@@ -107,7 +110,9 @@ impl World {
     /// Returns the member template in the next step.
     pub fn template(&self) -> MemberTemplate {
         match self.decide().steps() {
-            [Step::Recreate { recipe, .. } | Step::Reserve { recipe, .. }, ..] => (**recipe).clone(),
+            [Step::Recreate { recipe: template, .. } | Step::Reserve { recipe: template, .. }, ..] => {
+                (**template).clone()
+            }
             other => panic!("{other:?}"),
         }
     }
@@ -115,26 +120,28 @@ impl World {
     /// Applies a decision instantly and without failures.
     pub fn apply_decision(&mut self, decision: &Decision) {
         for step in decision.steps() {
-            let one = self.incarnations.iter_mut().find(|one| one.name.0 == step.member());
-            match (step, one) {
-                (Step::Drain { .. }, Some(one)) => one.draining = Some(Draining::seen(ago(10))),
-                (Step::Undrain { .. }, Some(one)) => one.draining = None,
-                (Step::Recreate { recipe, .. }, Some(one)) => set_transport(one, &recipe.transport),
+            let member = self.incarnations.iter_mut().find(|member| member.name.0 == step.member());
+            match (step, member) {
+                (Step::Drain { .. }, Some(member)) => member.draining = Some(Draining::seen(ago(10))),
+                (Step::Undrain { .. }, Some(member)) => member.draining = None,
+                (Step::Recreate { recipe: template, .. }, Some(one)) => {
+                    set_transport(one, &template.transport)
+                }
                 (Step::MoveLeader { to, .. }, _) => {
-                    for report in self.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
+                    for report in self.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
                         report.leader = Some(*to);
                     }
                 }
                 (Step::UpdatePeerUrl { id, peer_url, .. }, _) => {
-                    self.list().iter_mut().filter(|one| one.id == *id).for_each(|one| {
-                        one.peer_urls = vec![peer_url.clone()];
+                    self.list().iter_mut().filter(|item| item.id == *id).for_each(|item| {
+                        item.peer_urls = vec![peer_url.clone()];
                     });
                 }
                 (Step::AddAuthority { side }, _) => {
                     let certificates = self.certificates.get_mut(*side);
-                    let made = authority(&format!("{:04x}", certificates.authorities.len() + 0xb00), 0);
-                    certificates.issuer.get_or_insert_with(|| made.id.clone());
-                    certificates.authorities.push(made);
+                    let created = authority(&format!("{:04x}", certificates.authorities.len() + 0xb00), 0);
+                    certificates.issuer.get_or_insert_with(|| created.id.clone());
+                    certificates.authorities.push(created);
                 }
                 (Step::UseAuthority { side, id }, _) => {
                     let certificates = self.certificates.get_mut(*side);
@@ -142,7 +149,7 @@ impl World {
                     certificates.leaves.iter_mut().for_each(|leaf| leaf.issuer = id.clone());
                 }
                 (Step::DropAuthority { side, id }, _) => {
-                    self.certificates.get_mut(*side).authorities.retain(|one| one.id != *id);
+                    self.certificates.get_mut(*side).authorities.retain(|authority| authority.id != *id);
                 }
                 (step, _) => panic!("unexpected step in a TLS change: {step:?}"),
             }

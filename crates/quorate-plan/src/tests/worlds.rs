@@ -59,7 +59,7 @@ pub fn report(serial: u64, leader: Option<u64>) -> Report {
 
 /// Returns a member that is reserved but not admitted.
 pub fn reserved_member(serial: u64) -> Incarnation {
-    let recipe = MemberTemplate {
+    let template = MemberTemplate {
         version: version(),
         options: EtcdOptions::default(),
         transport: Transport::default(),
@@ -69,7 +69,7 @@ pub fn reserved_member(serial: u64) -> Incarnation {
     Incarnation {
         peer_url: url(serial),
         node: format!("node{serial}"),
-        ..Incarnation::new(name(serial), recipe, created, Process::NotStarted, data)
+        ..Incarnation::new(name(serial), template, created, Process::NotStarted, data)
     }
 }
 
@@ -91,11 +91,11 @@ pub fn member(serial: u64, leader: u64) -> Incarnation {
 
 /// Returns the member list entry and the member of an admitted learner that has caught up.
 pub fn learner(serial: u64) -> (Listed, Incarnation) {
-    let mut told = admission(ClusterState::Existing, 1..=serial);
-    told.initial_cluster.sort();
-    told.id = Some(MemberId(serial));
+    let mut admission = admission(ClusterState::Existing, 1..=serial);
+    admission.initial_cluster.sort();
+    admission.id = Some(MemberId(serial));
     let one = Incarnation {
-        admission: Some(told),
+        admission: Some(admission),
         created: ago(10),
         process: Process::Running { since: ago(5) },
         report: Some(Report { learner: true, ready: false, ..report(serial, Some(1)) }),

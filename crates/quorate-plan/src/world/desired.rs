@@ -101,7 +101,7 @@ impl Desired {
     pub fn needs_password(&self) -> bool {
         let mut users = self.users.iter().flat_map(Users::values);
         match self.knows_clients() {
-            true => users.any(|wanted| !password_marks(wanted).is_empty()),
+            true => users.any(|desired| !password_marks(desired).is_empty()),
             false => self.auth == Some(true) || users.next().is_some(),
         }
     }

@@ -158,7 +158,7 @@ pub enum Process {
 impl Process {
     pub(crate) fn crash_loop_log(&self) -> Option<&str> {
         match self {
-            Self::Exited { failures, last_words, .. } if *failures >= 2 => Some(last_words),
+            Self::Exited { failures, last_words: log_tail, .. } if *failures >= 2 => Some(log_tail),
             _ => None,
         }
     }
@@ -207,12 +207,12 @@ impl Incarnation {
     /// Creates a member with all remaining fields empty.
     pub fn new(
         name: MemberName,
-        recipe: MemberTemplate,
+        template: MemberTemplate,
         created: Timestamp,
         process: Process,
         data: Data,
     ) -> Self {
-        let MemberTemplate { version, options, transport } = recipe;
+        let MemberTemplate { version, options, transport } = template;
         let (options, server_only) = options.split_server_only();
         Self {
             name,
@@ -252,7 +252,7 @@ impl Incarnation {
 
     /// Returns when the member was drained, if it is drained.
     pub fn draining_since(&self) -> Option<Timestamp> {
-        self.draining.map(|told| told.since)
+        self.draining.map(|draining| draining.since)
     }
 
     /// Returns the last log lines if the member is crash looping, which means at least two consecutive exits.
@@ -272,7 +272,9 @@ impl Incarnation {
         if started && !present && settled {
             return Some(match &self.process {
                 // Without a volume, there is no directory that could be empty.
-                Process::Blocked { why, .. } if self.blocker == Some(Blocker::Volume) => why.clone(),
+                Process::Blocked { why: reason, .. } if self.blocker == Some(Blocker::Volume) => {
+                    reason.clone()
+                }
                 Process::Running { .. } => "its data directory or its volume was deleted".into(),
                 _ => "its data directory is empty although it was started before".into(),
             });
@@ -305,7 +307,7 @@ impl Incarnation {
     /// because no restart could satisfy it.
     pub fn restart_due(&self, now: Timestamp) -> bool {
         match (self.restart_requested, &self.process) {
-            (Some(asked), Process::Running { since }) => asked > *since && asked <= now,
+            (Some(requested_at), Process::Running { since }) => requested_at > *since && requested_at <= now,
             _ => false,
         }
     }

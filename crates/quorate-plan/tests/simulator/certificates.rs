@@ -22,9 +22,9 @@ use crate::{
 fn dials(etcd: &Etcd, from: &SimMember, to: &SimMember, holds: &impl Fn(&SimMember) -> bool) -> bool {
     let Some(entry) = etcd.entry(to.uid) else { return true };
     let (own, other) = (&from.started_with.peer, &to.started_with.peer);
-    let trusts = |one: &SimMember, other: &SimMember| {
+    let trusts = |member: &SimMember, other: &SimMember| {
         let issuer = other.leaf.peer.as_ref().map(|leaf| &leaf.issuer);
-        issuer.is_some_and(|issuer| one.started_with.peer.trust.contains(issuer))
+        issuer.is_some_and(|issuer| member.started_with.peer.trust.contains(issuer))
     };
     match Scheme::of(&entry.url) {
         Scheme::Http => other.listen.has(Scheme::Http),
@@ -41,18 +41,20 @@ fn dials(etcd: &Etcd, from: &SimMember, to: &SimMember, holds: &impl Fn(&SimMemb
 
 /// Returns whether two processes can exchange messages, given their schemes, trusted CAs and certificate
 /// expiry.
-pub fn can_connect(etcd: &Etcd, one: &SimMember, other: &SimMember) -> bool {
-    can_connect_if(etcd, one, other, |place| place.expiry.leaf.min(place.expiry.authority) > etcd.now)
+pub fn can_connect(etcd: &Etcd, member: &SimMember, other: &SimMember) -> bool {
+    can_connect_if(etcd, member, other, |sim_member| {
+        sim_member.expiry.leaf.min(sim_member.expiry.authority) > etcd.now
+    })
 }
 
 /// Like [`can_connect`], with a custom check for whether a member's certificate is still valid.
 pub fn can_connect_if(
     etcd: &Etcd,
-    one: &SimMember,
+    member: &SimMember,
     other: &SimMember,
     holds: impl Fn(&SimMember) -> bool,
 ) -> bool {
-    one.uid == other.uid || (dials(etcd, one, other, &holds) && dials(etcd, other, one, &holds))
+    member.uid == other.uid || (dials(etcd, member, other, &holds) && dials(etcd, other, member, &holds))
 }
 
 impl SimMember {
@@ -89,10 +91,10 @@ impl Model {
         }
         for side in Side::ALL {
             let none = StoredCertificate::Missing;
-            let kept = self.client_leaf.get(side).clone().map_or(none, StoredCertificate::Leaf);
+            let stored = self.client_leaf.get(side).clone().map_or(none, StoredCertificate::Leaf);
             if side == Side::Client
                 && *self.desired.tls.get(side) == Source::Managed
-                && let Some(leaf) = self.due(side, &kept)
+                && let Some(leaf) = self.due(side, &stored)
             {
                 *self.client_leaf.get_mut(side) = Some(leaf);
             }
@@ -105,33 +107,33 @@ impl Model {
             if self.members[index].transport.get(side).listen == Listen::Plain {
                 continue;
             }
-            let kept = self.members[index]
+            let stored = self.members[index]
                 .leaf
                 .get(side)
                 .clone()
                 .map_or(StoredCertificate::Missing, StoredCertificate::Leaf);
-            if let Some(leaf) = self.due(side, &kept) {
+            if let Some(leaf) = self.due(side, &stored) {
                 *self.members[index].leaf.get_mut(side) = Some(leaf);
                 self.record_expiry(index);
-                if kept != StoredCertificate::Missing {
+                if stored != StoredCertificate::Missing {
                     self.coverage.hit("certificate made anew");
                 }
             }
         }
     }
 
-    /// Returns a replacement for `kept`, if it is due for reissue.
-    fn due(&self, side: Side, kept: &StoredCertificate) -> Option<LeafFacts> {
+    /// Returns a replacement for `stored`, if it is due for reissue.
+    fn due(&self, side: Side, stored: &StoredCertificate) -> Option<LeafFacts> {
         let issuer = self.certificates.get(side).issuer.clone()?;
         if self.certificates.get(side).problem.is_some() {
             return None;
         }
         let now = at(self.now);
-        let wanted = DesiredLeaf { issuer, names: [String::from("localhost")].into() };
-        leaf_due(kept, &wanted, now)?;
+        let desired = DesiredLeaf { issuer, names: [String::from("localhost")].into() };
+        leaf_due(stored, &desired, now)?;
         Some(LeafFacts {
-            issuer: wanted.issuer,
-            names: wanted.names,
+            issuer: desired.issuer,
+            names: desired.names,
             not_before: now.checked_sub(BACKDATED).unwrap(),
             not_after: now.checked_add(self.policy.leaf_life).unwrap(),
         })
@@ -148,13 +150,13 @@ impl Model {
 
     /// Returns the certificates as the planner observes them.
     pub fn observed_certificates(&self) -> quorate_plan::Sides<quorate_plan::certificates::Certificates> {
-        let mut shown = self.certificates.clone();
+        let mut observed = self.certificates.clone();
         for side in Side::ALL {
-            let of = |place: &SimMember| Some(place.leaf.get(side).as_ref()?.leaf(&place.name.0));
+            let of = |member: &SimMember| Some(member.leaf.get(side).as_ref()?.leaf(&member.name.0));
             let client = self.client_leaf.get(side).iter().map(|leaf| leaf.leaf("client"));
-            shown.get_mut(side).leaves = self.members.iter().filter_map(of).chain(client).collect();
+            observed.get_mut(side).leaves = self.members.iter().filter_map(of).chain(client).collect();
         }
-        shown
+        observed
     }
 
     pub fn add_authority(&mut self, side: Side) -> StepResult {
@@ -162,7 +164,7 @@ impl Model {
         let id = AuthorityId(format!("{side}-{}", self.now));
         let until = now.checked_add(self.policy.authority_life).unwrap();
         let certificates = self.certificates.get_mut(side);
-        let newest = certificates.authorities.last().map(|one| one.id.clone());
+        let newest = certificates.authorities.last().map(|authority| authority.id.clone());
         if newest.is_some() && newest != certificates.issuer {
             return Ok(());
         }
@@ -180,7 +182,7 @@ impl Model {
     }
 
     pub fn drop_authority(&mut self, side: Side, id: &AuthorityId) -> StepResult {
-        self.certificates.get_mut(side).authorities.retain(|one| one.id != *id);
+        self.certificates.get_mut(side).authorities.retain(|authority| authority.id != *id);
         self.coverage.hit("authority dropped");
         self.lost("authority: answer lost")
     }
@@ -193,16 +195,16 @@ impl Model {
         for side in Side::ALL {
             let certificates = self.certificates.get_mut(side);
             certificates.problem = None;
-            certificates.authorities.iter_mut().for_each(|one| one.until = far);
+            certificates.authorities.iter_mut().for_each(|authority| authority.until = far);
         }
         for index in 0..self.members.len() {
             self.record_expiry(index);
         }
     }
 
-    pub fn lost(&mut self, what: &'static str) -> StepResult {
+    pub fn lost(&mut self, description: &'static str) -> StepResult {
         if self.faulty && self.rng.per_mille(50) {
-            self.coverage.hit(what);
+            self.coverage.hit(description);
             return Err("the response was lost");
         }
         Ok(())

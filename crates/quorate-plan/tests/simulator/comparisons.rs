@@ -66,10 +66,10 @@ impl Model {
         }
         let Some(question) = due(world, at(now)) else { return };
         let all = question.members.len() == question.voters;
-        let odd = self
+        let divergent = self
             .divergent_voter()
             .is_some_and(|uid| question.members.iter().any(|(_, id)| *id == id_of(uid)));
-        let outcome = match odd && question.members.len() > 1 {
+        let outcome = match divergent && question.members.len() > 1 {
             _ if self.faulty && self.rng.per_mille(150) => Outcome::Unclear("they compacted".into()),
             true => Outcome::Differ(Vec::new()),
             false if all => Outcome::Agree,
@@ -83,7 +83,7 @@ impl Model {
     fn divergent_voter(&self) -> Option<u32> {
         let etcd = self.etcd.as_ref()?;
         let holds =
-            |uid: &u32| etcd.voter(*uid) && self.member_by_uid(*uid).is_some_and(|place| !place.lost());
+            |uid: &u32| etcd.voter(*uid) && self.member_by_uid(*uid).is_some_and(|member| !member.lost());
         self.comparisons.divergent.filter(holds)
     }
 

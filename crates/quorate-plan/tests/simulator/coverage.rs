@@ -112,17 +112,17 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub fn hit(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+    pub fn hit(&mut self, description: &'static str) {
+        *self.counts.entry(description).or_default() += 1;
     }
 
-    pub fn count(&self, what: &str) -> u64 {
-        self.counts.get(what).copied().unwrap_or_default()
+    pub fn count(&self, description: &str) -> u64 {
+        self.counts.get(description).copied().unwrap_or_default()
     }
 
     pub fn merge(&mut self, other: &Self) {
-        for (what, count) in &other.counts {
-            *self.counts.entry(what).or_default() += count;
+        for (description, count) in &other.counts {
+            *self.counts.entry(description).or_default() += count;
         }
         self.steps += other.steps;
         self.passes += other.passes;
@@ -130,13 +130,14 @@ impl Coverage {
     }
 
     pub fn missing(&self) -> Vec<&'static str> {
-        EXPECTED.iter().filter(|what| !self.counts.contains_key(*what)).copied().collect()
+        EXPECTED.iter().filter(|description| !self.counts.contains_key(*description)).copied().collect()
     }
 }
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<_> = self.counts.iter().map(|(what, count)| format!("{what} {count}")).collect();
+        let counts: Vec<_> =
+            self.counts.iter().map(|(description, count)| format!("{description} {count}")).collect();
         f.write_str(&counts.join(" | "))
     }
 }

@@ -24,14 +24,14 @@ impl Model {
         }
         let now = self.now;
         match step {
-            Step::Reserve { name, serial, recipe, .. } => {
+            Step::Reserve { name, serial, recipe: template, .. } => {
                 self.record.serial = *serial;
                 if self.faulty && self.rng.per_mille(20) {
                     self.coverage.hit("serial given out, place not made");
                     return Ok(Err("the operator exited after recording the serial"));
                 }
                 self.coverage.hit("reserve");
-                self.reserve(name, recipe);
+                self.reserve(name, template);
                 Ok(Ok(()))
             }
             Step::RecordFormed { cluster_id } => {
@@ -45,7 +45,7 @@ impl Model {
                 if self.record.cluster_id.is_none() {
                     self.coverage.hit("bootstrap started over");
                 }
-                self.members.retain(|place| place.name != *name);
+                self.members.retain(|member| member.name != *name);
                 Ok(Ok(()))
             }
             Step::Adopt { name, .. } => panic!("cannot adopt {name}: the model has no leftover volumes"),
@@ -70,21 +70,21 @@ impl Model {
                 self.members[index].pod = self.create_pod(false);
                 Ok(Ok(()))
             }
-            Step::Recreate { name, recipe } => {
+            Step::Recreate { name, recipe: template } => {
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
-                let (from, to) = (self.members[index].version, recipe.version);
+                let (from, to) = (self.members[index].version, template.version);
                 let pod = self.create_pod(false);
-                let place = &mut self.members[index];
-                place.stop_process(now, 0, "");
-                place.pod = pod;
-                if self.supervised && !place.started {
-                    place.process = State::NotStarted;
+                let member = &mut self.members[index];
+                member.stop_process(now, 0, "");
+                member.pod = pod;
+                if self.supervised && !member.started {
+                    member.process = State::NotStarted;
                 }
-                place.version = recipe.version;
-                let moves = place.transport != recipe.transport;
-                place.options = recipe.options.clone();
-                place.transport = recipe.transport.clone();
-                place.draining = place.draining.or(Some(now));
+                member.version = template.version;
+                let moves = member.transport != template.transport;
+                member.options = template.options.clone();
+                member.transport = template.transport.clone();
+                member.draining = member.draining.or(Some(now));
                 self.coverage.hit(match (from.minor().cmp(&to.minor()), from != to, moves) {
                     (Ordering::Less, ..) => "roll: minor up",
                     (Ordering::Greater, ..) => "roll: minor down",
@@ -123,10 +123,10 @@ impl Model {
                 self.change(change, "update of a peer URL", "update of a peer URL: answer lost")
             }
             Step::AddLearner { peer_url, .. } => {
-                let Some(place) = self.members.iter().find(|place| place.is_at(peer_url)) else {
+                let Some(member) = self.members.iter().find(|member| member.is_at(peer_url)) else {
                     return Ok(Err("no such place"));
                 };
-                let change = Change::Add { uid: place.uid, url: peer_url.clone() };
+                let change = Change::Add { uid: member.uid, url: peer_url.clone() };
                 self.change(change, "add", "add: answer lost")
             }
             Step::Promote { id, .. } => self.change(Change::Promote(*id), "promote", "promote: answer lost"),
@@ -135,7 +135,7 @@ impl Model {
         }
     }
 
-    fn reserve(&mut self, name: &MemberName, recipe: &MemberTemplate) {
+    fn reserve(&mut self, name: &MemberName, template: &MemberTemplate) {
         let uid = self.next_uid;
         self.next_uid += 1;
         self.names.insert(name.clone());
@@ -145,10 +145,10 @@ impl Model {
             uid,
             name: name.clone(),
             created: self.now,
-            version: recipe.version,
-            options: recipe.options.clone(),
+            version: template.version,
+            options: template.options.clone(),
             storage: self.storage,
-            transport: recipe.transport.clone(),
+            transport: template.transport.clone(),
             started_with: Transport::default(),
             leaf: Sides::default(),
             expiry: Expiry::default(),
@@ -200,32 +200,32 @@ impl Model {
         let boot_at = now + self.rng.between(50, 500);
         self.renew_leaf(index);
         let lacks = self.lacks_certificates(&self.members[index].transport, index);
-        let place = &mut self.members[index];
-        if place.admission.is_none() || place.running() {
+        let member = &mut self.members[index];
+        if member.admission.is_none() || member.running() {
             return Err("it may not start");
         }
         if lacks {
-            place.process = State::Blocked { at: now };
+            member.process = State::Blocked { at: now };
             self.coverage.hit("start: refused, no certificate");
             return Err("its certificate is missing");
         }
-        if place.blocked {
-            place.process = State::Blocked { at: now };
+        if member.blocked {
+            member.process = State::Blocked { at: now };
             return Err("its port is taken");
         }
-        if place.started && !place.has_data {
+        if member.started && !member.has_data {
             if guard {
-                place.exit(now, "its data directory is empty, so it is not started");
+                member.exit(now, "its data directory is empty, so it is not started");
                 self.coverage.hit("start: refused, folder emptied");
                 return Err("its data directory is empty");
             }
-            place.amnesia = true;
-            place.has_data = true;
+            member.amnesia = true;
+            member.has_data = true;
         }
-        place.started = true;
-        place.started_with = place.transport.clone();
-        place.process = State::Running { since: now };
-        place.boot_at = boot_at;
+        member.started = true;
+        member.started_with = member.transport.clone();
+        member.process = State::Running { since: now };
+        member.boot_at = boot_at;
         self.coverage.hit("start");
         Ok(())
     }
@@ -233,10 +233,10 @@ impl Model {
     fn set_draining(&mut self, name: &MemberName, since: Option<i64>) -> StepResult {
         let Some(index) = self.index(name) else { return Err("no such member") };
         let now = self.now;
-        let place = &mut self.members[index];
-        place.draining = since;
+        let member = &mut self.members[index];
+        member.draining = since;
         if since.is_none() {
-            place.returned = Some(now);
+            member.returned = Some(now);
         }
         Ok(())
     }
@@ -248,13 +248,13 @@ impl Model {
         lost: &'static str,
     ) -> Result<StepResult, Violation> {
         let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
-        let answer = self.propose(&mut etcd, change, done, lost);
+        let result = self.propose(&mut etcd, change, done, lost);
         self.etcd = Some(etcd);
-        if answer == Err("request timed out") {
-            let patience = self.rng.between(500, 3000);
-            self.pass_time(patience)?;
+        if result == Err("request timed out") {
+            let timeout = self.rng.between(500, 3000);
+            self.pass_time(timeout)?;
         }
-        Ok(answer)
+        Ok(result)
     }
 
     fn propose(
@@ -283,7 +283,7 @@ impl Model {
             return Err("request timed out");
         }
         let index = {
-            let Some(leader) = self.members.iter_mut().find(|place| place.uid == uid) else {
+            let Some(leader) = self.members.iter_mut().find(|member| member.uid == uid) else {
                 return Err("nobody answers");
             };
             leader.log.append(etcd.term, 1);
@@ -294,9 +294,9 @@ impl Model {
             // The leader is partitioned with the entry in its log. The entry commits after the partition
             // heals, or never.
             let now = self.now;
-            for place in self.members.iter_mut().filter(|place| place.uid == uid) {
-                place.group = 7;
-                place.linked = now;
+            for member in self.members.iter_mut().filter(|member| member.uid == uid) {
+                member.group = 7;
+                member.linked = now;
             }
             self.heal_at = Some(now + self.rng.between(100, 2500));
             self.trace_event(|| "fault: the leader is partitioned during a request".into());
@@ -318,14 +318,14 @@ impl Model {
         let Some(mut etcd) = self.etcd.take() else { return Ok(Err("nobody answers")) };
         let leader = etcd.active_leader(&self.members).filter(|leader| id_of(leader.uid).0 == from);
         let reached = leader.and_then(|leader| {
-            let target = |place: &&SimMember| place.joined && id_of(place.uid).0 == to;
-            let target = self.members.iter().find(target).filter(|place| etcd.linked(leader, place))?;
+            let target = |member: &&SimMember| member.joined && id_of(member.uid).0 == to;
+            let target = self.members.iter().find(target).filter(|member| etcd.linked(leader, member))?;
             Some((target.uid, leader.log.clone()))
         });
         let stuck = self.faulty && self.rng.per_mille(50);
         let target = reached.filter(|_| !stuck).and_then(|(uid, log)| {
-            let place = self.members.iter_mut().find(|place| place.uid == uid)?;
-            place.log.follow(&log, u64::MAX / 2);
+            let member = self.members.iter_mut().find(|member| member.uid == uid)?;
+            member.log.follow(&log, u64::MAX / 2);
             Some(uid)
         });
         let result = match target.filter(|target| etcd.voter(*target)) {

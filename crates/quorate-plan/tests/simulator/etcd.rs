@@ -64,15 +64,15 @@ pub struct Etcd {
 
 impl Etcd {
     /// Returns the cluster that members with the state `new` form.
-    pub fn of(admission: &quorate_plan::Admission, places: &[SimMember], now: i64) -> Self {
+    pub fn of(admission: &quorate_plan::Admission, members: &[SimMember], now: i64) -> Self {
         let entries = admission
             .initial_cluster
             .iter()
             .filter_map(|peer| {
-                let place = places.iter().find(|place| place.is_at(&peer.url))?;
+                let member = members.iter().find(|member| member.is_at(&peer.url))?;
                 Some(Entry {
-                    id: id_of(place.uid),
-                    uid: place.uid,
+                    id: id_of(member.uid),
+                    uid: member.uid,
                     url: peer.url.clone(),
                     name: peer.name.clone(),
                     learner: false,
@@ -113,78 +113,78 @@ impl Etcd {
         self.entries.len() - self.voters()
     }
 
-    fn up<'a>(&'a self, places: &'a [SimMember]) -> impl Iterator<Item = &'a SimMember> {
-        places.iter().filter(|place| place.joined && self.voter(place.uid))
+    fn up<'a>(&'a self, members: &'a [SimMember]) -> impl Iterator<Item = &'a SimMember> {
+        members.iter().filter(|member| member.joined && self.voter(member.uid))
     }
 
     /// Returns the leader, if it has a quorum.
-    pub fn active_leader<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
-        let leader = places.iter().find(|place| Some(place.uid) == self.leader && place.joined)?;
-        let reached = self.up(places).filter(|place| self.linked(leader, place)).count();
+    pub fn active_leader<'a>(&self, members: &'a [SimMember]) -> Option<&'a SimMember> {
+        let leader = members.iter().find(|member| Some(member.uid) == self.leader && member.joined)?;
+        let reached = self.up(members).filter(|member| self.linked(leader, member)).count();
         (reached >= quorum(self.voters())).then_some(leader)
     }
 
     /// Returns the leader, if it can serve linearizable reads.
-    pub fn serving<'a>(&self, places: &'a [SimMember]) -> Option<&'a SimMember> {
-        self.active_leader(places).filter(|leader| leader.commit >= self.term_start)
+    pub fn serving<'a>(&self, members: &'a [SimMember]) -> Option<&'a SimMember> {
+        self.active_leader(members).filter(|leader| leader.commit >= self.term_start)
     }
 
     /// Returns the result of a voter's `/readyz` check.
-    pub fn ready(&self, place: &SimMember, places: &[SimMember]) -> bool {
-        self.serving(places).is_some_and(|leader| self.follows(place, leader))
+    pub fn ready(&self, member: &SimMember, members: &[SimMember]) -> bool {
+        self.serving(members).is_some_and(|leader| self.follows(member, leader))
     }
 
-    fn follows(&self, place: &SimMember, leader: &SimMember) -> bool {
-        let votes = place.joined && self.voter(place.uid) && place.commit >= self.term_start;
-        votes && self.linked(leader, place)
+    fn follows(&self, member: &SimMember, leader: &SimMember) -> bool {
+        let votes = member.joined && self.voter(member.uid) && member.commit >= self.term_start;
+        votes && self.linked(leader, member)
     }
 
     /// Returns whether a voter is serving and has its data.
-    pub fn healthy(&self, place: &SimMember, places: &[SimMember]) -> bool {
-        !place.lost() && self.ready(place, places)
+    pub fn healthy(&self, member: &SimMember, members: &[SimMember]) -> bool {
+        !member.lost() && self.ready(member, members)
     }
 
     /// Returns each member's response to Status. Unlisted members return none, because a leftover process of
     /// another attempt would report another cluster.
-    pub fn reports(&self, places: &[SimMember]) -> Vec<Option<Report>> {
+    pub fn reports(&self, members: &[SimMember]) -> Vec<Option<Report>> {
         // Find the leader only once. Finding it for each member would dominate the cost of a pass.
-        let leader = self.active_leader(places);
-        let listed = |place: &&SimMember| self.entry(place.uid).is_some();
-        places
+        let leader = self.active_leader(members);
+        let listed = |member: &&SimMember| self.entry(member.uid).is_some();
+        members
             .iter()
-            .map(|place| Some(place).filter(listed).and_then(|one| self.report(one, leader)))
+            .map(|member| Some(member).filter(listed).and_then(|item| self.report(item, leader)))
             .collect()
     }
 
     /// Returns a member's response to Status, or `None` until it has seen a leader.
-    fn report(&self, place: &SimMember, leader: Option<&SimMember>) -> Option<Report> {
+    fn report(&self, member: &SimMember, leader: Option<&SimMember>) -> Option<Report> {
         let serving = leader.filter(|leader| leader.commit >= self.term_start);
-        let leader = leader.filter(|leader| self.linked(leader, place));
-        let newer = place.minor() >= Minor::V3_6;
-        (place.joined && place.served).then(|| Report {
-            id: id_of(place.uid),
+        let leader = leader.filter(|leader| self.linked(leader, member));
+        let newer = member.minor() >= Minor::V3_6;
+        (member.joined && member.served).then(|| Report {
+            id: id_of(member.uid),
             cluster_id: self.cluster_id,
             leader: leader.map(|leader| id_of(leader.uid)),
             term: self.term,
-            learner: !self.voter(place.uid),
-            raft_index: place.commit,
-            applied_index: place.commit,
+            learner: !self.voter(member.uid),
+            raft_index: member.commit,
+            applied_index: member.commit,
             db_size: 0,
             db_size_in_use: 0,
-            version: place.version.to_string(),
-            storage: place.form.storage.filter(|_| newer),
+            version: member.version.to_string(),
+            storage: member.form.storage.filter(|_| newer),
             downgrade: self.versions.downgrade.filter(|_| newer),
-            cluster_version: place.form.cluster,
-            raft_snapshots: Some(place.form.snapshots),
+            cluster_version: member.form.cluster,
+            raft_snapshots: Some(member.form.snapshots),
             revision: 0,
             alarms: Vec::new(),
-            ready: serving.is_some_and(|leader| self.follows(place, leader)),
+            ready: serving.is_some_and(|leader| self.follows(member, leader)),
         })
     }
 
     /// Returns whether two processes can exchange messages.
-    pub fn linked(&self, one: &SimMember, other: &SimMember) -> bool {
-        one.group == other.group && can_connect(self, one, other)
+    pub fn linked(&self, member: &SimMember, other: &SimMember) -> bool {
+        member.group == other.group && can_connect(self, member, other)
     }
 
     fn apply(&mut self, change: Change) {
@@ -236,21 +236,21 @@ impl Model {
     fn boot(&mut self) {
         let now = self.now;
         for index in 0..self.members.len() {
-            let place = &self.members[index];
-            if !place.running() || place.joined || now < place.boot_at {
+            let member = &self.members[index];
+            if !member.running() || member.joined || now < member.boot_at {
                 continue;
             }
-            if is_bad(&place.options) {
+            if is_bad(&member.options) {
                 self.members[index].exit(now, "flag provided but not defined: -no-such-flag");
                 self.coverage.hit("roll: ended for a bad flag");
                 continue;
             }
-            if place.corrupt {
+            if member.corrupt {
                 self.members[index].exit(now, "wal: crc mismatch");
                 continue;
             }
-            if !place.has_data && !place.amnesia {
-                let admission = place.admission.clone();
+            if !member.has_data && !member.amnesia {
+                let admission = member.admission.clone();
                 let fits = admission.is_some_and(|admission| match admission.state {
                     ClusterState::New => true,
                     ClusterState::Existing => self.confirmed_by_a_peer(index, &admission.initial_cluster),
@@ -269,22 +269,22 @@ impl Model {
                 });
                 continue;
             }
-            let place = &mut self.members[index];
-            place.form.begin(place.version.minor());
-            place.has_data = true;
-            place.joined = true;
-            place.linked = place.linked.max(now);
+            let member = &mut self.members[index];
+            member.form.begin(member.version.minor());
+            member.has_data = true;
+            member.joined = true;
+            member.linked = member.linked.max(now);
         }
     }
 
     /// Returns whether a reachable peer has the member list that this member was configured with.
-    fn confirmed_by_a_peer(&self, index: usize, told: &[quorate_plan::Peer]) -> bool {
-        let place = &self.members[index];
+    fn confirmed_by_a_peer(&self, index: usize, reported: &[quorate_plan::Peer]) -> bool {
+        let member = &self.members[index];
         let Some(etcd) = &self.etcd else { return false };
         let peer =
-            |other: &SimMember| other.joined && etcd.linked(place, other) && etcd.entry(other.uid).is_some();
-        told.len() == etcd.entries.len()
-            && etcd.entries.iter().all(|entry| told.iter().any(|peer| peer.url == entry.url))
+            |other: &SimMember| other.joined && etcd.linked(member, other) && etcd.entry(other.uid).is_some();
+        reported.len() == etcd.entries.len()
+            && etcd.entries.iter().all(|entry| reported.iter().any(|peer| peer.url == entry.url))
             && self.members.iter().any(peer)
     }
 
@@ -304,9 +304,9 @@ impl Model {
         let Some(group) = etcd.active_leader(&self.members).map(|leader| leader.group) else { return };
         let now = self.now;
         for index in 0..self.members.len() {
-            let place = &mut self.members[index];
-            if place.joined && place.group == group && etcd.entry(place.uid).is_none() {
-                place.exit(now, "the member has been permanently removed from the cluster");
+            let member = &mut self.members[index];
+            if member.joined && member.group == group && etcd.entry(member.uid).is_none() {
+                member.exit(now, "the member has been permanently removed from the cluster");
                 self.coverage.hit("removed member ended by itself");
             }
         }
@@ -314,20 +314,20 @@ impl Model {
 
     fn lead(&mut self, etcd: &mut Etcd) -> Result<(), Violation> {
         if let Some(leader) = etcd.leader {
-            let there =
-                etcd.voter(leader) && self.members.iter().any(|place| place.uid == leader && place.joined);
-            if there && etcd.active_leader(&self.members).is_some() {
+            let present =
+                etcd.voter(leader) && self.members.iter().any(|member| member.uid == leader && member.joined);
+            if present && etcd.active_leader(&self.members).is_some() {
                 etcd.quorum_lost = None;
                 return Ok(());
             }
             // A leader that lost its quorum notices after an election timeout.
             let since = *etcd.quorum_lost.get_or_insert(self.now);
-            if there && self.now - since < 1000 {
+            if present && self.now - since < 1000 {
                 return Ok(());
             }
             etcd.leader = None;
             etcd.elect_at = self.now + self.rng.between(100, 2500);
-            if there {
+            if present {
                 self.coverage.hit("quorum lost");
             }
         }
@@ -356,13 +356,15 @@ impl Model {
         etcd.leader_since = now;
         etcd.quorum_lost = None;
         self.coverage.hit("election");
-        let Some(leader) = self.members.iter_mut().find(|place| place.uid == elected) else { return Ok(()) };
+        let Some(leader) = self.members.iter_mut().find(|member| member.uid == elected) else {
+            return Ok(());
+        };
         let held = leader.log.len();
         leader.log.append(etcd.term, 1);
         etcd.term_start = leader.log.len();
         let name = leader.name.clone();
-        let kept = |pending: &Pending| leader.log.term_at(pending.index) == Some(pending.term);
-        if etcd.pending.as_ref().is_some_and(|pending| !kept(pending)) {
+        let is_kept = |pending: &Pending| leader.log.term_at(pending.index) == Some(pending.term);
+        if etcd.pending.as_ref().is_some_and(|pending| !is_kept(pending)) {
             etcd.pending = None;
             self.coverage.hit("call: never commits");
         }
@@ -380,46 +382,50 @@ impl Model {
         let most = if self.quiet { 10 } else { 900 };
         let entries = if self.formed.is_some() { self.rng.below(most) as u64 } else { 1 };
         let Some(leader) = etcd.active_leader(&self.members).map(|leader| leader.uid) else { return };
-        if let Some(place) = self.members.iter_mut().find(|place| place.uid == leader) {
-            place.log.append(etcd.term, entries);
+        if let Some(member) = self.members.iter_mut().find(|member| member.uid == leader) {
+            member.log.append(etcd.term, entries);
         }
     }
 
     /// Replicates the leader's log to the reachable members, and commits and applies the entries that a
     /// quorum has.
     pub fn replicate(&mut self, etcd: &mut Etcd, slice: i64) {
-        let Some(at) = self.members.iter().position(|place| Some(place.uid) == etcd.leader && place.joined)
+        let Some(at) =
+            self.members.iter().position(|member| Some(member.uid) == etcd.leader && member.joined)
         else {
             return;
         };
         let leader = &self.members[at];
         let reached: Vec<bool> =
-            self.members.iter().map(|place| place.joined && etcd.linked(leader, place)).collect();
+            self.members.iter().map(|member| member.joined && etcd.linked(leader, member)).collect();
         let (log, form, applied) = (leader.log.clone(), leader.form.clone(), leader.commit);
         let mut matched = Vec::new();
-        for (index, place) in self.members.iter_mut().enumerate() {
-            if !reached[index] || !place.joined {
+        for (index, member) in self.members.iter_mut().enumerate() {
+            if !reached[index] || !member.joined {
                 continue;
             }
-            let Some(entry) = etcd.entries.iter_mut().find(|entry| entry.uid == place.uid) else { continue };
+            let Some(entry) = etcd.entries.iter_mut().find(|entry| entry.uid == member.uid) else { continue };
             if index != at {
                 // The leader remembers this member's progress, and expects it to still have those entries.
-                if place.amnesia && etcd.leader_since < place.linked && place.log.len() == 0 && log.len() > 1
+                if member.amnesia
+                    && etcd.leader_since < member.linked
+                    && member.log.len() == 0
+                    && log.len() > 1
                 {
-                    place.exit(self.now, "panic: tocommit(41) is out of range [lastIndex(0)]");
+                    member.exit(self.now, "panic: tocommit(41) is out of range [lastIndex(0)]");
                     continue;
                 }
-                if place.form.receive(place.log.len(), &form, applied) {
+                if member.form.receive(member.log.len(), &form, applied) {
                     self.coverage.hit("raft snapshot: received");
                 }
-                let rate = if place.slow { 2 } else { 40 };
-                place.log.follow(&log, (slice * rate) as u64);
+                let rate = if member.slow { 2 } else { 40 };
+                member.log.follow(&log, (slice * rate) as u64);
             }
-            if entry.name.is_empty() && place.log.len() * 2 > log.len() {
-                entry.name.clone_from(&place.name.0);
+            if entry.name.is_empty() && member.log.len() * 2 > log.len() {
+                entry.name.clone_from(&member.name.0);
             }
             if !entry.learner {
-                matched.push(place.log.len());
+                matched.push(member.log.len());
             }
         }
         matched.sort_unstable_by(|a, b| b.cmp(a));
@@ -428,12 +434,12 @@ impl Model {
         if commit < etcd.term_start {
             return;
         }
-        for (place, _) in
-            self.members.iter_mut().zip(reached).filter(|(place, reached)| *reached && place.joined)
+        for (member, _) in
+            self.members.iter_mut().zip(reached).filter(|(member, reached)| *reached && member.joined)
         {
-            if etcd.entry(place.uid).is_some() {
-                place.commit = place.commit.max(commit.min(place.log.len()));
-                place.served = true;
+            if etcd.entry(member.uid).is_some() {
+                member.commit = member.commit.max(commit.min(member.log.len()));
+                member.served = true;
             }
         }
         if self.formed.is_some() && commit > etcd.acked {
@@ -454,11 +460,11 @@ impl Model {
     pub fn record_health(&mut self, etcd: &Etcd) {
         // Find the leader only once. This function dominates the run time of a seed.
         let leader = etcd.serving(&self.members);
-        let ready = |place: &SimMember| leader.is_some_and(|leader| etcd.follows(place, leader));
-        let healthy: Vec<bool> = self.members.iter().map(|place| !place.lost() && ready(place)).collect();
-        for (place, healthy) in self.members.iter_mut().zip(healthy) {
+        let ready = |member: &SimMember| leader.is_some_and(|leader| etcd.follows(member, leader));
+        let healthy: Vec<bool> = self.members.iter().map(|member| !member.lost() && ready(member)).collect();
+        for (member, healthy) in self.members.iter_mut().zip(healthy) {
             if healthy {
-                place.healthy_at = self.now;
+                member.healthy_at = self.now;
             }
         }
     }

@@ -31,10 +31,10 @@ const FREE: RenewalBlocked = RenewalBlocked { leaves: 10_000, authorities: 20_00
 
 impl RenewalBlocked {
     /// Returns whether a member's peer certificate is valid, or expired only because of an injected fault.
-    pub fn excuses(self, place: &SimMember, now: i64) -> bool {
+    pub fn excuses(self, member: &SimMember, now: i64) -> bool {
         let excused = |end: i64, last: i64, free: i64| end > now || last + free > end;
-        excused(place.expiry.leaf, self.leaves, FREE.leaves)
-            && excused(place.expiry.authority, self.authorities, FREE.authorities)
+        excused(member.expiry.leaf, self.leaves, FREE.leaves)
+            && excused(member.expiry.authority, self.authorities, FREE.authorities)
     }
 }
 
@@ -47,8 +47,8 @@ impl Model {
 
     pub fn record_expiry(&mut self, index: usize) {
         let Some(leaf) = &self.members[index].leaf.peer else { return };
-        let signer = self.certificates.peer.authorities.iter().find(|one| one.id == leaf.issuer);
-        let authority = signer.map_or(0, |one| one.until.as_millisecond());
+        let signer = self.certificates.peer.authorities.iter().find(|authority| authority.id == leaf.issuer);
+        let authority = signer.map_or(0, |item| item.until.as_millisecond());
         self.members[index].expiry = Expiry { leaf: leaf.not_after.as_millisecond(), authority };
     }
 
@@ -60,15 +60,16 @@ impl Model {
         if peer.problem.is_some() || now < self.down_until {
             self.renewal_blocked = RenewalBlocked { leaves: now, authorities: now };
         }
-        let ill = |place: &SimMember| etcd.entry(place.uid).is_some() && place.healthy_at < now;
+        let unhealthy = |member: &SimMember| etcd.entry(member.uid).is_some() && member.healthy_at < now;
         let shows =
-            |place: &SimMember| place.leaf.peer.is_some() && place.transport.peer.listen != Listen::Plain;
-        let ended = |place: &SimMember| shows(place) && place.expiry.leaf.min(place.expiry.authority) <= now;
+            |member: &SimMember| member.leaf.peer.is_some() && member.transport.peer.listen != Listen::Plain;
+        let expired =
+            |member: &SimMember| shows(member) && member.expiry.leaf.min(member.expiry.authority) <= now;
         if self.desired.paused
             || self.desired.tls.peer != Source::Managed
             || self.is_rollout_blocked(etcd)
             || peer.authorities.len() > 1
-            || self.members.iter().any(ill) && !self.members.iter().any(ended)
+            || self.members.iter().any(unhealthy) && !self.members.iter().any(expired)
         {
             self.renewal_blocked.authorities = now;
         }

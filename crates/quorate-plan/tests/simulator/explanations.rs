@@ -142,7 +142,7 @@ const INVARIANTS: &[(&str, &str)] = &[
 
 /// Returns the explanation of an invariant.
 pub fn explanation(invariant: &str) -> Option<&'static str> {
-    INVARIANTS.iter().find(|one| one.0 == invariant).map(|one| one.1)
+    INVARIANTS.iter().find(|item| item.0 == invariant).map(|item| item.1)
 }
 
 #[test]

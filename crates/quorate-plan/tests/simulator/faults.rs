@@ -72,9 +72,9 @@ impl Model {
             }
             79..82 => {
                 let everyone = self.rng.per_mille(400);
-                for (at, place) in self.members.iter_mut().enumerate() {
-                    if everyone || at == index {
-                        place.restart_requested = Some(self.now);
+                for (position, member) in self.members.iter_mut().enumerate() {
+                    if everyone || position == index {
+                        member.restart_requested = Some(self.now);
                     }
                 }
                 self.coverage.hit("request: restart");
@@ -82,8 +82,8 @@ impl Model {
             }
             82..88 => {
                 let everyone = self.rng.per_mille(200);
-                for (at, place) in self.members.iter_mut().enumerate() {
-                    place.replace_requested |= everyone || at == index;
+                for (position, member) in self.members.iter_mut().enumerate() {
+                    member.replace_requested |= everyone || position == index;
                 }
                 self.coverage.hit("request: replace");
                 self.trace_event(|| format!("edit: replace {name}"));
@@ -171,8 +171,9 @@ impl Model {
     /// Reverts the spec, as an administrator would, if 3.7 crashes on 3.5 entries that were written after the
     /// raft snapshots.
     pub fn revert_spec(&mut self) {
-        let ended = |place: &SimMember| matches!(place.process, State::Exited { log_line: OLD_ENTRIES, .. });
-        if self.desired.version.minor() == Minor::V3_7 && self.members.iter().any(ended) {
+        let exited =
+            |member: &SimMember| matches!(member.process, State::Exited { log_line: OLD_ENTRIES, .. });
+        if self.desired.version.minor() == Minor::V3_7 && self.members.iter().any(exited) {
             self.desired.version = version("3.6.16");
             self.trace_event(|| "edit: version 3.6.16, since 3.7 does not start".into());
         }
@@ -180,26 +181,26 @@ impl Model {
 
     /// Returns the oldest version among the members.
     fn oldest(&self) -> Option<EtcdVersion> {
-        self.members.iter().filter(|place| place.admission.is_some()).map(|place| place.version).min()
+        self.members.iter().filter(|member| member.admission.is_some()).map(|member| member.version).min()
     }
 
     /// Returns why the members cannot move to the version in the spec.
     fn refused(&self) -> Option<TransitionError> {
-        let admitted = self.members.iter().filter(|place| place.admission.is_some());
-        admitted.map(|place| place.version).find_map(|from| transition(from, self.desired.version).err())
+        let admitted = self.members.iter().filter(|member| member.admission.is_some());
+        admitted.map(|member| member.version).find_map(|from| transition(from, self.desired.version).err())
     }
 
     fn kill(&mut self, index: usize) {
         let now = self.now;
-        let place = &mut self.members[index];
-        if !place.running() {
+        let member = &mut self.members[index];
+        if !member.running() {
             return;
         }
-        if place.started && !place.has_data && !place.joined {
+        if member.started && !member.has_data && !member.joined {
             self.coverage.hit("fault: kill between mark and data");
         }
-        place.exit(now, "signal: killed");
-        let name = place.name.clone();
+        member.exit(now, "signal: killed");
+        let name = member.name.clone();
         self.coverage.hit("fault: kill");
         self.trace_event(|| format!("fault: {name} is killed"));
     }
@@ -209,13 +210,13 @@ impl Model {
         if !self.members[index].has_data || self.must_keep_data(index) {
             return;
         }
-        let place = &mut self.members[index];
-        place.has_data = false;
-        let running = place.running();
+        let member = &mut self.members[index];
+        member.has_data = false;
+        let running = member.running();
         if !running {
-            place.forget();
+            member.forget();
         }
-        let name = place.name.clone();
+        let name = member.name.clone();
         self.coverage.hit(if running { "fault: emptied, running" } else { "fault: emptied, stopped" });
         self.trace_event(|| format!("fault: the data directory of {name} is emptied"));
     }
@@ -263,15 +264,15 @@ impl Model {
         self.heal_at = Some(now + self.rng.between(500, 15_000));
         self.coverage.hit("fault: partition");
         let groups: Vec<_> =
-            self.members.iter().map(|place| format!("{}:{}", place.name, place.group)).collect();
+            self.members.iter().map(|member| format!("{}:{}", member.name, member.group)).collect();
         self.trace_event(|| format!("fault: partition {}", groups.join(" ")));
     }
 
     fn join(&mut self, index: usize, group: u8, now: i64) {
-        let place = &mut self.members[index];
-        if place.group != group {
-            place.group = group;
-            place.linked = now;
+        let member = &mut self.members[index];
+        if member.group != group {
+            member.group = group;
+            member.linked = now;
         }
     }
 
@@ -307,16 +308,16 @@ impl Model {
             self.desired.options = good_options(0);
         }
         // An administrator fixes a rejected version, and sometimes reverts a change that has just started.
-        let begun = self.etcd.as_ref().is_some_and(|etcd| etcd.versions.downgrade.is_some());
-        if self.refused().is_some() || (begun && self.rng.per_mille(500)) {
+        let started = self.etcd.as_ref().is_some_and(|etcd| etcd.versions.downgrade.is_some());
+        if self.refused().is_some() || (started && self.rng.per_mille(500)) {
             self.desired.version = self.oldest().unwrap_or(self.desired.version);
             self.coverage.hit("spec: version put back");
         }
         self.heal_at = Some(self.now);
         self.heal();
-        for place in &mut self.members {
-            place.blocked = false;
-            place.slow = false;
+        for member in &mut self.members {
+            member.blocked = false;
+            member.slow = false;
         }
         self.trace_event(|| "faults stop".into());
     }

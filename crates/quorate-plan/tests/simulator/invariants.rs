@@ -58,22 +58,24 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     let changes = steps.iter().filter(changes).count();
     require(changes <= 1, "one membership change", all)?;
     require(!world.desired.paused || steps.is_empty(), "paused", all)?;
-    let says_so = |one: &Incarnation| {
-        !one.supervised || one.report.is_some() || world.silent.get(&one.name) == Some(&ProbeError::NoLeader)
+    let says_so = |member: &Incarnation| {
+        !member.supervised
+            || member.report.is_some()
+            || world.silent.get(&member.name) == Some(&ProbeError::NoLeader)
     };
-    let given_up = decision.reason().contains("did not form within");
-    require(!given_up || world.incarnations.iter().any(says_so), "no cluster is given up unheard", all)?;
+    let abandoned = decision.reason().contains("did not form within");
+    require(!abandoned || world.incarnations.iter().any(says_so), "no cluster is given up unheard", all)?;
     let confirmed = matches!(world.membership, Membership::Known(_));
     require(confirmed || changes == 0, "unconfirmed list", all)?;
     if let Membership::Known(list) = &world.membership {
-        let voters: Vec<_> = list.iter().filter(|one| !one.learner).collect();
-        let lost = voters.iter().filter(|one| lost(world, one)).count();
+        let voters: Vec<_> = list.iter().filter(|member| !member.learner).collect();
+        let lost = voters.iter().filter(|voter| lost(world, voter)).count();
         let takes = |step: &Step| match step {
             Step::Stop { .. } => true,
             Step::Recreate { name, .. } => {
-                world.incarnations.iter().any(|one| one.name == *name && one.running())
+                world.incarnations.iter().any(|member| member.name == *name && member.running())
             }
-            Step::Remove { id, .. } => voters.iter().any(|one| one.id == *id),
+            Step::Remove { id, .. } => voters.iter().any(|voter| voter.id == *id),
             _ => false,
         };
         require(
@@ -86,8 +88,8 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
 }
 
 fn lost(world: &World, listed: &Listed) -> bool {
-    let place = world.incarnations.iter().find(|one| one.is_at(&listed.peer_urls));
-    place.is_none_or(|one| one.data_loss_evidence().is_some())
+    let member = world.incarnations.iter().find(|member| member.is_at(&listed.peer_urls));
+    member.is_none_or(|incarnation| incarnation.data_loss_evidence().is_some())
 }
 
 /// Checks a step just before it is executed. `from` is when the observation began.
@@ -98,8 +100,8 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
         Membership::Known(list) => list,
         Membership::Unknown { .. } => &[],
     };
-    let by_hand = |one: &Listed| one.peer_urls.iter().any(|url| url == UNMANAGED_PEER_URL);
-    let open = list.iter().any(|one| one.learner && !by_hand(one));
+    let is_unmanaged = |listed: &Listed| listed.peer_urls.iter().any(|url| url == UNMANAGED_PEER_URL);
+    let open = list.iter().any(|member| member.learner && !is_unmanaged(member));
     match step {
         Step::Reserve { name, .. } => require(!model.names.contains(name), "names are never used again", all),
         Step::Admit { admission: Admission { state: ClusterState::New, .. }, .. } => {
@@ -109,21 +111,21 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             let emptied = world
                 .incarnations
                 .iter()
-                .any(|one| one.name == *name && one.data == Data { started: true, present: false });
+                .any(|member| member.name == *name && member.data == Data { started: true, present: false });
             require(!emptied, "no start on an emptied folder", all)
         }
         Step::AddLearner { .. } => {
-            require(list.iter().all(|one| !one.learner), "one learner", all)?;
+            require(list.iter().all(|member| !member.learner), "one learner", all)?;
             let leaving = world
                 .incarnations
                 .iter()
-                .any(|one| one.admission.is_some() && !list.iter().any(|l| one.is_at(&l.peer_urls)));
+                .any(|member| member.admission.is_some() && !list.iter().any(|l| member.is_at(&l.peer_urls)));
             require(!leaving, "one membership change", all)
         }
         Step::Promote { name, .. } => ready_to_vote(world, name, all),
         Step::Remove { id, .. } => {
-            let Some(listed) = list.iter().find(|one| one.id == *id) else { return Ok(()) };
-            require(!by_hand(listed), "what a person added is left alone", all)?;
+            let Some(listed) = list.iter().find(|item| item.id == *id) else { return Ok(()) };
+            require(!is_unmanaged(listed), "what a person added is left alone", all)?;
             if listed.learner {
                 return Ok(());
             }
@@ -136,20 +138,21 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             let machine = model.machines.of(&model.members[index]);
             let silent = machine.is_some_and(|machine| model.machines.noticed(machine, from));
             require(!silent, "no restart on a silent machine", all)?;
-            if let Step::Recreate { recipe, .. } = step {
-                trust::secrets(model, index, &recipe.transport, all)?;
-                minors::renewed(model, &model.members[index], recipe.version)?;
+            if let Step::Recreate { recipe: template, .. } = step {
+                trust::secrets(model, index, &template.transport, all)?;
+                minors::renewed(model, &model.members[index], template.version)?;
             }
             check_disruption_is_safe(model, from, &model.members[index].url(Scheme::Http), all)
         }
         Step::Discard { name } if formed => {
             let confirmed = matches!(world.membership, Membership::Known(_));
-            let one = world.incarnations.iter().find(|one| one.name == *name);
-            let listed = one.is_some_and(|one| list.iter().any(|l| one.is_at(&l.peer_urls)));
+            let member = world.incarnations.iter().find(|member| member.name == *name);
+            let listed = member.is_some_and(|item| list.iter().any(|l| item.is_at(&l.peer_urls)));
             require(confirmed && !listed, "wiped only after the removal was read back", all)?;
             let truth = model.index(name).map(|index| &model.members[index]);
-            let member = truth.is_some_and(|place| {
-                place.started && model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some())
+            let member = truth.is_some_and(|sim_member| {
+                sim_member.started
+                    && model.etcd.as_ref().is_some_and(|etcd| etcd.entry(sim_member.uid).is_some())
             });
             require(!member, "wiped only after the removal was read back", all)
         }
@@ -161,7 +164,8 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
 
 /// Returns the members that are in etcd's member list.
 pub fn members(model: &Model) -> impl Iterator<Item = &SimMember> {
-    let listed = |place: &&SimMember| model.etcd.as_ref().is_some_and(|etcd| etcd.entry(place.uid).is_some());
+    let listed =
+        |member: &&SimMember| model.etcd.as_ref().is_some_and(|etcd| etcd.entry(member.uid).is_some());
     model.members.iter().filter(listed)
 }
 
@@ -173,11 +177,15 @@ fn ready_to_vote(
     let newest = world
         .incarnations
         .iter()
-        .filter_map(|one| one.report.as_ref())
+        .filter_map(|member| member.report.as_ref())
         .filter(|report| report.ready)
         .map(|report| report.raft_index)
         .max();
-    let learner = world.incarnations.iter().find(|one| one.name == *name).and_then(|one| one.report.as_ref());
+    let learner = world
+        .incarnations
+        .iter()
+        .find(|member| member.name == *name)
+        .and_then(|member| member.report.as_ref());
     let near = learner.zip(newest).is_some_and(|(learner, newest)| {
         newest.saturating_sub(learner.applied_index) <= world.policy.catch_up
     });
@@ -186,15 +194,16 @@ fn ready_to_vote(
 
 /// Checks the permanent removal of a voter and its data.
 fn check_removal_is_safe(model: &Model, url: &str, all: impl Fn() -> String) -> Result<(), Violation> {
-    let (Some(etcd), Some(place)) = (&model.etcd, model.members.iter().find(|place| place.is_at(url))) else {
+    let (Some(etcd), Some(member)) = (&model.etcd, model.members.iter().find(|member| member.is_at(url)))
+    else {
         return Ok(());
     };
-    if place.lost() || place.replace_requested {
+    if member.lost() || member.replace_requested {
         return Ok(());
     }
     require(!model.known_to_differ(), "nobody is given up while the data differ", &all)?;
     let surplus = etcd.voters() > model.desired.size.get();
-    require(surplus || !is_bad(&place.options), "nobody is given up for a bad spec", &all)
+    require(surplus || !is_bad(&member.options), "nobody is given up for a bad spec", &all)
 }
 
 /// Checks that a voter may be taken down, temporarily or permanently.
@@ -205,20 +214,20 @@ fn check_disruption_is_safe(
     all: impl Fn() -> String,
 ) -> Result<(), Violation> {
     let Some(etcd) = &model.etcd else { return Ok(()) };
-    let Some(place) = model.members.iter().find(|place| place.is_at(url)) else { return Ok(()) };
-    if !etcd.voter(place.uid) || !etcd.ready(place, &model.members) {
+    let Some(member) = model.members.iter().find(|member| member.is_at(url)) else { return Ok(()) };
+    if !etcd.voter(member.uid) || !etcd.ready(member, &model.members) {
         return Ok(());
     }
-    let leads = etcd.leader == Some(place.uid) && etcd.leader_since < from;
+    let leads = etcd.leader == Some(member.uid) && etcd.leader_since < from;
     require(!leads, "leadership is handed over first", &all)?;
     let drain = model.policy.drain.as_millis() as i64;
-    let told = place.draining.is_some_and(|since| model.now - since >= drain);
-    require(told, "clients are told first", &all)?;
+    let draining = member.draining.is_some_and(|since| model.now - since >= drain);
+    require(draining, "clients are told first", &all)?;
     let settle = model.policy.settle.as_millis() as i64;
     // A member that receives no client traffic can go without disturbing clients.
-    let young = !place.pod.closed()
+    let young = !member.pod.closed()
         && model.members.iter().any(|other| {
-            other.uid != place.uid
+            other.uid != member.uid
                 && etcd.voter(other.uid)
                 && matches!(other.process, State::Running { since } if model.now - since < settle)
         });
@@ -226,7 +235,7 @@ fn check_disruption_is_safe(
     let rest = model
         .members
         .iter()
-        .filter(|other| other.uid != place.uid && etcd.voter(other.uid) && other.healthy_at >= from)
+        .filter(|other| other.uid != member.uid && etcd.voter(other.uid) && other.healthy_at >= from)
         .count();
     let needed = quorum(etcd.voters());
     require(rest >= needed, "the rest is a quorum", || {
@@ -236,19 +245,23 @@ fn check_disruption_is_safe(
 
 /// Checks the invariants of the state itself, after every step and every fault.
 pub fn state(model: &Model) -> Result<(), Violation> {
-    let ends = |place: &SimMember| {
-        is_bad(&place.options)
-            || place.pod.never_ready()
-            || (!place.joined && model.startup_error(place).is_some())
+    let crashes = |member: &SimMember| {
+        is_bad(&member.options)
+            || member.pod.never_ready()
+            || (!member.joined && model.startup_error(member).is_some())
     };
-    let bad = |uid: u32| model.member_by_uid(uid).is_some_and(|place| !place.lost() && ends(place));
+    let bad = |uid: u32| model.member_by_uid(uid).is_some_and(|member| !member.lost() && crashes(member));
     let formed = model.formed.is_some();
-    let spoilt =
-        model.etcd.iter().flat_map(|etcd| &etcd.entries).filter(|one| !one.learner && bad(one.uid)).count();
-    require(!formed || spoilt <= 1, "a bad spec reaches one member", || {
-        format!("{spoilt} voters cannot start")
+    let damaged = model
+        .etcd
+        .iter()
+        .flat_map(|etcd| &etcd.entries)
+        .filter(|member| !member.learner && bad(member.uid))
+        .count();
+    require(!formed || damaged <= 1, "a bad spec reaches one member", || {
+        format!("{damaged} voters cannot start")
     })?;
-    let options: Vec<_> = model.members.iter().map(|place| &place.options).collect();
+    let options: Vec<_> = model.members.iter().map(|member| &member.options).collect();
     let apart =
         options.iter().find_map(|one| Some((one, options.iter().find(|other| !are_compatible(one, other))?)));
     require(!formed || apart.is_none(), "times go together", || format!("{apart:?}"))?;
@@ -261,8 +274,8 @@ pub fn state(model: &Model) -> Result<(), Violation> {
 /// Checks that the true state matches the spec.
 pub fn converged(model: &Model) -> Result<(), String> {
     let Some(etcd) = &model.etcd else { return Err("no cluster".into()) };
-    let wanted = model.desired.size.get();
-    if etcd.voters() != wanted || etcd.learners() != 0 || model.members.len() != wanted {
+    let desired = model.desired.size.get();
+    if etcd.voters() != desired || etcd.learners() != 0 || model.members.len() != desired {
         return Err(format!(
             "{} voters, {} learners, {} places",
             etcd.voters(),
@@ -270,32 +283,32 @@ pub fn converged(model: &Model) -> Result<(), String> {
             model.members.len()
         ));
     }
-    for place in &model.members {
-        if !etcd.healthy(place, &model.members) || place.draining.is_some() || place.replace_requested {
-            return Err(format!("{} is not healthy or about to leave", place.name));
+    for member in &model.members {
+        if !etcd.healthy(member, &model.members) || member.draining.is_some() || member.replace_requested {
+            return Err(format!("{} is not healthy or about to leave", member.name));
         }
-        if place.options != model.desired.options || place.version != model.desired.version {
-            return Err(format!("{} has other options or another version than the spec", place.name));
+        if member.options != model.desired.options || member.version != model.desired.version {
+            return Err(format!("{} has other options or another version than the spec", member.name));
         }
-        if model.drift(place).is_some() {
-            return Err(format!("{} has another podTemplate than the spec says", place.name));
+        if model.drift(member).is_some() {
+            return Err(format!("{} has another podTemplate than the spec says", member.name));
         }
-        if place.storage != model.storage && model.desired.replaces_misplaced {
-            return Err(format!("{} has another volume than the spec says", place.name));
+        if member.storage != model.storage && model.desired.replaces_misplaced {
+            return Err(format!("{} has another volume than the spec says", member.name));
         }
         for side in Side::ALL {
-            let (channel, certificates) = (place.transport.get(side), model.certificates.get(side));
-            let (wanted, trust) = match model.desired.tls.get(side) {
+            let (channel, certificates) = (member.transport.get(side), model.certificates.get(side));
+            let (desired, trust) = match model.desired.tls.get(side) {
                 Source::None => (Listen::Plain, Default::default()),
                 _ => (Listen::Tls, certificates.trusted()),
             };
-            if channel.listen != wanted || channel.trust != trust {
-                return Err(format!("{}: {side} is {channel:?}, and {wanted:?} is wanted", place.name));
+            if channel.listen != desired || channel.trust != trust {
+                return Err(format!("{}: {side} is {channel:?}, and {desired:?} is wanted", member.name));
             }
-            if wanted == Listen::Tls
-                && place.leaf.get(side).as_ref().map(|leaf| &leaf.issuer) != certificates.issuer.as_ref()
+            if desired == Listen::Tls
+                && member.leaf.get(side).as_ref().map(|leaf| &leaf.issuer) != certificates.issuer.as_ref()
             {
-                return Err(format!("{}: its {side} certificate is not of the issuer", place.name));
+                return Err(format!("{}: its {side} certificate is not of the issuer", member.name));
             }
         }
     }
@@ -315,14 +328,14 @@ pub fn converged(model: &Model) -> Result<(), String> {
 /// Returns whether every voter that has its data is running.
 pub fn intact_run(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return true };
-    let idle = |place: &crate::model::SimMember| !place.lost() && !place.running();
+    let idle = |member: &crate::model::SimMember| !member.lost() && !member.running();
     !etcd.entries.iter().filter(|entry| !entry.learner).filter_map(|e| model.member_by_uid(e.uid)).any(idle)
 }
 
 /// Returns whether too few voters have their data to form a quorum.
 pub fn majority_lost(model: &Model) -> bool {
     let Some(etcd) = &model.etcd else { return false };
-    let intact = |uid: u32| model.member_by_uid(uid).is_some_and(|place| !place.lost());
+    let intact = |uid: u32| model.member_by_uid(uid).is_some_and(|member| !member.lost());
     let intact = etcd.entries.iter().filter(|entry| !entry.learner && intact(entry.uid)).count();
     intact < quorum(etcd.voters())
 }

@@ -53,12 +53,12 @@ impl Machines {
         });
     }
 
-    pub fn of(&self, place: &SimMember) -> Option<&Machine> {
-        self.all.iter().find(|machine| machine.name == place.node)
+    pub fn of(&self, member: &SimMember) -> Option<&Machine> {
+        self.all.iter().find(|machine| machine.name == member.node)
     }
 
-    pub fn is_off(&self, place: &SimMember) -> bool {
-        self.of(place).and_then(|machine| machine.silence).is_some_and(|silence| silence.off)
+    pub fn is_off(&self, member: &SimMember) -> bool {
+        self.of(member).and_then(|machine| machine.silence).is_some_and(|silence| silence.off)
     }
 
     /// Returns whether the platform has noticed that a machine is silent.
@@ -73,15 +73,20 @@ impl Model {
         let Machines { all, nodes, .. } = &self.machines;
         let command = if *nodes { "kubectl delete node" } else { "quorate host forget" };
         let host = |machine: &Machine| {
-            let Machine { name, zone, declared_lost: given_up, .. } = machine;
-            let occupied = self.members.iter().any(|place| place.node == *name);
-            let trouble = self
+            let Machine { name, zone, declared_lost: abandoned, .. } = machine;
+            let occupied = self.members.iter().any(|member| member.node == *name);
+            let problem = self
                 .machines
                 .noticed(machine, self.now)
                 .then(|| format!("{name} is silent; run `{command} {name}`"));
-            let host =
-                Host { name: name.clone(), zone: (*zone).into(), occupied, leaving: *given_up, trouble };
-            (if *nodes { occupied && !given_up } else { occupied || !given_up }).then_some(host)
+            let host = Host {
+                name: name.clone(),
+                zone: (*zone).into(),
+                occupied,
+                leaving: *abandoned,
+                trouble: problem,
+            };
+            (if *nodes { occupied && !abandoned } else { occupied || !abandoned }).then_some(host)
         };
         all.iter().filter_map(host).collect()
     }
@@ -96,7 +101,7 @@ impl Model {
         }
         let usable = |machine: &&Machine| !machine.declared_lost && !self.machines.noticed(machine, self.now);
         let load =
-            |machine: &&Machine| self.members.iter().filter(|place| place.node == machine.name).count();
+            |machine: &&Machine| self.members.iter().filter(|member| member.node == machine.name).count();
         self.machines
             .all
             .iter()
@@ -107,21 +112,21 @@ impl Model {
     }
 
     /// Changes a member's true state to what the platform knows of it.
-    pub fn through_machine(&self, place: &SimMember, mut member: Incarnation) -> Incarnation {
-        let machine = self.machines.of(place);
+    pub fn through_machine(&self, sim_member: &SimMember, mut member: Incarnation) -> Incarnation {
+        let machine = self.machines.of(sim_member);
         let silence = machine.and_then(|machine| machine.silence);
         // On Kubernetes, the guard responds as long as the network reaches it.
         let responds = silence.is_none_or(|silence| self.machines.nodes && !silence.off);
         member.supervisor_responded = self.supervised && responds && !self.is_cut_off();
         let Some(machine) = machine.filter(|_| !responds) else { return member };
-        let blocked = |why: &str| Process::Blocked { why: why.into(), at: at(place.created) };
+        let blocked = |reason: &str| Process::Blocked { why: reason.into(), at: at(sim_member.created) };
         let nothing = (blocked("it is being created"), Data { started: false, present: false });
-        (member.process, member.data) = self.machines.stale.get(&place.uid).cloned().unwrap_or(nothing);
+        (member.process, member.data) = self.machines.stale.get(&sim_member.uid).cloned().unwrap_or(nothing);
         if machine.declared_lost && self.machines.nodes {
-            let why = "its volume is on a node that no longer exists";
+            let reason = "its volume is on a node that no longer exists";
             (member.process, member.blocker, member.data.present) =
-                (blocked(why), Some(Blocker::Volume), false);
-            member.misplaced = (!member.data.started).then(|| why.into());
+                (blocked(reason), Some(Blocker::Volume), false);
+            member.misplaced = (!member.data.started).then(|| reason.into());
         } else if machine.declared_lost {
             (member.replace_requested, member.misplaced) = (true, Some("its host is being removed".into()));
         }
@@ -134,7 +139,8 @@ impl Model {
         let (off, forever) = (self.rng.per_mille(700), self.rng.per_mille(500));
         let until = (!off || !forever).then(|| self.now + self.rng.between(2_000, 90_000));
         // Half of the failures hit the newest member, which may not have started yet.
-        let newest = self.members.last().filter(|_| self.rng.per_mille(500)).map(|place| place.node.clone());
+        let newest =
+            self.members.last().filter(|_| self.rng.per_mille(500)).map(|member| member.node.clone());
         let newest = self.machines.all.iter().position(|machine| Some(&machine.name) == newest.as_ref());
         let chosen = newest.unwrap_or_else(|| self.rng.below(self.machines.all.len()));
         for index in 0..self.machines.all.len() {
@@ -154,12 +160,12 @@ impl Model {
                 continue;
             }
             let Incarnation { process, data, .. } = self.incarnation(&self.members[index], None);
-            let place = &mut self.members[index];
-            self.machines.stale.insert(place.uid, (process, data));
-            if silence.off && place.running() {
-                place.exit(self.now, "");
+            let member = &mut self.members[index];
+            self.machines.stale.insert(member.uid, (process, data));
+            if silence.off && member.running() {
+                member.exit(self.now, "");
             }
-            if silence.off && !place.started {
+            if silence.off && !member.started {
                 self.coverage.hit("fault: machine lost before the first start");
             }
         }

@@ -148,15 +148,15 @@ fn every_mutation_is_caught() {
     let chosen = |name: &Mutation| only.as_ref().is_none_or(|only| *only == format!("{name:?}"));
     for (mutation, invariant, known) in TABLE.iter().filter(|row| chosen(&row.0)) {
         let broken = Some((*mutation, *invariant));
-        let what = format!("simulator: {mutation:?} -> \"{invariant}\" at seed");
+        let description = format!("simulator: {mutation:?} -> \"{invariant}\" at seed");
         if run::seed(*known, broken, false).is_err() {
-            println!("{what} {known}");
+            println!("{description} {known}");
             continue;
         }
         match all(MUTANT_SEEDS, broken) {
             Ok(_) => wrong.push(format!("{mutation:?} never breaks \"{invariant}\"")),
             Err(failure) => {
-                println!("{what} {} instead of {known}: update mutations.rs", failure.seed)
+                println!("{description} {} instead of {known}: update mutations.rs", failure.seed)
             }
         }
     }

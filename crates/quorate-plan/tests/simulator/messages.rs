@@ -47,25 +47,25 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     for member in world.incarnations.iter_mut().chain(successor) {
         all.extend(member.closed.iter_mut().chain(&mut member.misplaced));
         all.extend(member.drift.as_mut().map(|drift| &mut drift.message));
-        if let Process::Blocked { why, .. } = &mut member.process {
-            all.push(why);
+        if let Process::Blocked { why: reason, .. } = &mut member.process {
+            all.push(reason);
         }
     }
     for certificates in [&mut world.certificates.peer, &mut world.certificates.client] {
         all.extend(certificates.problem.iter_mut().chain(&mut certificates.shortcoming));
     }
     for snapshot in &mut world.snapshots {
-        if let SnapshotState::Failed { why, .. } = &mut snapshot.state {
-            all.push(why);
+        if let SnapshotState::Failed { why: reason, .. } = &mut snapshot.state {
+            all.push(reason);
         }
     }
     for silence in world.silent.values_mut() {
-        if let ProbeError::Unheard(why) = silence {
-            all.push(why);
+        if let ProbeError::Unheard(reason) = silence {
+            all.push(reason);
         }
     }
-    if let Membership::Unknown { why, .. } = &mut world.membership {
-        all.push(why);
+    if let Membership::Unknown { why: reason, .. } = &mut world.membership {
+        all.push(reason);
     }
     all
 }

@@ -220,43 +220,43 @@ impl Model {
         }
     }
 
-    pub fn trace_event(&mut self, what: impl FnOnce() -> String) {
+    pub fn trace_event(&mut self, description: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
-            let (since, what) = (self.now - 1_000_000, what());
-            if what != self.last_trace_line {
-                let _ = writeln!(trace, "{:>5}.{:03}  {what}", since / 1000, since % 1000);
-                self.last_trace_line = what;
+            let (since, description) = (self.now - 1_000_000, description());
+            if description != self.last_trace_line {
+                let _ = writeln!(trace, "{:>5}.{:03}  {description}", since / 1000, since % 1000);
+                self.last_trace_line = description;
             }
         }
     }
 
     pub fn index(&self, name: &MemberName) -> Option<usize> {
-        self.members.iter().position(|place| place.name == *name)
+        self.members.iter().position(|member| member.name == *name)
     }
 
     pub fn member_by_uid(&self, uid: u32) -> Option<&SimMember> {
-        self.members.iter().find(|place| place.uid == uid)
+        self.members.iter().find(|member| member.uid == uid)
     }
 
     /// Returns a member as the platform reports it.
-    pub fn incarnation(&self, place: &SimMember, report: Option<Report>) -> Incarnation {
-        let (peer_url, second_peer_url) = place.urls();
+    pub fn incarnation(&self, member: &SimMember, report: Option<Report>) -> Incarnation {
+        let (peer_url, second_peer_url) = member.urls();
         Incarnation {
-            name: place.name.clone(),
+            name: member.name.clone(),
             peer_url,
             second_peer_url,
             client_url: String::new(),
-            created: at(place.created),
-            version: place.version,
-            options: place.options.clone(),
-            transport: place.transport.clone(),
-            admission: place.admission.clone(),
-            process: match (self.unready(place), &place.process) {
+            created: at(member.created),
+            version: member.version,
+            options: member.options.clone(),
+            transport: member.transport.clone(),
+            admission: member.admission.clone(),
+            process: match (self.unready(member), &member.process) {
                 (Some(since), _) => Process::Blocked { why: "its Pod is not ready".into(), at: at(since) },
                 // The guard is waiting to be told to start etcd, and the kubelet reports only a running
                 // process.
                 (None, State::NotStarted) if self.is_cut_off() => {
-                    Process::Running { since: at(place.created) }
+                    Process::Running { since: at(member.created) }
                 }
                 (None, State::NotStarted) => Process::NotStarted,
                 (None, State::Running { since }) => Process::Running { since: at(*since) },
@@ -269,24 +269,24 @@ impl Model {
             },
             data: match self.is_cut_off() {
                 // While the members are unreachable, only what has been recorded is known.
-                true => Data { started: place.started && self.formed.is_some(), present: place.started },
-                false => Data { started: place.started, present: place.has_data },
+                true => Data { started: member.started && self.formed.is_some(), present: member.started },
+                false => Data { started: member.started, present: member.has_data },
             },
             supervised: self.supervised,
             supervisor_responded: false,
             server_only: false,
             blocker: None,
-            drift: self.drift(place),
+            drift: self.drift(member),
             ephemeral: false,
-            closed: place.pod.closed().then(|| "a container beside it is not ready".into()),
+            closed: member.pod.closed().then(|| "a container beside it is not ready".into()),
             clock_offset: None,
-            misplaced: (place.storage != self.storage).then(|| "its volume is another one".into()),
+            misplaced: (member.storage != self.storage).then(|| "its volume is another one".into()),
             lost_since: None,
-            draining: place.draining.map(at).map(Draining::seen),
-            returned: place.returned.max(place.pod.returned(self.now)).map(at),
-            restart_requested: place.restart_requested.map(at),
-            replace_requested: place.replace_requested,
-            node: place.node.clone(),
+            draining: member.draining.map(at).map(Draining::seen),
+            returned: member.returned.max(member.pod.returned(self.now)).map(at),
+            restart_requested: member.restart_requested.map(at),
+            replace_requested: member.replace_requested,
+            node: member.node.clone(),
             report,
         }
     }

@@ -161,58 +161,60 @@ impl Mutation {
         match self {
             Mutation::GateOff => pretend_healthy(world),
             Mutation::GuardOff | Mutation::GuardOffUnseen => {
-                world.incarnations.iter_mut().for_each(|one| one.data.present |= one.data.started);
+                world.incarnations.iter_mut().for_each(|member| member.data.present |= member.data.started);
             }
             Mutation::NotFormed => world.record.cluster_id = None,
             Mutation::DrainNotWaitedFor => world.policy.drain = std::time::Duration::ZERO,
-            Mutation::LearnerHidden => keep(world, |one, _| !one.learner),
+            Mutation::LearnerHidden => keep(world, |member, _| !member.learner),
             Mutation::LostAddForgotten => {
-                keep(world, |one, place| {
-                    !(one.name.is_empty() && place.is_some_and(|p| p.admission.is_none()))
+                keep(world, |one, member| {
+                    !(one.name.is_empty() && member.is_some_and(|p| p.admission.is_none()))
                 });
             }
             Mutation::PromoteAtOnce => pretend_learners_caught_up(world),
             Mutation::SerialReused if world.record.serial > 1 => world.record.serial -= 1,
-            Mutation::DeadTakenForRemoved => {
-                keep(world, |one, place| one.learner || place.is_some_and(Incarnation::running))
-            }
+            Mutation::DeadTakenForRemoved => keep(world, |member, sim_member| {
+                member.learner || sim_member.is_some_and(Incarnation::running)
+            }),
             Mutation::HearsayTrusted => {
-                if let Membership::Unknown { hearsay, .. } = &world.membership
-                    && !hearsay.is_empty()
+                if let Membership::Unknown { hearsay: unconfirmed_members, .. } = &world.membership
+                    && !unconfirmed_members.is_empty()
                 {
-                    world.membership = Membership::Known(hearsay.clone());
+                    world.membership = Membership::Known(unconfirmed_members.clone());
                 }
             }
             Mutation::LeaderMistaken => mistake_leader(world),
             Mutation::NoPause => world.policy.settle = std::time::Duration::ZERO,
             Mutation::MisplacedUnseen => {
-                world.incarnations.iter_mut().for_each(|one| one.misplaced = None);
+                world.incarnations.iter_mut().for_each(|member| member.misplaced = None);
             }
             Mutation::PausedIgnored => world.desired.paused = false,
             Mutation::LossOfMajorityUnseen => {
-                for one in world.incarnations.iter_mut().filter(|one| one.running()) {
-                    one.data.present |= one.data.started;
+                for member in world.incarnations.iter_mut().filter(|member| member.running()) {
+                    member.data.present |= member.data.started;
                 }
             }
             Mutation::ChangeWhileLearning
-                if world.incarnations.iter().any(|one| one.data_loss_evidence().is_some()) =>
+                if world.incarnations.iter().any(|member| member.data_loss_evidence().is_some()) =>
             {
                 pretend_learners_vote(world);
             }
             Mutation::UrlBeforeAllListen => {
-                for one in
-                    world.incarnations.iter_mut().filter(|one| one.transport.peer.listen == Listen::Plain)
+                for member in world
+                    .incarnations
+                    .iter_mut()
+                    .filter(|member| member.transport.peer.listen == Listen::Plain)
                 {
-                    one.transport.peer.listen = Listen::Both;
-                    one.second_peer_url = Some(under(&one.peer_url, Scheme::Https));
+                    member.transport.peer.listen = Listen::Both;
+                    member.second_peer_url = Some(under(&member.peer_url, Scheme::Https));
                 }
             }
             Mutation::JoinedInPlainText => pretend_plain_while_joining(world),
             Mutation::UsedBeforeAllTrust => {
                 for side in Side::ALL {
                     let trust = world.certificates.get(side).trusted();
-                    world.incarnations.iter_mut().for_each(|one| {
-                        one.transport.get_mut(side).trust.extend(trust.clone());
+                    world.incarnations.iter_mut().for_each(|member| {
+                        member.transport.get_mut(side).trust.extend(trust.clone());
                     });
                 }
             }
@@ -230,31 +232,31 @@ impl Mutation {
             Mutation::AuthorityNeverDue => {
                 for side in Side::ALL {
                     let authorities = &mut world.certificates.get_mut(side).authorities;
-                    authorities.iter_mut().for_each(|one| one.until = Timestamp::MAX);
+                    authorities.iter_mut().for_each(|authority| authority.until = Timestamp::MAX);
                 }
             }
             Mutation::DifferenceUnseen => {
                 world.divergence.iter_mut().for_each(|last| last.outcome = Outcome::Agree);
             }
             Mutation::FullDiskAssumed => {
-                for one in &mut world.incarnations {
-                    if let Process::Exited { last_words, .. } = &mut one.process {
-                        last_words.push_str("no space left on device");
+                for member in &mut world.incarnations {
+                    if let Process::Exited { last_words: log_tail, .. } = &mut member.process {
+                        log_tail.push_str("no space left on device");
                     }
                 }
             }
             Mutation::AddedByHandTakenForOwn => {
                 if let Membership::Known(list) = &mut world.membership {
                     list.iter_mut()
-                        .filter(|one| one.name.is_empty())
-                        .for_each(|one| one.name = "demo-bbbbb".into());
+                        .filter(|item| item.name.is_empty())
+                        .for_each(|item| item.name = "demo-bbbbb".into());
                 }
             }
             Mutation::UnheardTakenForFailed => {
                 world.silent.values_mut().for_each(|silence| *silence = ProbeError::NoLeader);
             }
             Mutation::LastReportBelieved => {
-                world.incarnations.iter_mut().for_each(|one| one.supervisor_responded = true);
+                world.incarnations.iter_mut().for_each(|member| member.supervisor_responded = true);
             }
             Mutation::SilenceUnseen => world.hosts.iter_mut().for_each(|host| host.trouble = None),
             Mutation::SilenceUnnamed => {
@@ -262,9 +264,11 @@ impl Mutation {
                     .hosts
                     .iter_mut()
                     .flat_map(|host| &mut host.trouble)
-                    .for_each(|why| *why = "silent".into());
+                    .for_each(|reason| *reason = "silent".into());
             }
-            Mutation::ClientsForgotten => world.incarnations.iter_mut().for_each(|one| one.returned = None),
+            Mutation::ClientsForgotten => {
+                world.incarnations.iter_mut().for_each(|member| member.returned = None)
+            }
             _ => versions::before(self, world, now),
         }
     }
@@ -284,32 +288,32 @@ impl Mutation {
             Mutation::ClientRoundSkipped => skip_round(steps, world, Side::Client),
             Mutation::TrustReplaced => {
                 for step in steps.iter_mut() {
-                    if let Step::Recreate { recipe, .. } = step
+                    if let Step::Recreate { recipe: template, .. } = step
                         && let Some(newest) = world.certificates.peer.authorities.last()
                     {
-                        recipe.transport.peer.trust.retain(|id| *id == newest.id);
+                        template.transport.peer.trust.retain(|id| *id == newest.id);
                     }
                 }
             }
             Mutation::JoinedInNewVersion => {
                 for step in steps.iter_mut() {
-                    if let Step::Reserve { recipe, .. } = step {
-                        recipe.version = world.desired.version;
+                    if let Step::Reserve { recipe: template, .. } = step {
+                        template.version = world.desired.version;
                     }
                 }
             }
             Mutation::RenewSwallowed => steps.retain(|step| !matches!(step, Step::Recreate { .. })),
             Mutation::TimesAtOnce => {
                 for step in steps.iter_mut() {
-                    if let Step::Recreate { recipe, .. } = step {
-                        recipe.options = world.desired.options.clone();
+                    if let Step::Recreate { recipe: template, .. } = step {
+                        template.options = world.desired.options.clone();
                     }
                 }
             }
             Mutation::JoinedOnTheNewSpec => {
                 for step in steps.iter_mut() {
-                    if let Step::Reserve { recipe, .. } = step {
-                        recipe.options = world.desired.options.clone();
+                    if let Step::Reserve { recipe: template, .. } = step {
+                        template.options = world.desired.options.clone();
                     }
                 }
             }
@@ -329,16 +333,17 @@ impl Mutation {
                 for step in steps.iter_mut().filter(|step| matches!(step, Step::Remove { .. })) {
                     let serial = world.record.serial + 1;
                     let name = quorate_plan::MemberName::nth(&world.cluster, &world.uid, serial);
-                    let others = world.incarnations.first().map(|one| &one.transport);
-                    let recipe = template(world, others.unwrap_or(&Transport::default()));
-                    *step = Step::Reserve { name, serial, recipe: Box::new(recipe), admission: None };
+                    let others = world.incarnations.first().map(|member| &member.transport);
+                    let template = template(world, others.unwrap_or(&Transport::default()));
+                    *step = Step::Reserve { name, serial, recipe: Box::new(template), admission: None };
                 }
             }
             Mutation::TwoAtOnce => {
                 if let [Step::Stop { name } | Step::Drain { name }] = steps.as_slice() {
-                    let other = world.incarnations.iter().find(|one| one.name != *name && one.running());
+                    let other =
+                        world.incarnations.iter().find(|member| member.name != *name && member.running());
                     let stops: Vec<_> =
-                        other.map(|one| one.name.clone()).into_iter().chain([name.clone()]).collect();
+                        other.map(|item| item.name.clone()).into_iter().chain([name.clone()]).collect();
                     *steps = stops.into_iter().map(|name| Step::Stop { name }).collect();
                 }
             }
@@ -350,9 +355,9 @@ impl Mutation {
 /// Recreates a member from the current spec whenever it is restarted.
 fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
     let [Step::Start { name, .. }] = steps.as_slice() else { return };
-    let Some(one) = world.incarnations.iter().find(|one| one.name == *name) else { return };
-    let recipe = Box::new(template(world, &one.transport));
-    steps.insert(0, Step::Recreate { name: name.clone(), recipe });
+    let Some(member) = world.incarnations.iter().find(|member| member.name == *name) else { return };
+    let template = Box::new(template(world, &member.transport));
+    steps.insert(0, Step::Recreate { name: name.clone(), recipe: template });
 }
 
 /// Returns `url` with the scheme and port of `scheme`.
@@ -367,15 +372,15 @@ fn under(url: &str, scheme: Scheme) -> String {
 /// Hides TLS from the planner while voters are missing.
 fn pretend_plain_while_joining(world: &mut World) {
     let Membership::Known(list) = &mut world.membership else { return };
-    if list.iter().filter(|one| !one.learner).count() >= world.desired.size.get() {
+    if list.iter().filter(|member| !member.learner).count() >= world.desired.size.get() {
         return;
     }
-    list.iter_mut().flat_map(|one| &mut one.peer_urls).for_each(|url| *url = under(url, Scheme::Http));
+    list.iter_mut().flat_map(|item| &mut item.peer_urls).for_each(|url| *url = under(url, Scheme::Http));
     world.desired.tls = Sides::default();
-    for one in &mut world.incarnations {
-        one.transport = Transport::default();
-        one.peer_url = under(&one.peer_url, Scheme::Http);
-        one.second_peer_url = None;
+    for member in &mut world.incarnations {
+        member.transport = Transport::default();
+        member.peer_url = under(&member.peer_url, Scheme::Http);
+        member.second_peer_url = None;
     }
 }
 
@@ -395,14 +400,16 @@ fn list(world: &World) -> Vec<Listed> {
     }
 }
 
-fn keep(world: &mut World, kept: impl Fn(&Listed, Option<&Incarnation>) -> bool) {
+fn keep(world: &mut World, keep: impl Fn(&Listed, Option<&Incarnation>) -> bool) {
     let World { membership: Membership::Known(list), incarnations, .. } = world else { return };
-    list.retain(|one| kept(one, incarnations.iter().find(|place| place.is_at(&one.peer_urls))));
+    list.retain(|member| {
+        keep(member, incarnations.iter().find(|sim_member| sim_member.is_at(&member.peer_urls)))
+    });
 }
 
 fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
     let newest =
-        world.incarnations.iter().filter_map(|one| one.report.as_ref()).max_by_key(|r| r.raft_index)?;
+        world.incarnations.iter().filter_map(|member| member.report.as_ref()).max_by_key(|r| r.raft_index)?;
     Some(Report {
         id: listed.id,
         ready: !listed.learner,
@@ -413,49 +420,49 @@ fn fake_report(listed: &Listed, world: &World) -> Option<Report> {
 }
 
 fn pretend_healthy(world: &mut World) {
-    for listed in list(world).iter().filter(|one| !one.learner) {
+    for listed in list(world).iter().filter(|member| !member.learner) {
         let report = fake_report(listed, world);
-        let seat = world.incarnations.iter_mut().find(|one| one.is_at(&listed.peer_urls));
-        if let (Some(one), Some(report)) = (seat, report)
-            && one.data.present
+        let entry = world.incarnations.iter_mut().find(|member| member.is_at(&listed.peer_urls));
+        if let (Some(member), Some(report)) = (entry, report)
+            && member.data.present
         {
-            let leader = one.report.as_ref().map_or(report.leader, |own| own.leader);
-            one.report = Some(Report { leader, ..report });
-            if !one.running() {
-                one.process = Process::Running { since: Timestamp::UNIX_EPOCH };
+            let leader = member.report.as_ref().map_or(report.leader, |own| own.leader);
+            member.report = Some(Report { leader, ..report });
+            if !member.running() {
+                member.process = Process::Running { since: Timestamp::UNIX_EPOCH };
             }
         }
     }
 }
 
 fn pretend_learners_caught_up(world: &mut World) {
-    for listed in list(world).iter().filter(|one| one.learner) {
+    for listed in list(world).iter().filter(|member| member.learner) {
         let report = fake_report(listed, world);
-        if let Some(one) = world.incarnations.iter_mut().find(|one| one.is_at(&listed.peer_urls)) {
-            one.report = report;
+        if let Some(member) = world.incarnations.iter_mut().find(|member| member.is_at(&listed.peer_urls)) {
+            member.report = report;
         }
     }
 }
 
 fn pretend_learners_vote(world: &mut World) {
     if let Membership::Known(list) = &mut world.membership {
-        list.iter_mut().for_each(|one| one.learner = false);
+        list.iter_mut().for_each(|member| member.learner = false);
     }
 }
 
 fn mistake_leader(world: &mut World) {
     let list = list(world);
-    for report in world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()) {
-        let other = list.iter().find(|one| !one.learner && Some(one.id) != report.leader);
-        report.leader = report.leader.and(other.map(|one| one.id));
+    for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
+        let other = list.iter().find(|member| !member.learner && Some(member.id) != report.leader);
+        report.leader = report.leader.and(other.map(|item| item.id));
     }
 }
 
 /// Skips the round of a switch to TLS in which members listen on both schemes.
 fn skip_round(steps: &mut [Step], world: &World, side: Side) {
     for step in steps {
-        if let Step::Recreate { recipe, .. } = step {
-            let listen = &mut recipe.transport.get_mut(side).listen;
+        if let Step::Recreate { recipe: template, .. } = step {
+            let listen = &mut template.transport.get_mut(side).listen;
             if *listen == Listen::Both && *world.desired.tls.get(side) == Source::Managed {
                 *listen = Listen::Tls;
             }

@@ -26,18 +26,18 @@ impl Model {
             messages::check(&world, at(self.now))?;
         }
         let distorted = mutation.map(|mutation| {
-            let mut shown = world.clone();
-            mutation.before(&mut shown, at(self.now));
-            shown
+            let mut observed = world.clone();
+            mutation.before(&mut observed, at(self.now));
+            observed
         });
-        let shown = distorted.as_ref().unwrap_or(&world);
-        let Ruling { rule, mut decision } = plan::apply_rules(shown, at(self.now));
+        let observed = distorted.as_ref().unwrap_or(&world);
+        let Ruling { rule, mut decision } = plan::apply_rules(observed, at(self.now));
         if let Some(mutation) = mutation {
             mutation.after(&mut decision, &world);
         }
         // Computing the status costs more than the rest of a pass.
         if self.rng.per_mille(20) || !self.machines.all.is_empty() {
-            let described = status::describe(shown, &decision, None, None, at(self.now));
+            let described = status::describe(observed, &decision, None, None, at(self.now));
             assert!(described.conditions.len() >= 8, "all conditions are present");
             if mutation.is_none_or(Mutation::needs_machines) {
                 status_checks::check(self, &world, &described)?;
@@ -62,10 +62,10 @@ impl Model {
             if seen {
                 invariants::step(self, &world, from, step)?;
             }
-            let answer = self.execute(step)?;
+            let result = self.execute(step)?;
             self.coverage.steps += 1;
             self.count(&decision, step);
-            self.trace_event(|| format!("    {} {}: {answer:?}", step.kind(), step.member()));
+            self.trace_event(|| format!("    {} {}: {result:?}", step.kind(), step.member()));
             self.refresh_health();
             invariants::state(self)?;
             if self.faulty && self.rng.per_mille(10) {
@@ -74,7 +74,7 @@ impl Model {
                 self.stop_operator();
                 break;
             }
-            if answer.is_err() {
+            if result.is_err() {
                 break;
             }
             if self.faulty && self.rng.per_mille(30) {
@@ -121,9 +121,9 @@ impl Model {
         let none = || vec![None; self.members.len()];
         let reports = self.etcd.as_ref().map_or_else(none, |etcd| etcd.reports(&self.members));
         for (index, fresh) in reports.into_iter().enumerate() {
-            let answer = fresh.clone().map(|report| (self.now, report));
-            let said = std::mem::replace(&mut self.members[index].last_report, answer);
-            let report = match said {
+            let result = fresh.clone().map(|report| (self.now, report));
+            let last_report = std::mem::replace(&mut self.members[index].last_report, result);
+            let report = match last_report {
                 Some((when, old)) if self.faulty && self.now - when < 2000 && self.rng.per_mille(20) => {
                     self.coverage.hit("probe: stale");
                     from = from.min(when);
@@ -137,14 +137,14 @@ impl Model {
             };
             let cut_off = self.is_cut_off();
             let report = self.strip_unqueried(index, report).filter(|_| !cut_off);
-            let place = &self.members[index];
-            if report.is_none() && (place.running() || cut_off) {
-                let leaderless = place.joined && !place.served && !cut_off;
+            let member = &self.members[index];
+            if report.is_none() && (member.running() || cut_off) {
+                let leaderless = member.joined && !member.served && !cut_off;
                 let silence =
                     if leaderless { ProbeError::NoLeader } else { ProbeError::Unheard(String::new()) };
-                silent.insert(place.name.clone(), silence);
+                silent.insert(member.name.clone(), silence);
             }
-            incarnations.push(self.through_machine(place, self.incarnation(place, report)));
+            incarnations.push(self.through_machine(member, self.incarnation(member, report)));
         }
         let world = World {
             orphaned_volumes: Vec::new(),
@@ -185,20 +185,23 @@ impl Model {
 
     /// Removes the report fields that are queried only before a minor version change, unless they are due.
     fn strip_unqueried(&mut self, index: usize, report: Option<Report>) -> Option<Report> {
-        let (own, wanted) = (self.members[index].version, self.desired.version);
+        let (current, desired) = (self.members[index].version, self.desired.version);
         let mut report = report?;
         let mut silent = || self.faulty && self.rng.per_mille(30);
-        if !version::should_query_cluster_version(own, wanted) || silent() {
+        if !version::should_query_cluster_version(current, desired) || silent() {
             report.cluster_version = None;
         }
-        if !version::should_query_raft_snapshots(own, wanted) || silent() {
+        if !version::should_query_raft_snapshots(current, desired) || silent() {
             report.raft_snapshots = None;
         }
         Some(report)
     }
 
     fn member_list(&mut self) -> Membership {
-        let unknown = |why: &str, hearsay| Membership::Unknown { why: why.into(), hearsay };
+        let unknown = |reason: &str, unconfirmed_members| Membership::Unknown {
+            why: reason.into(),
+            hearsay: unconfirmed_members,
+        };
         let Some(etcd) = self.etcd.as_ref().filter(|_| !self.is_cut_off()) else {
             return unknown("no member answers", Vec::new());
         };
@@ -215,7 +218,7 @@ impl Model {
         if etcd.serving(&self.members).is_some() && !(self.faulty && self.rng.per_mille(20)) {
             return Membership::Known(list);
         }
-        let somebody = self.members.iter().any(|place| place.joined);
+        let somebody = self.members.iter().any(|member| member.joined);
         unknown("etcdserver: request timed out", if somebody { list } else { Vec::new() })
     }
 }

@@ -57,8 +57,8 @@ impl Model {
     }
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
-    pub fn unready(&self, place: &SimMember) -> Option<i64> {
-        (self.supervised && !place.running() && !place.pod.ready(self.now)).then_some(place.pod.created_at)
+    pub fn unready(&self, member: &SimMember) -> Option<i64> {
+        (self.supervised && !member.running() && !member.pod.ready(self.now)).then_some(member.pod.created_at)
     }
 
     /// Blocks the operator from the Pods with a NetworkPolicy, so that it sees only what the API server
@@ -74,29 +74,29 @@ impl Model {
     }
 
     /// Returns how a member's Pod differs from the current spec.
-    pub fn drift(&self, place: &SimMember) -> Option<Drift> {
-        let cause = || DriftCause::Pod(format!("{:?}", place.pod.template));
-        (self.supervised && place.pod.template != self.template).then(|| Drift::new(cause(), "podTemplate"))
+    pub fn drift(&self, member: &SimMember) -> Option<Drift> {
+        let cause = || DriftCause::Pod(format!("{:?}", member.pod.template));
+        (self.supervised && member.pod.template != self.template).then(|| Drift::new(cause(), "podTemplate"))
     }
 
     /// Returns whether the operator is waiting for a reserved member, a Pod or the record.
     pub fn waits_for_pods(&self, etcd: &Etcd) -> bool {
-        let waits = |place: &SimMember| place.pod.closed() || etcd.entry(place.uid).is_none();
+        let waits = |member: &SimMember| member.pod.closed() || etcd.entry(member.uid).is_none();
         self.supervised && (self.record.cluster_id.is_none() || self.members.iter().any(waits))
     }
 
     /// Restarts the members that exited. Only the first start needs a step from the operator.
     pub fn supervise(&mut self) {
         for index in 0..self.members.len() {
-            let place = &self.members[index];
-            let rested = match place.process {
+            let member = &self.members[index];
+            let rested = match member.process {
                 State::Exited { at, failures, .. } => {
                     self.now - at >= self.policy.restart_after(failures).as_millis() as i64
                 }
                 State::Blocked { at } => self.now - at >= 5000,
                 State::NotStarted | State::Running { .. } => false,
             };
-            if self.supervised && rested && self.unready(place).is_none() {
+            if self.supervised && rested && self.unready(member).is_none() {
                 // The next observation shows the result.
                 let _ = self.begin(index);
             }
@@ -107,9 +107,9 @@ impl Model {
     pub fn serve(&mut self, world: &World) {
         let known = self.supervised && world.record.cluster_id.is_some();
         let Some(open) = status::in_service(world).filter(|_| known) else { return };
-        for place in &mut self.members {
-            let since = place.pod.opened.unwrap_or(self.now);
-            place.pod.opened = open.contains(&place.name).then_some(since);
+        for member in &mut self.members {
+            let since = member.pod.opened.unwrap_or(self.now);
+            member.pod.opened = open.contains(&member.name).then_some(since);
         }
     }
 
@@ -130,7 +130,7 @@ impl Model {
 
     /// Deletes the cluster ID from the record, after the cluster has served clients.
     pub fn damage_record(&mut self) {
-        let had_clients = |place: &SimMember| place.admission.is_none() || place.pod.opened.is_some();
+        let had_clients = |member: &SimMember| member.admission.is_none() || member.pod.opened.is_some();
         if self.formed.is_some() && self.members.iter().all(had_clients) {
             self.record.cluster_id = None;
             self.coverage.hit("fault: record spoilt");
@@ -145,10 +145,10 @@ impl Model {
             self.edit_template();
         }
         self.record.cluster_id = self.formed;
-        let intact = |place: &&SimMember| {
-            !place.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(place.uid))
+        let intact = |member: &&SimMember| {
+            !member.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(member.uid))
         };
         let surplus = self.members.iter().filter(intact).count() > self.desired.size.get();
-        self.members.iter_mut().for_each(|place| place.pod.sidecar &= surplus);
+        self.members.iter_mut().for_each(|member| member.pod.sidecar &= surplus);
     }
 }

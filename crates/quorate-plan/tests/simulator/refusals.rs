@@ -15,12 +15,12 @@ impl Etcd {
         &self,
         change: &Change,
         leader: &SimMember,
-        places: &[SimMember],
+        members: &[SimMember],
         now: i64,
     ) -> Option<&'static str> {
-        let standing = |uid: u32| places.iter().find(|place| place.uid == uid);
+        let standing = |uid: u32| members.iter().find(|member| member.uid == uid);
         let voters = || self.entries.iter().filter(|entry| !entry.learner);
-        let connected = |uid: u32| standing(uid).is_some_and(|place| self.connected(leader, place, now));
+        let connected = |uid: u32| standing(uid).is_some_and(|member| self.connected(leader, member, now));
         match change {
             Change::Add { url, .. } => {
                 if self.entries.iter().any(|entry| entry.url == *url) {
@@ -34,7 +34,7 @@ impl Etcd {
             Change::Promote(id) => {
                 let entry = self.entries.iter().find(|entry| entry.id == *id);
                 let Some(entry) = entry else { return Some("member not found") };
-                let matched = standing(entry.uid).map_or(0, |place| place.log.common(&leader.log));
+                let matched = standing(entry.uid).map_or(0, |member| member.log.common(&leader.log));
                 if !entry.learner {
                     Some("can only promote a learner member")
                 } else {

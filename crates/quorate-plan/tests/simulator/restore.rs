@@ -141,8 +141,8 @@ impl Run {
         let mut loaded = false;
         loop {
             let world = self.observe()?;
-            let shown = loaded || self.flaw == Some(Flaw::ReadyEarly);
-            match restore::next(self.request.survivor.is_some().then_some(&world), shown) {
+            let observed = loaded || self.flaw == Some(Flaw::ReadyEarly);
+            match restore::next(self.request.survivor.is_some().then_some(&world), observed) {
                 Err(_) => return Ok("command: refused"),
                 Ok(Next::Switch) => {
                     return self.check_removal(loaded, self.is_serving()).map(|()| "command: done");
@@ -216,30 +216,30 @@ impl Run {
             messages::check(world, at(self.model.now))?;
         }
         let (ruling, serving) = (plan::apply_rules(world, at(self.model.now)), self.is_serving());
-        let own = ruling.rule.is_some_and(|rule| rule.name == "replace-data");
+        let is_own = ruling.rule.is_some_and(|rule| rule.name == "replace-data");
         let loaded = self.request.new.as_ref().is_some_and(|new| new.loaded);
         for step in ruling.decision.steps() {
             if self.model.faulty && self.model.rng.per_mille(150) {
                 break;
             }
             match step {
-                _ if !own => {
+                _ if !is_own => {
                     if self.model.execute(step)?.is_err() {
                         break;
                     }
                 }
-                Step::Reserve { name, serial, recipe, admission } => {
+                Step::Reserve { name, serial, recipe: template, admission } => {
                     self.model.record.serial = *serial;
-                    let (name, recipe, admission) = (name.clone(), (**recipe).clone(), admission.clone());
+                    let (name, template, admission) = (name.clone(), (**template).clone(), admission.clone());
                     self.request.new =
-                        Some(NewMember { name, template: recipe, admission, started: false, loaded: false });
+                        Some(NewMember { name, template, admission, started: false, loaded: false });
                 }
                 Step::Start { .. } => self.request.new.as_mut().unwrap().started = true,
                 Step::Discard { name } => {
                     if self.request.set_aside.is_empty() {
                         self.check_removal(loaded, serving)?;
                     }
-                    self.model.members.retain(|place| place.name != *name);
+                    self.model.members.retain(|member| member.name != *name);
                     self.request.set_aside.push(name.clone());
                 }
                 Step::RecordFormed { .. } => {
@@ -309,10 +309,10 @@ fn restores_and_recoveries_are_safe_for_every_seed() {
         .map_or(0..number("QUORATE_SIM_SEEDS").unwrap_or(400), |seed| seed..seed + 1);
     let (mut cover, all) = (Coverage::default(), seeds.end - seeds.start >= 400);
     for seed in seeds {
-        let one = run(seed, None).unwrap_or_else(|Violation { invariant, detail }| {
+        let variable = run(seed, None).unwrap_or_else(|Violation { invariant, detail }| {
             panic!("seed {seed} breaks \"{invariant}\": {detail}\nreplay it with QUORATE_SIM_SEED={seed}")
         });
-        cover.merge(&one);
+        cover.merge(&variable);
     }
     let ends = ["done", "refused", "failed"]
         .into_iter()

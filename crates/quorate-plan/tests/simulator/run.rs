@@ -42,15 +42,15 @@ impl Failure {
 /// repeated.
 pub fn seed(seed: u64, mutation: Option<(Mutation, &str)>, traced: bool) -> Result<Coverage, Box<Failure>> {
     let mut model = Model::new(seed, traced);
-    let wanted = mutation.map(|one| one.1);
-    let mutation = mutation.map(|one| one.0);
+    let desired = mutation.map(|item| item.1);
+    let mutation = mutation.map(|item| item.0);
     if let Some(mutation) = mutation {
         model.guard = mutation.keeps_guard();
         model.renews = mutation.keeps_renewal();
     }
     let outcome = catch_unwind(AssertUnwindSafe(|| live(&mut model, mutation)))
         .unwrap_or_else(|_| Err(Violation::new("no panic", "deciding or describing panicked")));
-    let failed = |violation: &Violation| wanted.is_none_or(|wanted| wanted == violation.invariant);
+    let failed = |violation: &Violation| desired.is_none_or(|desired| desired == violation.invariant);
     match outcome {
         Err(violation) if !failed(&violation) => Ok(model.coverage),
         Ok(()) => {
@@ -110,14 +110,14 @@ fn settle_down(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Viol
     let mut resting: Option<i64> = None;
     let mut last = None;
     // A mutation that never settles needs less time to detect.
-    let patience = if mutation.is_some() { SETTLE_TIMEOUT / 5 } else { SETTLE_TIMEOUT };
-    while model.now - start < patience {
+    let timeout = if mutation.is_some() { SETTLE_TIMEOUT / 5 } else { SETTLE_TIMEOUT };
+    while model.now - start < timeout {
         let pause = model.rng.between(300, 1100);
         model.pass_time(pause)?;
         model.revert_spec();
         model.fix_pods();
         let decision = model.pass(mutation)?;
-        let at_rest = match &decision {
+        let is_idle = match &decision {
             Decision::Settled => true,
             Decision::Wait { reason, .. } => {
                 invariants::majority_lost(model)
@@ -126,7 +126,7 @@ fn settle_down(model: &mut Model, mutation: Option<Mutation>) -> Result<(), Viol
             }
             Decision::Act { .. } => false,
         };
-        if !at_rest {
+        if !is_idle {
             resting = None;
         } else if model.now - *resting.get_or_insert(model.now) >= STABLE_PERIOD {
             model.coverage.longest = model.now - start;

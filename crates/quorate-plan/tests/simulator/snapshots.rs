@@ -29,12 +29,12 @@ impl Model {
         let on_volumes = self.snapshots_on_volumes;
         let same = |one: &SavedSnapshot| one.to == to && (!on_volumes || one.by == by);
         let runs = |one: &SavedSnapshot| matches!(one.state, SaveState::Running { .. });
-        if self.snapshots.iter().any(|one| same(one) && runs(one)) {
+        if self.snapshots.iter().any(|snapshot| same(snapshot) && runs(snapshot)) {
             return Ok(());
         }
-        self.snapshots.retain(|one| !same(one));
+        self.snapshots.retain(|snapshot| !same(snapshot));
         let until = self.now + self.rng.between(100, 4000);
-        let narrow = self.members.iter().any(|place| place.uid == by && place.storage != self.storage);
+        let narrow = self.members.iter().any(|member| member.uid == by && member.storage != self.storage);
         let fails = (self.faulty && self.rng.per_mille(150)) || (self.full && on_volumes && narrow);
         self.snapshots.push(SavedSnapshot { to, by, state: SaveState::Running { until, fails } });
         self.coverage.hit("snapshot: begun");
@@ -43,24 +43,24 @@ impl Model {
 
     /// Finishes running snapshots, and drops snapshots whose volume is gone.
     pub fn keep_snapshots(&mut self) {
-        let (now, places) = (self.now, &self.members);
+        let (now, members) = (self.now, &self.members);
         if self.snapshots_on_volumes {
-            let there =
-                |one: &SavedSnapshot| places.iter().any(|place| place.uid == one.by && place.has_data);
+            let present =
+                |one: &SavedSnapshot| members.iter().any(|member| member.uid == one.by && member.has_data);
             let before = self.snapshots.len();
-            self.snapshots.retain(there);
+            self.snapshots.retain(present);
             if self.snapshots.len() < before {
                 self.coverage.hit("snapshot: lost with its member");
             }
         }
-        for one in &mut self.snapshots {
-            let SaveState::Running { until, fails } = one.state else { continue };
-            let serves = places.iter().any(|place| place.uid == one.by && place.joined);
+        for snapshot in &mut self.snapshots {
+            let SaveState::Running { until, fails } = snapshot.state else { continue };
+            let serves = members.iter().any(|member| member.uid == snapshot.by && member.joined);
             if !serves || (fails && now >= until) {
-                one.state = SaveState::Failed { at: now };
+                snapshot.state = SaveState::Failed { at: now };
                 self.coverage.hit("snapshot: failed");
             } else if now >= until {
-                one.state = SaveState::Taken { at: now };
+                snapshot.state = SaveState::Taken { at: now };
                 self.coverage.hit("snapshot: taken");
             }
         }
@@ -72,7 +72,7 @@ impl Model {
         self.comparisons.stop_operator();
         if !self.snapshots_on_volumes {
             let before = self.snapshots.len();
-            self.snapshots.retain(|one| matches!(one.state, SaveState::Taken { .. }));
+            self.snapshots.retain(|snapshot| matches!(snapshot.state, SaveState::Taken { .. }));
             if self.snapshots.len() < before {
                 self.coverage.hit("snapshot: lost with the operator");
             }
@@ -81,8 +81,8 @@ impl Model {
 
     /// Ages the snapshots by a day, as if an upgrade were resumed the next day.
     pub fn age_snapshots(&mut self) {
-        for one in &mut self.snapshots {
-            if let SaveState::Taken { at } = &mut one.state {
+        for snapshot in &mut self.snapshots {
+            if let SaveState::Taken { at } = &mut snapshot.state {
                 *at -= 24 * 3_600_000;
                 self.coverage.hit("snapshot: grew old");
             }
@@ -96,21 +96,21 @@ impl Model {
             SaveState::Running { .. } => (1, 0),
             SaveState::Failed { at } => (2, -at),
         };
-        let shown = |one: &SavedSnapshot| match one.state {
+        let observed = |one: &SavedSnapshot| match one.state {
             SaveState::Taken { at: when } => SnapshotState::Taken { at: at(when) },
             SaveState::Running { .. } => SnapshotState::Running,
             SaveState::Failed { at: when } => {
                 SnapshotState::Failed { at: at(when), why: "it was cut off".into() }
             }
         };
-        let best = |to| self.snapshots.iter().filter(|one| one.to == to).min_by_key(rank);
-        Minor::ALL.into_iter().filter_map(|to| Some(Snapshot { to, state: shown(best(to)?) })).collect()
+        let best = |to| self.snapshots.iter().filter(|snapshot| snapshot.to == to).min_by_key(rank);
+        Minor::ALL.into_iter().filter_map(|to| Some(Snapshot { to, state: observed(best(to)?) })).collect()
     }
 
     /// Returns whether a complete snapshot from the last hour exists.
     pub fn has_recent_snapshot(&self, to: Minor) -> bool {
         let fresh =
             |one: &SavedSnapshot| matches!(one.state, SaveState::Taken { at } if self.now - at < 3_600_000);
-        self.snapshots.iter().any(|one| one.to == to && fresh(one))
+        self.snapshots.iter().any(|snapshot| snapshot.to == to && fresh(snapshot))
     }
 }

@@ -92,7 +92,7 @@ impl VersionState {
 }
 
 fn previous_minor(minor: Minor) -> Option<Minor> {
-    Minor::ALL.into_iter().rev().find(|one| *one < minor)
+    Minor::ALL.into_iter().rev().find(|item| *item < minor)
 }
 
 impl SimMember {
@@ -103,10 +103,10 @@ impl SimMember {
 
 impl Model {
     /// Returns the error with which a member's etcd version fails on its data, if any.
-    pub fn startup_error(&self, place: &SimMember) -> Option<&'static str> {
-        let minor = place.minor();
-        let VersionState { cluster, storage, snapshot_index: snapped, .. } = place.form;
-        let fresh = !place.has_data;
+    pub fn startup_error(&self, member: &SimMember) -> Option<&'static str> {
+        let minor = member.minor();
+        let VersionState { cluster, storage, snapshot_index: snapped, .. } = member.form;
+        let fresh = !member.has_data;
         let agreed = self.etcd.as_ref().and_then(|etcd| etcd.versions.cluster);
         if fresh {
             return (agreed > Some(minor)).then_some("incompatible with current running cluster");
@@ -117,24 +117,24 @@ impl Model {
         if storage > Some(minor) {
             return Some("Failed to validate schema: version is not supported");
         }
-        let old = |entry: &&(u64, u64)| entry.1 > snapped && place.log.term_at(entry.1) == Some(entry.0);
-        let replays = || self.etcd.iter().flat_map(|etcd| &etcd.versions.old_entries).any(|one| old(&one));
+        let old = |entry: &&(u64, u64)| entry.1 > snapped && member.log.term_at(entry.1) == Some(entry.0);
+        let replays = || self.etcd.iter().flat_map(|etcd| &etcd.versions.old_entries).any(|item| old(&item));
         (minor == Minor::V3_7 && replays()).then_some(OLD_ENTRIES)
     }
 
     /// Advances the version state of the leader and its followers, if the leader is serving.
     pub fn follow_versions(&mut self, etcd: &mut Etcd) {
         let Some(at) = etcd.serving(&self.members).map(|leader| leader.uid) else { return };
-        let Some(at) = self.members.iter().position(|place| place.uid == at) else { return };
-        let near = |place: &SimMember| {
-            place.joined && etcd.linked(&self.members[at], place) && etcd.entry(place.uid).is_some()
+        let Some(at) = self.members.iter().position(|member| member.uid == at) else { return };
+        let near = |member: &SimMember| {
+            member.joined && etcd.linked(&self.members[at], member) && etcd.entry(member.uid).is_some()
         };
         let near: Vec<bool> = self.members.iter().map(near).collect();
         if self.now >= etcd.versions.next_check_at {
             etcd.versions.next_check_at = self.now + self.rng.between(1000, 4000);
             let all = near.iter().filter(|near| **near).count() == etcd.entries.len();
             let minors =
-                self.members.iter().zip(&near).filter(|(_, near)| **near).map(|(one, _)| one.minor());
+                self.members.iter().zip(&near).filter(|(_, near)| **near).map(|(member, _)| member.minor());
             if let Some((lowest, highest)) = minors.clone().min().zip(minors.max()).filter(|_| all) {
                 self.compare(etcd, at, lowest, highest);
             }
@@ -172,39 +172,39 @@ impl Model {
 
     /// Advances the version state of a member that is connected to the leader.
     fn follow(&mut self, etcd: &mut Etcd, leader: usize, index: usize) {
-        let place = &mut self.members[index];
-        let minor = place.minor();
-        if place.served && !place.form.published {
-            place.form.published = true;
+        let member = &mut self.members[index];
+        let minor = member.minor();
+        if member.served && !member.form.published {
+            member.form.published = true;
             if minor == Minor::V3_5 {
                 let log = &mut self.members[leader].log;
                 log.append(etcd.term, 1);
                 etcd.versions.old_entries.push((etcd.term, log.len()));
             }
         }
-        let place = &mut self.members[index];
-        let commit = place.commit;
-        if commit >= etcd.versions.moved && place.form.cluster != etcd.versions.cluster {
-            if place.form.cluster > etcd.versions.cluster && minor >= Minor::V3_6 {
-                place.form.take_raft_snapshot(commit, minor);
+        let member = &mut self.members[index];
+        let commit = member.commit;
+        if commit >= etcd.versions.moved && member.form.cluster != etcd.versions.cluster {
+            if member.form.cluster > etcd.versions.cluster && minor >= Minor::V3_6 {
+                member.form.take_raft_snapshot(commit, minor);
                 self.coverage.hit("raft snapshot: forced by a downgrade");
             }
-            place.form.cluster = etcd.versions.cluster;
+            member.form.cluster = etcd.versions.cluster;
         }
-        let every = place.options.snapshot_count.map_or(SNAPSHOT_COUNT, |count| count as u64);
-        if commit >= place.form.snapshot_index + every {
-            place.form.take_raft_snapshot(commit, minor);
+        let every = member.options.snapshot_count.map_or(SNAPSHOT_COUNT, |count| count as u64);
+        if commit >= member.form.snapshot_index + every {
+            member.form.take_raft_snapshot(commit, minor);
             self.coverage.hit("raft snapshot");
         }
-        if minor >= Minor::V3_6 && place.form.storage != place.form.cluster && self.rng.per_mille(300) {
-            place.form.storage = place.form.cluster.or(place.form.storage);
+        if minor >= Minor::V3_6 && member.form.storage != member.form.cluster && self.rng.per_mille(300) {
+            member.form.storage = member.form.cluster.or(member.form.storage);
         }
     }
 
     pub fn advance_log(&mut self) -> StepResult {
         let etcd = self.etcd.as_ref().ok_or("request timed out")?;
         let leader = etcd.serving(&self.members).ok_or("request timed out")?.uid;
-        self.members.iter_mut().find(|place| place.uid == leader).unwrap().log.append(etcd.term, 500);
+        self.members.iter_mut().find(|member| member.uid == leader).unwrap().log.append(etcd.term, 500);
         self.coverage.hit("log advanced");
         Ok(())
     }

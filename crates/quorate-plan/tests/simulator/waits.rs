@@ -26,7 +26,8 @@ fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<String>
         model.pass_time(pause)?;
         model.heal();
         let decision = model.pass(mutation)?;
-        let returns = model.machines.all.iter().any(|one| one.silence.is_some_and(|one| one.until.is_some()));
+        let returns =
+            model.machines.all.iter().any(|machine| machine.silence.is_some_and(|item| item.until.is_some()));
         match &decision {
             Decision::Settled if !returns && model.now - unsettled >= 10_000 => return Ok(None),
             Decision::Settled => continue,
@@ -115,12 +116,14 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
         }
         ["quorate", "host", "add", ..] => model.machines.add(),
         ["quorate", "replace", name] => {
-            model.members.iter_mut().for_each(|place| place.replace_requested |= place.name.0 == *name);
+            model.members.iter_mut().for_each(|member| member.replace_requested |= member.name.0 == *name);
         }
         ["quorate", "recover" | "restore"] => {
             let etcd = model.etcd.as_ref().unwrap();
-            let left =
-                model.members.iter().filter(|place| etcd.voter(place.uid) && !model.machines.is_off(place));
+            let left = model
+                .members
+                .iter()
+                .filter(|member| etcd.voter(member.uid) && !model.machines.is_off(member));
             require(left.count() < quorum(etcd.voters()), WAITS_TERMINATE, || {
                 format!("a quorum is left: {reason}")
             })?;

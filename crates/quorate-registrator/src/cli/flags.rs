@@ -54,12 +54,12 @@ pub enum FlagError {
 /// Returns an error if a flag is unknown, its value is missing or invalid, or help was requested.
 pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagError> {
     let wrong = |message: String| Err(FlagError::Wrong(message));
-    let mut given = ParsedArgs::default();
+    let mut args = ParsedArgs::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let is_flag = argument.len() > 1 && argument.starts_with('-');
         if !is_flag {
-            given.arguments.push(argument.clone());
+            args.arguments.push(argument.clone());
             break;
         }
         if argument == "--" {
@@ -93,15 +93,15 @@ pub fn parse(known: &[Flag], arguments: &[String]) -> Result<ParsedArgs, FlagErr
             Kind::Switch => boolean(&value).is_some(),
         };
         match (readable, flag.kind) {
-            (true, _) => given.values.entry(flag.name).or_default().push(value),
+            (true, _) => args.values.entry(flag.name).or_default().push(value),
             (false, Kind::Switch) => {
                 return wrong(format!("invalid boolean value {value:?} for -{name}: parse error"));
             }
             (false, _) => return wrong(format!("invalid value {value:?} for flag -{name}: parse error")),
         }
     }
-    given.arguments.extend(rest.cloned());
-    Ok(given)
+    args.arguments.extend(rest.cloned());
+    Ok(args)
 }
 
 impl ParsedArgs {

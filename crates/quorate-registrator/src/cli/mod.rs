@@ -162,11 +162,11 @@ pub fn parse(
     if matches!(arguments, [only] if only == "--version") {
         return Ok(Invocation::Version);
     }
-    let given = flags::parse(table::FLAGS, arguments).map_err(|error| match error {
+    let args = flags::parse(table::FLAGS, arguments).map_err(|error| match error {
         FlagError::Help => Refusal::help(),
         FlagError::Wrong(message) => Refusal::usage(&message),
     })?;
-    let uri = match given.arguments.as_slice() {
+    let uri = match args.arguments.as_slice() {
         [] => return Err(Refusal::usage("Missing required argument for registry URI.")),
         [uri] => uri.trim(),
         [_, extra @ ..] => {
@@ -182,41 +182,37 @@ pub fn parse(
             .map(|value| value.trim_end_matches('\r').to_owned())
             .filter(|value| !value.is_empty())
     };
-    settings(&given, uri, &set).map(|settings| Invocation::Run(Box::new(settings)))
+    settings(&args, uri, &set).map(|settings| Invocation::Run(Box::new(settings)))
 }
 
-fn settings(
-    given: &ParsedArgs,
-    uri: &str,
-    set: &dyn Fn(&str) -> Option<String>,
-) -> Result<Settings, Refusal> {
+fn settings(args: &ParsedArgs, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Refusal> {
     // Returns whether a flag has the second of its two allowed values. The first value is the default.
-    let choice = |name: &str, [first, second]: [&str; 2]| match given.text(name).unwrap_or(first) {
+    let choice = |name: &str, [first, second]: [&str; 2]| match args.text(name).unwrap_or(first) {
         value if value == first => Ok(false),
         value if value == second => Ok(true),
         _ => Err(Refusal::value(format!("-{name} must be {first:?} or {second:?}"))),
     };
-    let (lease_ttl, refresh) = lease(given)?;
+    let (lease_ttl, refresh) = lease(args)?;
     let on_success = choice("deregister", ["always", "on-success"])?;
-    let retry_interval = given.integer("retry-interval").unwrap_or(2000);
+    let retry_interval = args.integer("retry-interval").unwrap_or(2000);
     if retry_interval <= 0 {
         return Err(Refusal::value("-retry-interval must be greater than 0"));
     }
-    let ip = ip(given)?;
+    let ip = ip(args)?;
     let registry = uri::parse(uri).map_err(Refusal::value)?;
-    let outputs = outputs(given, &registry)?;
+    let outputs = outputs(args, &registry)?;
     let etcd = access(registry, set)?;
-    let tags = Template::parse(given.text("tags").unwrap_or_default(), given.switch("allow-http-get"));
-    let listen = given.filled("listen").map(|address| address_of(&address)).transpose()?;
+    let tags = Template::parse(args.text("tags").unwrap_or_default(), args.switch("allow-http-get"));
+    let listen = args.filled("listen").map(|address| address_of(&address)).transpose()?;
     Ok(Settings {
         uri: uri::without_password(uri),
         rules: Rules {
             ip,
-            internal: given.switch("internal") || given.switch("ip-from-container"),
-            explicit: given.switch("explicit"),
-            ip_label: given.filled("useIpFromLabel"),
-            network: given.filled("network"),
-            healthy_only: given.switch("health"),
+            internal: args.switch("internal") || args.switch("ip-from-container"),
+            explicit: args.switch("explicit"),
+            ip_label: args.filled("useIpFromLabel"),
+            network: args.filled("network"),
+            healthy_only: args.switch("health"),
             unless_paused: choice("pause", ["keep", "remove"])?,
         },
         tags: tags.map_err(Refusal::value)?,
@@ -224,23 +220,23 @@ fn settings(
         etcd,
         lease_ttl,
         refresh,
-        resync: match given.integer("resync") {
+        resync: match args.integer("resync") {
             Some(seconds @ 1..) => Duration::from_secs(seconds.unsigned_abs()),
             _ => RESYNC,
         },
         on_success,
-        on_stop: given.switch("deregister-on-stop"),
-        on_exit: given.text("deregister-on-exit").is_none() || given.switch("deregister-on-exit"),
+        on_stop: args.switch("deregister-on-stop"),
+        on_exit: args.text("deregister-on-exit").is_none() || args.switch("deregister-on-exit"),
         on_conflict: match choice("on-conflict", ["keep", "take"])? {
             true => OnConflict::Take,
             false => OnConflict::Keep,
         },
-        retry_attempts: u64::try_from(given.integer("retry-attempts").unwrap_or(0)).ok(),
+        retry_attempts: u64::try_from(args.integer("retry-attempts").unwrap_or(0)).ok(),
         retry_interval: Duration::from_millis(retry_interval.unsigned_abs()),
         listen,
         log_format: if choice("log-format", ["text", "json"])? { LogFormat::Json } else { LogFormat::Text },
-        host_name: given.filled("host-name"),
-        dry_run: given.switch("dry-run"),
+        host_name: args.filled("host-name"),
+        dry_run: args.switch("dry-run"),
         docker: DockerAccess {
             host: set("DOCKER_HOST"),
             tls: set("DOCKER_TLS_VERIFY").is_some(),
@@ -252,8 +248,8 @@ fn settings(
 }
 
 /// Returns the value of [`Rules::ip`], from `-ip` or `-ip-family`.
-fn ip(given: &ParsedArgs) -> Result<Option<String>, Refusal> {
-    match (given.filled("ip"), given.filled("ip-family").as_deref()) {
+fn ip(args: &ParsedArgs) -> Result<Option<String>, Refusal> {
+    match (args.filled("ip"), args.filled("ip-family").as_deref()) {
         (Some(ip), _) if !is_ip_or_host_name(&ip) => {
             Err(Refusal::value(format!("-ip must be an IP address or a host name, got {}", quoted(&ip))))
         }
@@ -268,9 +264,9 @@ fn ip(given: &ParsedArgs) -> Result<Option<String>, Refusal> {
 }
 
 /// Returns the lease TTL and the renewal interval, from `-ttl`, `-ttl-refresh` and `-lease-ttl`.
-fn lease(given: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
-    let ttl = given.integer("ttl").unwrap_or(0);
-    let refresh = given.integer("ttl-refresh").unwrap_or(0);
+fn lease(args: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
+    let ttl = args.integer("ttl").unwrap_or(0);
+    let refresh = args.integer("ttl-refresh").unwrap_or(0);
     if (ttl == 0) != (refresh == 0) {
         return Err(Refusal::value("-ttl and -ttl-refresh must be specified together or not at all"));
     }
@@ -278,7 +274,7 @@ fn lease(given: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
         return Err(Refusal::value("-ttl must be greater than -ttl-refresh"));
     }
     // Keys without a lease outlive a dead host, so only an explicit 0 disables the lease.
-    let lease_ttl = given.integer("lease-ttl").or(given.integer("ttl")).unwrap_or(LEASE_TTL);
+    let lease_ttl = args.integer("lease-ttl").or(args.integer("ttl")).unwrap_or(LEASE_TTL);
     let lease_ttl = Some(lease_ttl).filter(|ttl| *ttl != 0);
     if lease_ttl.is_some_and(|ttl| !(2..=9_000_000_000).contains(&ttl)) {
         return Err(Refusal::value("-ttl and -lease-ttl must be 0 or between 2 and 9000000000 seconds"));
@@ -288,13 +284,13 @@ fn lease(given: &ParsedArgs) -> Result<(Option<i64>, Duration), Refusal> {
     Ok((lease_ttl, Duration::from_millis(millis.unsigned_abs())))
 }
 
-fn outputs(given: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, Prefix)>, Refusal> {
-    let format = match given.filled("format") {
+fn outputs(args: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, Prefix)>, Refusal> {
+    let format = match args.filled("format") {
         Some(name) => name.parse().map_err(|error| Refusal::value(format!("-format: {error}")))?,
         None => registry.format,
     };
     let mut outputs = vec![output(format, &registry.path)];
-    for text in given.all("output") {
+    for text in args.all("output") {
         let Some((format, prefix)) = text.split_once('=') else {
             let message = "-output must be FORMAT=PREFIX, such as skydns=/skydns/local/cluster";
             return Err(Refusal::value(message));
@@ -304,8 +300,8 @@ fn outputs(given: &ParsedArgs, registry: &uri::Registry) -> Result<Vec<(Format, 
     }
     // Prefixes must not overlap. One value in another format makes CoreDNS fail the whole response, and makes
     // Traefik reject the whole update.
-    for (at, (format, prefix)) in outputs.iter().enumerate() {
-        for (other, elsewhere) in outputs.iter().skip(at + 1) {
+    for (index, (format, prefix)) in outputs.iter().enumerate() {
+        for (other, elsewhere) in outputs.iter().skip(index + 1) {
             let (a, b) = (prefix.as_str(), elsewhere.as_str());
             if a.starts_with(b) || b.starts_with(a) {
                 return Err(Refusal::value(format!(
@@ -365,8 +361,8 @@ fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Resu
 
 /// Parses the value of `-listen`. As in Go, `:9100` means all addresses.
 fn address_of(text: &str) -> Result<SocketAddr, Refusal> {
-    let whole = if text.starts_with(':') { format!("[::]{text}") } else { text.to_owned() };
-    whole
+    let address = if text.starts_with(':') { format!("[::]{text}") } else { text.to_owned() };
+    address
         .parse()
         .map_err(|_| Refusal::value(format!("-listen must be IP:PORT or :PORT, such as :9100, got {text:?}")))
 }

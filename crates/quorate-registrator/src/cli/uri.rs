@@ -51,7 +51,7 @@ pub enum UriError {
 /// Returns an error if the scheme is not supported, a `skydns2://` URI has no domain, or an `@` follows the
 /// authority.
 pub fn parse(uri: &str) -> Result<Registry, UriError> {
-    let unknown = |instead| UriError::Unknown(without_password(uri), instead);
+    let unknown = |alternative| UriError::Unknown(without_password(uri), alternative);
     let (scheme, rest) = uri.split_once("://").ok_or_else(|| unknown(""))?;
     let late_at = rest.split_once(['/', '?', '#']).is_some_and(|(_, behind)| behind.contains('@'));
     let rest = rest.split(['?', '#']).next().unwrap_or(rest);
@@ -96,14 +96,14 @@ pub fn parse(uri: &str) -> Result<Registry, UriError> {
 
 /// Returns the error for a gliderlabs/registrator backend other than etcd, with a suggested alternative.
 fn unsupported_backend(scheme: &str) -> Option<UriError> {
-    let instead = match scheme {
+    let alternative = match scheme {
         "consul" | "consul-unix" | "consul-tls" | "consulkv" | "consulkv-unix" => {
             "this registrator writes only to etcd v3; use etcd://, or keep gliderlabs/registrator for Consul"
         }
         "zookeeper" => "this registrator writes only to etcd v3; use etcd:// with -format json",
         _ => return None,
     };
-    Some(UriError::Elsewhere { scheme: scheme.to_owned(), instead })
+    Some(UriError::Elsewhere { scheme: scheme.to_owned(), instead: alternative })
 }
 
 /// Appends `port` to an address that has no port. An IPv6 address must be in brackets.

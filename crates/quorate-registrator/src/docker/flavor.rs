@@ -25,7 +25,7 @@ impl Flavor {
     /// network namespace, which reveals a newer Docker that is configured to keep the old behavior.
     pub(super) fn of(reply: &Value, is_inside: bool) -> Self {
         let components = reply.get("Components").and_then(Value::as_array);
-        let component = |name: &str| components?.iter().find(|one| text(one, "/Name") == name);
+        let component = |name: &str| components?.iter().find(|component| text(component, "/Name") == name);
         let rootlesskit = component("rootlesskit");
         // Without a port driver, pasta forwards every port that is open in the namespace.
         let forwards_all = rootlesskit.is_some_and(|kit| {

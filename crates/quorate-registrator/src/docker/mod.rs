@@ -251,14 +251,14 @@ impl Engine {
         }
     }
 
-    fn failed(&self, action: &str, why: String) -> EngineError {
+    fn failed(&self, action: &str, reason: String) -> EngineError {
         // A bind-mounted file with no links left was deleted on the host.
         if let Some(socket) = &self.connection.socket
             && fs::metadata(socket).is_ok_and(|file| file.nlink() == 0)
         {
             return EngineError::OldSocket(socket.display().to_string());
         }
-        EngineError::Failed { question: action.to_owned(), engine: self.connection.host.clone(), why }
+        EngineError::Failed { question: action.to_owned(), engine: self.connection.host.clone(), why: reason }
     }
 }
 
@@ -290,8 +290,8 @@ impl Events {
             unset => unset.insert(subscribe(&self.engine.connection.streaming_client()?)),
         };
         while let Some(event) = stream.next().await {
-            if let Some(heard) = read::container_event(event?) {
-                return Ok(Some(heard));
+            if let Some(container_event) = read::container_event(event?) {
+                return Ok(Some(container_event));
             }
         }
         Ok(None)

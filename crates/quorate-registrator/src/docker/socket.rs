@@ -113,8 +113,8 @@ fn tcp() -> HttpConnector {
 /// Loads the same TLS files as the docker CLI. The client certificate is optional.
 fn tls(dir: &str) -> Result<ClientConfig, EngineError> {
     let [ca, certificate, key] = ["ca.pem", "cert.pem", "key.pem"].map(|name| format!("{dir}/{name}"));
-    let own = Path::new(&certificate).exists().then_some((certificate.as_str(), key.as_str()));
-    certificates::tls(&ca, own).map_err(|error| EngineError::Certificates(error.to_string()))
+    let key_pair = Path::new(&certificate).exists().then_some((certificate.as_str(), key.as_str()));
+    certificates::tls(&ca, key_pair).map_err(|error| EngineError::Certificates(error.to_string()))
 }
 
 #[cfg(test)]
@@ -140,8 +140,10 @@ mod tests {
         assert!(matches!(base("ssh://me@10.0.0.5", false), Err(EngineError::Host(_))));
         // Missing certificate files never cause a fallback to plain HTTP.
         for (host, tls) in [("10.0.0.5", true), ("tcp://10.0.0.5:2375", true), ("https://10.0.0.5", false)] {
-            let Err(EngineError::Certificates(why)) = base(host, tls) else { panic!("{host} without TLS") };
-            assert!(why.contains("/nowhere/ca.pem"), "{why}");
+            let Err(EngineError::Certificates(reason)) = base(host, tls) else {
+                panic!("{host} without TLS")
+            };
+            assert!(reason.contains("/nowhere/ca.pem"), "{reason}");
         }
     }
 }

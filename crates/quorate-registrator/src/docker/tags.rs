@@ -36,13 +36,14 @@ impl Tags {
     }
 
     async fn rendered(&self, found: &Value) -> Result<String, String> {
-        let mut answers = HttpResponses::new();
+        let mut responses = HttpResponses::new();
         loop {
-            match self.template.render(found, &answers) {
+            match self.template.render(found, &responses) {
                 Ok(tags) => return Ok(tags),
-                Err(TemplateError::Needs(url)) if answers.len() < MAX_HTTP_GETS => {
-                    let answer = self.fetch(&url).await.map_err(|why| format!("httpGet {url}: {why}"))?;
-                    answers.insert(url, answer);
+                Err(TemplateError::Needs(url)) if responses.len() < MAX_HTTP_GETS => {
+                    let response =
+                        self.fetch(&url).await.map_err(|error| format!("httpGet {url}: {error}"))?;
+                    responses.insert(url, response);
                 }
                 Err(error) => return Err(error.to_string()),
             }
@@ -50,7 +51,7 @@ impl Tags {
     }
 
     async fn fetch(&self, url: &str) -> Result<String, String> {
-        let reply = self.http.get(url, HTTP_GET_TIMEOUT).await.map_err(|fault| fault.to_string())?;
+        let reply = self.http.get(url, HTTP_GET_TIMEOUT).await.map_err(|error| error.to_string())?;
         match reply.status {
             200..=299 => Ok(String::from_utf8_lossy(&reply.body).into_owned()),
             status => Err(format!("HTTP status {status}")),

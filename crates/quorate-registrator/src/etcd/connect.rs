@@ -32,8 +32,8 @@ pub(super) async fn connect(access: &Access, url: &str) -> Result<Client, Connec
     let channel = match url.starts_with("https://") {
         false => endpoint.connect_with_connector_lazy(connector()),
         true => {
-            let own = access.cert_file.as_deref().zip(access.key_file.as_deref());
-            let tls = certificates::tls(access.ca_file.as_deref().unwrap_or(SYSTEM_CA_BUNDLE), own)?;
+            let key_pair = access.cert_file.as_deref().zip(access.key_file.as_deref());
+            let tls = certificates::tls(access.ca_file.as_deref().unwrap_or(SYSTEM_CA_BUNDLE), key_pair)?;
             endpoint.connect_with_connector_lazy(secured(speaking_h2(&tls), None))
         }
     };

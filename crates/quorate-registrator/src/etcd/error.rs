@@ -101,7 +101,7 @@ impl Kind {
 }
 
 impl CallError {
-    pub(super) fn of(what: &'static str, endpoint: &str, error: &etcd_client::Error) -> Self {
+    pub(super) fn of(description: &'static str, endpoint: &str, error: &etcd_client::Error) -> Self {
         let endpoint = endpoint.to_owned();
         match error {
             etcd_client::Error::GRpcStatus(status) => {
@@ -110,19 +110,24 @@ impl CallError {
                 let kind = Kind::of(status.code(), bare);
                 let source = std::error::Error::source(status).map(root_cause);
                 let message = source.filter(|_| kind == Kind::Away).unwrap_or_else(|| bare.to_owned());
-                Self { what, endpoint, message, kind }
+                Self { what: description, endpoint, message, kind }
             }
-            error => Self { what, endpoint, message: error.to_string(), kind: Kind::Away },
+            error => Self { what: description, endpoint, message: error.to_string(), kind: Kind::Away },
         }
     }
 
-    pub(super) fn timed_out(what: &'static str, endpoint: &str, deadline: Duration) -> Self {
+    pub(super) fn timed_out(description: &'static str, endpoint: &str, deadline: Duration) -> Self {
         let message = format!("no response within {} s", deadline.as_secs_f64());
-        Self { what, endpoint: endpoint.to_owned(), message, kind: Kind::Away }
+        Self { what: description, endpoint: endpoint.to_owned(), message, kind: Kind::Away }
     }
 
-    pub(super) fn other(what: &'static str, endpoint: &str, message: impl Into<String>) -> Self {
-        Self { what, endpoint: endpoint.to_owned(), message: message.into(), kind: Kind::Refused }
+    pub(super) fn other(description: &'static str, endpoint: &str, message: impl Into<String>) -> Self {
+        Self {
+            what: description,
+            endpoint: endpoint.to_owned(),
+            message: message.into(),
+            kind: Kind::Refused,
+        }
     }
 }
 

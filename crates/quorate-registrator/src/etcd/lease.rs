@@ -36,8 +36,8 @@ impl Store {
         match granted {
             Ok(_) => Ok(false),
             // An earlier attempt succeeded, but its response was lost.
-            Err(trouble) if trouble.kind == Kind::LeaseExists => Ok(true),
-            Err(trouble) => Err(trouble),
+            Err(error) if error.kind == Kind::LeaseExists => Ok(true),
+            Err(error) => Err(error),
         }
     }
 
@@ -79,8 +79,8 @@ impl Store {
                 Ok(Some((response.granted_ttl(), keys.collect())))
             }
             Ok(_) => Ok(None),
-            Err(trouble) if trouble.kind == Kind::LeaseGone => Ok(None),
-            Err(trouble) => Err(trouble),
+            Err(error) if error.kind == Kind::LeaseGone => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
@@ -90,7 +90,7 @@ impl Store {
             .call("revoke the lease", move |client| async move { client.lease_client().revoke(id).await })
             .await;
         match revoked {
-            Err(trouble) if trouble.kind != Kind::LeaseGone => Err(trouble),
+            Err(error) if error.kind != Kind::LeaseGone => Err(error),
             _ => Ok(()),
         }
     }

@@ -82,8 +82,8 @@ impl Marker {
     /// Returns whether a marker is from a registrator that sees different containers. The place is compared
     /// as a prefix, because earlier releases wrote only the host name.
     fn is_foreign(&self, marker: &str) -> bool {
-        let place = marker.rsplit_once(' ').map_or(marker, |(place, _)| place);
-        !self.text().starts_with(place)
+        let host = marker.rsplit_once(' ').map_or(marker, |(host, _)| host);
+        !self.text().starts_with(host)
     }
 
     async fn read(&self, store: &mut Store) -> Result<Option<KeyState>, CallError> {
@@ -103,39 +103,39 @@ impl Marker {
         }
         match self.try_write(store, lease).await {
             // The etcd user may be limited to the output prefixes.
-            Err(trouble) if trouble.kind == Kind::Denied => {
+            Err(error) if error.kind == Kind::Denied => {
                 tracing::warn!(
                     key = self.key,
-                    error = %trouble,
+                    %error,
                     "cannot detect duplicate registrators without access to the marker key"
                 );
                 self.denied = true;
                 Ok(None)
             }
             // A full database must not stop the service keys from being synced.
-            Err(trouble) if trouble.kind == Kind::NoSpace => Ok(None),
+            Err(error) if error.kind == Kind::NoSpace => Ok(None),
             result => result,
         }
     }
 
     async fn try_write(&mut self, store: &mut Store, lease: i64) -> Result<Option<Arc<str>>, CallError> {
-        let own = self.text();
+        let own_text = self.text();
         loop {
             let last = self.read(store).await?;
-            let other = last.as_ref().map(|last| last.value.clone()).filter(|last| **last != *own);
+            let other = last.as_ref().map(|last| last.value.clone()).filter(|last| **last != *own_text);
             store.metrics.twin(self.written && other.is_some());
             if let Some(other) = other.as_ref().filter(|_| self.written) {
                 self.duplicate_seen_at =
                     self.duplicate_seen_at.max(self.maintains_keys(other, lease).then(Instant::now));
                 tracing::error!(
                     other = &**other,
-                    this = own,
+                    this = own_text,
                     "another registrator is running for this host; stop one of them, or give each host a \
                      unique name with -host-name"
                 );
             }
             let expects = last.as_ref().map_or(0, |last| last.revision);
-            let operation = Operation { key: (&*self.key).into(), value: Some((&*own).into()), expects };
+            let operation = Operation { key: (&*self.key).into(), value: Some((&*own_text).into()), expects };
             let is_own = last.is_some() && other.is_none();
             // If the guard fails, another registrator wrote first, so read the marker again.
             if is_own || matches!(store.commit(lease, &[operation]).await?, Outcome::Done(_)) {

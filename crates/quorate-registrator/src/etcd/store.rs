@@ -37,7 +37,7 @@ impl Store {
     /// The call is not retried, because the caller must first check whether it took effect.
     pub(super) async fn call<T, F>(
         &mut self,
-        what: &'static str,
+        description: &'static str,
         work: impl FnOnce(Client) -> F,
     ) -> Result<T, CallError>
     where
@@ -45,16 +45,16 @@ impl Store {
     {
         let endpoint = self.endpoint().to_owned();
         let result = match self.client().await {
-            Err(trouble) => Err(trouble),
+            Err(error) => Err(error),
             Ok(client) => match tokio::time::timeout(CALL_TIMEOUT, work(client)).await {
                 Ok(Ok(value)) => Ok(value),
-                Ok(Err(error)) => Err(CallError::of(what, &endpoint, &error)),
-                Err(_) => Err(CallError::timed_out(what, &endpoint, CALL_TIMEOUT)),
+                Ok(Err(error)) => Err(CallError::of(description, &endpoint, &error)),
+                Err(_) => Err(CallError::timed_out(description, &endpoint, CALL_TIMEOUT)),
             },
         };
-        if let Err(trouble) = &result {
-            self.metrics.etcd_error(trouble.kind.name());
-            if trouble.kind.needs_connection() {
+        if let Err(error) = &result {
+            self.metrics.etcd_error(error.kind.name());
+            if error.kind.needs_connection() {
                 self.client = None;
                 if !self.access.endpoints.is_empty() {
                     self.endpoint_index = (self.endpoint_index + 1) % self.access.endpoints.len();

@@ -95,14 +95,14 @@ impl Writer {
         }
     }
 
-    /// Acquires the lease and reads this host's existing keys. `place` distinguishes this host and its
+    /// Acquires the lease and reads this host's existing keys. `host` distinguishes this host and its
     /// container engine from others with the same host name.
     ///
     /// # Errors
     /// Returns an error if an etcd call fails, or if a registrator with different containers uses the same
     /// host name.
-    pub async fn begin(&mut self, place: String) -> Result<(), CallError> {
-        self.marker.host = place;
+    pub async fn begin(&mut self, host: String) -> Result<(), CallError> {
+        self.marker.host = host;
         self.prepare().await
     }
 
@@ -127,15 +127,15 @@ impl Writer {
         Ok(())
     }
 
-    async fn compare_ttl(&mut self, wanted: i64) -> Result<(), CallError> {
+    async fn compare_ttl(&mut self, desired: i64) -> Result<(), CallError> {
         let Some((granted, _)) = self.store.lease_keys(self.ownership.lease).await? else { return Ok(()) };
         self.marker.time = Duration::from_secs(granted.unsigned_abs());
-        if granted < wanted {
+        if granted < desired {
             // A shorter lease must be renewed more often than configured.
             self.refresh = self.refresh.min(self.marker.time / 3);
             let message = format!(
                 "reusing this host's existing lease with a TTL of {granted} s, because etcd cannot change a \
-                 TTL; the configured {wanted} s applies once the lease expires or is revoked"
+                 TTL; the configured {desired} s applies once the lease expires or is revoked"
             );
             if self.short_lease.is_new(&message) {
                 tracing::warn!("{message}");
@@ -191,7 +191,7 @@ impl Writer {
 
     /// Records the result of an attempt. Returns the delay before the retry, or `None` after a success.
     fn record_result(&mut self, result: Result<(), CallError>) -> Option<Duration> {
-        let trouble = match result {
+        let error = match result {
             Ok(()) => {
                 if self.last_error.settle().is_some() {
                     tracing::info!("etcd calls succeed again; all keys are in sync");
@@ -200,19 +200,19 @@ impl Writer {
                 self.store.metrics.writing(true);
                 return None;
             }
-            Err(trouble) => trouble,
+            Err(error) => error,
         };
         self.store.metrics.writing(false);
-        if trouble.kind == Kind::LeaseGone {
+        if error.kind == Kind::LeaseGone {
             self.on_lease_lost();
             return Some(Duration::ZERO);
         }
-        let message = trouble.to_string();
+        let message = error.to_string();
         if self.last_error.is_new(&message) {
             tracing::warn!("{message}");
         }
         self.failures = self.failures.saturating_add(1);
-        let longest = if trouble.kind == Kind::Away || trouble.kind == Kind::Login { 2_000 } else { 5_000 };
+        let longest = if error.kind == Kind::Away || error.kind == Kind::Login { 2_000 } else { 5_000 };
         let base = 50_u64.saturating_mul(1 << self.failures.min(10)).min(longest);
         // Add jitter, so that the hosts do not all reconnect at once after an etcd outage.
         let jitter = digest(&format!("{}{}", self.marker.instance, self.failures)) % (base / 2 + 1);
@@ -247,9 +247,9 @@ impl Writer {
                 return Ok(());
             };
             attached.remove(&*self.marker.key);
-            let held = self.mirror.iter().filter(|(_, seen)| seen.owner == Owner::Mine);
-            let held: BTreeSet<Arc<str>> = held.map(|(key, _)| key.clone()).collect();
-            to_read.extend(attached.symmetric_difference(&held).cloned());
+            let owned = self.mirror.iter().filter(|(_, seen)| seen.owner == Owner::Mine);
+            let owned: BTreeSet<Arc<str>> = owned.map(|(key, _)| key.clone()).collect();
+            to_read.extend(attached.symmetric_difference(&owned).cloned());
         }
         self.marker.write(&mut self.store, lease).await?;
         let keys: Vec<String> = to_read.iter().map(|key| key.to_string()).collect();
@@ -265,20 +265,20 @@ impl Writer {
                 self.mirror.remove(&key);
                 continue;
             };
-            let wanted = desired.get(&key);
+            let target = desired.get(&key);
             // A stale value from this host has this host's address. A value that replaced a mirrored one is
             // not stale: another live writer wrote it.
-            let is_old = |wanted: &DesiredKey| {
+            let is_old = |target: &DesiredKey| {
                 !self.mirror.contains_key(&key)
-                    && address_in(&value).is_some_and(|address| address_in(&wanted.value) == Some(address))
+                    && address_in(&value).is_some_and(|address| address_in(&target.value) == Some(address))
             };
             // A value that this host wrote earlier also counts, because it must be updated or deleted.
-            let is_written = wanted.is_some_and(|wanted| wanted.value == value || is_old(wanted))
+            let is_written = target.is_some_and(|target| target.value == value || is_old(target))
                 || has_value(&self.mirror, &key, &value);
-            let points_elsewhere = lease == 0 && wanted.is_none() && points_elsewhere(&value, &self.rules);
-            let evidence = Evidence { is_written, is_desired: wanted.is_some(), points_elsewhere };
+            let points_elsewhere = lease == 0 && target.is_none() && points_elsewhere(&value, &self.rules);
+            let evidence = Evidence { is_written, is_desired: target.is_some(), points_elsewhere };
             match self.ownership.of(&key, lease, evidence) {
-                Owner::Foreign if wanted.is_none() => _ = self.mirror.remove(&key),
+                Owner::Foreign if target.is_none() => _ = self.mirror.remove(&key),
                 owner => _ = self.mirror.insert(key, ObservedKey { value, revision, owner }),
             }
         }
@@ -307,8 +307,8 @@ impl Writer {
             let mut full = None;
             for batch in &found.batches {
                 match self.commit(batch, desired).await {
-                    Err(trouble) if trouble.kind == Kind::NoSpace => {
-                        full = Some(trouble);
+                    Err(error) if error.kind == Kind::NoSpace => {
+                        full = Some(error);
                         // A full database rejects transactions with puts, but accepts those that only delete.
                         let deletes: Vec<Operation> =
                             batch.iter().filter(|op| op.value.is_none()).cloned().collect();
@@ -319,8 +319,8 @@ impl Writer {
                     result => result?,
                 }
             }
-            if let Some(trouble) = full {
-                return Err(trouble);
+            if let Some(error) = full {
+                return Err(error);
             }
         }
         Err(CallError::other("write the keys", self.store.endpoint(), "another client keeps modifying them"))
@@ -341,10 +341,10 @@ impl Writer {
     fn log_changes(&mut self, batch: &[Operation], desired: &Entries) {
         for op in batch {
             match (desired.get(&op.key), &op.value) {
-                (Some(wanted), Some(_)) => {
+                (Some(target), Some(_)) => {
                     let verb = if self.mirror.contains_key(&op.key) { "refreshed" } else { "added" };
-                    tracing::info!("{verb}: {} {} = {}", wanted.service, op.key, wanted.value);
-                    self.labels.insert(op.key.clone(), wanted.service.clone());
+                    tracing::info!("{verb}: {} {} = {}", target.service, op.key, target.value);
+                    self.labels.insert(op.key.clone(), target.service.clone());
                 }
                 _ => {
                     let service = self.labels.remove(&op.key);
@@ -357,7 +357,7 @@ impl Writer {
     fn log_conflicts(&mut self, found: &Difference, desired: &Entries) {
         let now: BTreeSet<Arc<str>> = found.conflicts.iter().cloned().collect();
         for key in now.difference(&self.conflicts) {
-            let service = desired.get(key).map(|wanted| wanted.service.as_ref()).unwrap_or_default();
+            let service = desired.get(key).map(|target| target.service.as_ref()).unwrap_or_default();
             tracing::warn!(
                 "conflict: {service} is not registered because another writer owns {key}; set a different \
                  SERVICE_ID, or use -on-conflict=take to overwrite the key"

@@ -34,7 +34,7 @@ impl Prefix {
     /// # Errors
     /// Returns an error if the key would escape the prefix, contain no ID, or be too long.
     pub fn key(&self, name: &str, id: &str) -> Result<String, BadKey> {
-        let bad = |why| Err(BadKey::Outside { name: quoted(name), id: quoted(id), why });
+        let bad = |reason| Err(BadKey::Outside { name: quoted(name), id: quoted(id), why: reason });
         let mut parts: Vec<&str> = Vec::new();
         let mut has_id = false;
         let named = name.split('/').map(|part| (part, false));

@@ -30,19 +30,17 @@ struct Run<'a> {
 }
 
 /// Renders a template.
-pub(super) fn render(nodes: &[Node], root: &Value, answers: &HttpResponses) -> Result<String, TemplateError> {
-    let mut run = Run {
-        root,
-        variables: BTreeMap::new(),
-        output: String::new(),
-        steps: 0,
-        responses: answers,
-        needs: None,
-    };
+pub(super) fn render(
+    nodes: &[Node],
+    root: &Value,
+    responses: &HttpResponses,
+) -> Result<String, TemplateError> {
+    let mut run =
+        Run { root, variables: BTreeMap::new(), output: String::new(), steps: 0, responses, needs: None };
     match (run.nodes(nodes, root), run.needs) {
         (Ok(()), _) => Ok(run.output),
         (Err(_), Some(url)) => Err(TemplateError::Needs(url)),
-        (Err(why), None) => Err(TemplateError::Render(why)),
+        (Err(error), None) => Err(TemplateError::Render(error)),
     }
 }
 
@@ -50,7 +48,7 @@ impl Run<'_> {
     fn call(&mut self, name: &str, arguments: &[Value]) -> Result<Value, String> {
         let result = match arguments {
             [url] if name == HTTP_GET => text_of(url).map(str::to_owned).and_then(|url| {
-                let known = self.responses.get(&url).map(|answer| Value::from(answer.as_str()));
+                let known = self.responses.get(&url).map(|response| Value::from(response.as_str()));
                 known.ok_or_else(|| {
                     self.needs = Some(url);
                     "the response has not been fetched".to_owned()
@@ -58,7 +56,7 @@ impl Run<'_> {
             }),
             _ => functions::call(name, arguments),
         };
-        result.map_err(|why| format!("{name}: {why}"))
+        result.map_err(|error| format!("{name}: {error}"))
     }
 
     fn step(&mut self) -> Result<(), String> {
@@ -106,7 +104,9 @@ impl Run<'_> {
 
     fn range(&mut self, names: &[String], value: &Value, block: &Block, dot: &Value) -> Result<(), String> {
         let elements: Vec<(Value, &Value)> = match value {
-            Value::Array(all) => all.iter().enumerate().map(|(at, one)| (Value::from(at), one)).collect(),
+            Value::Array(all) => {
+                all.iter().enumerate().map(|(index, one)| (Value::from(index), one)).collect()
+            }
             // serde_json iterates in sorted key order, as Go's templates do.
             Value::Object(all) => all.iter().map(|(key, one)| (Value::from(key.as_str()), one)).collect(),
             Value::Null => Vec::new(),

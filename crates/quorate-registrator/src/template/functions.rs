@@ -64,8 +64,8 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         }
         ("matchAllElements", [pattern, list]) => Ok(Value::from(matching(pattern, list)?)),
         ("jsonParse", [json, path]) => json_parse(text_of(json)?, text_of(path)?),
-        ("and", [all @ .., last]) => Ok(all.iter().find(|one| !is_truthy(one)).unwrap_or(last).clone()),
-        ("or", [all @ .., last]) => Ok(all.iter().find(|one| is_truthy(one)).unwrap_or(last).clone()),
+        ("and", [all @ .., last]) => Ok(all.iter().find(|item| !is_truthy(item)).unwrap_or(last).clone()),
+        ("or", [all @ .., last]) => Ok(all.iter().find(|item| is_truthy(item)).unwrap_or(last).clone()),
         ("not", [one]) => Ok(Value::Bool(!is_truthy(one))),
         ("eq", [one, others @ ..]) if !others.is_empty() => Ok(Value::Bool(others.contains(one))),
         ("ne", [one, other]) => Ok(Value::Bool(one != other)),
@@ -130,7 +130,7 @@ fn integer(value: &Value) -> Result<i64, String> {
 
 fn strings(list: &Value) -> Result<Vec<String>, String> {
     match list {
-        Value::Array(all) => all.iter().map(|one| text_of(one).map(str::to_owned)).collect(),
+        Value::Array(all) => all.iter().map(|item| text_of(item).map(str::to_owned)).collect(),
         Value::Null => Ok(Vec::new()),
         other => Err(format!("{} is not a list", show(other))),
     }
@@ -173,13 +173,13 @@ fn matching(pattern: &Value, list: &Value) -> Result<Vec<String>, String> {
     let pattern = text_of(pattern)?;
     let pattern =
         Regex::new(pattern).map_err(|error| format!("invalid regular expression {pattern:?}: {error}"))?;
-    Ok(strings(list)?.into_iter().filter(|one| pattern.is_match(one)).collect())
+    Ok(strings(list)?.into_iter().filter(|string| pattern.is_match(string)).collect())
 }
 
 /// Extracts a value from a JSON document. The components of `path` are separated by `::`.
 fn json_parse(json: &str, path: &str) -> Result<Value, String> {
-    let whole: Value = serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))?;
-    let mut value = &whole;
+    let document: Value = serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))?;
+    let mut value = &document;
     for name in path.split("::") {
         let position = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
         let next = match position.and_then(|position| position.parse::<usize>().ok()) {
@@ -197,15 +197,15 @@ fn json_parse(json: &str, path: &str) -> Result<Value, String> {
     })
 }
 
-fn order(one: &Value, other: &Value) -> Result<Ordering, String> {
-    match (one, other) {
+fn order(value: &Value, other: &Value) -> Result<Ordering, String> {
+    match (value, other) {
         (Value::String(one), Value::String(other)) => Ok(one.cmp(other)),
         (Value::Number(one), Value::Number(other)) => one
             .as_f64()
             .zip(other.as_f64())
             .and_then(|(one, other)| one.partial_cmp(&other))
             .ok_or_else(|| "cannot compare these numbers".to_owned()),
-        _ => Err(format!("cannot compare {} and {}", show(one), show(other))),
+        _ => Err(format!("cannot compare {} and {}", show(value), show(other))),
     }
 }
 

@@ -49,9 +49,9 @@ impl Template {
     pub fn parse(text: &str, allow_http_get: bool) -> Result<Self, TemplateError> {
         let nodes = parse::template(text).map_err(TemplateError::Syntax)?;
         if !allow_http_get && parse::calls(&nodes, functions::HTTP_GET) {
-            let why = "httpGet is disabled because it makes registration wait for another server; enable it \
+            let reason = "httpGet is disabled because it makes registration wait for another server; enable it \
                        with -allow-http-get";
-            return Err(TemplateError::Syntax(why.to_owned()));
+            return Err(TemplateError::Syntax(reason.to_owned()));
         }
         Ok(Self { nodes })
     }
@@ -60,8 +60,8 @@ impl Template {
     ///
     /// # Errors
     /// Returns an error if a function gets invalid arguments or the template exceeds a limit. Returns
-    /// [`TemplateError::Needs`] if the template fetches a URL that is not in `answers`.
-    pub fn render(&self, container: &Value, answers: &HttpResponses) -> Result<String, TemplateError> {
-        evaluate::render(&self.nodes, container, answers)
+    /// [`TemplateError::Needs`] if the template fetches a URL that is not in `responses`.
+    pub fn render(&self, container: &Value, responses: &HttpResponses) -> Result<String, TemplateError> {
+        evaluate::render(&self.nodes, container, responses)
     }
 }

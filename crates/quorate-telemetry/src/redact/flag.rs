@@ -51,13 +51,13 @@ pub fn flag(argument: &str) -> String {
 
 /// Redacts the value of the flag `name`.
 pub(super) fn flag_value(name: &str, value: &str) -> String {
-    let ends = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));
+    let has_suffix = |suffixes: &[&str]| suffixes.iter().any(|suffix| name.ends_with(suffix));
     let is_amount = value.chars().all(|c| c.is_ascii_digit() || ".hmsunµ".contains(c));
-    let kept = NAMES.contains(&name)
-        || ends(LOCATIONS)
-        || ends(AMOUNTS) && is_amount
+    let is_kept = NAMES.contains(&name)
+        || has_suffix(LOCATIONS)
+        || has_suffix(AMOUNTS) && is_amount
         || matches!(value, "true" | "false");
-    if kept { message(value) } else { REDACTED.to_owned() }
+    if is_kept { message(value) } else { REDACTED.to_owned() }
 }
 
 #[cfg(test)]
@@ -66,8 +66,10 @@ mod tests {
 
     #[test]
     fn only_known_kinds_of_flags_keep_their_values() {
-        for kept in ["--name=demo-a", "--key-file=/tls/tls.key", "--max-txn-ops=256", "--enable-pprof=true"] {
-            assert_eq!(flag(kept), kept);
+        for retained in
+            ["--name=demo-a", "--key-file=/tls/tls.key", "--max-txn-ops=256", "--enable-pprof=true"]
+        {
+            assert_eq!(flag(retained), retained);
         }
         for (name, value) in [
             ("initial-cluster-token", "demo"),

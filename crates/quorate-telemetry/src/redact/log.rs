@@ -90,22 +90,22 @@ const LEVELS: [&str; 3] = ["INFO", "WARN", "ERROR"];
 /// Redacts the complete lines among the last `limit` bytes of a log. Lines of an unknown format are only counted.
 pub fn log(text: &str, limit: usize) -> String {
     let mut lines = text.lines();
-    let mut kept = String::new();
+    let mut retained = String::new();
     if let Some(excess) = text.len().checked_sub(limit) {
         lines = text.get(text.ceil_char_boundary(excess)..).unwrap_or_default().lines();
         lines.next();
-        kept += "[earlier lines omitted]\n";
+        retained += "[earlier lines omitted]\n";
     }
     let lines: Vec<_> = lines.filter(|text| !text.trim().is_empty()).map(line).collect();
     for group in lines.chunk_by(|one, next| one.is_none() && next.is_none()) {
         match group {
-            [Some(line)] => kept += line,
-            [_] => kept += "[1 line redacted]",
-            _ => kept += &format!("[{} lines redacted]", group.len()),
+            [Some(line)] => retained += line,
+            [_] => retained += "[1 line redacted]",
+            _ => retained += &format!("[{} lines redacted]", group.len()),
         }
-        kept.push('\n');
+        retained.push('\n');
     }
-    kept
+    retained
 }
 
 fn line(text: &str) -> Option<String> {
@@ -142,7 +142,7 @@ fn json_line(fields: &Map<String, Value>) -> Option<String> {
 }
 
 fn is_allowed(name: &str) -> bool {
-    FIRST.contains(&name) || FIELDS.contains(&name) || SUFFIXES.iter().any(|ending| name.ends_with(ending))
+    FIRST.contains(&name) || FIELDS.contains(&name) || SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
 /// Redacts a value of a log line. Numbers are sizes, counts and indexes, but a structure can be a whole request.

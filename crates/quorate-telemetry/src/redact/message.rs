@@ -73,24 +73,25 @@ pub fn message(text: &str) -> String {
 }
 
 fn without_quotations(mut rest: &str) -> String {
-    let mut kept = String::new();
+    let mut retained = String::new();
     while let Some(next) = rest.chars().next() {
-        let may_begin = matches!(next, '{' | '-') || kept.is_empty() || kept.ends_with([' ', '(', '=']);
+        let may_begin =
+            matches!(next, '{' | '-') || retained.is_empty() || retained.ends_with([' ', '(', '=']);
         if may_begin && let Some(lead_in) = lead_in(rest) {
-            return kept + lead_in + REDACTED;
+            return retained + lead_in + REDACTED;
         }
         rest = rest.get(next.len_utf8()..).unwrap_or_default();
         // After a letter, a single quote is an apostrophe.
-        if next == '"' || next == '\'' && !kept.ends_with(|c: char| c.is_alphanumeric() || c == '`') {
+        if next == '"' || next == '\'' && !retained.ends_with(|c: char| c.is_alphanumeric() || c == '`') {
             let quoted;
             (quoted, rest) = unquote(rest, next);
-            let shown = quotation(&kept, &quoted);
-            kept += &format!("{next}{shown}{next}");
+            let shown = quotation(&retained, &quoted);
+            retained += &format!("{next}{shown}{next}");
         } else {
-            kept.push(next);
+            retained.push(next);
         }
     }
-    kept
+    retained
 }
 
 /// Returns the words before the foreign text, if `text` begins with such text or with a phrase that introduces it.
@@ -150,14 +151,14 @@ fn without_credentials(word: &str) -> String {
 fn without_uids(mut rest: &str) -> String {
     let fits =
         |(byte, form): (&u8, &u8)| if *form == b'-' { *byte == b'-' } else { byte.is_ascii_hexdigit() };
-    let mut kept = String::new();
+    let mut retained = String::new();
     while let Some(at) = rest.as_bytes().windows(UID.len()).position(|bytes| bytes.iter().zip(UID).all(fits))
     {
-        kept += rest.get(..at).unwrap_or_default();
-        kept += REDACTED;
+        retained += rest.get(..at).unwrap_or_default();
+        retained += REDACTED;
         rest = rest.get(at + UID.len()..).unwrap_or_default();
     }
-    kept + rest
+    retained + rest
 }
 
 #[cfg(test)]

@@ -91,9 +91,9 @@ mod tests {
         let text = "# é\na: 1\n---\n\n# only a comment\n---\nb: |\n  ---x\n  --- y\n...\n--- {c: 1}\n";
         let found = documents(text);
         assert_eq!(found.len(), 3, "{found:?}");
-        for one in &found {
-            assert_eq!(one.len(), text.len());
-            assert_eq!(one.lines().count(), text.lines().count());
+        for item in &found {
+            assert_eq!(item.len(), text.len());
+            assert_eq!(item.lines().count(), text.lines().count());
         }
         assert_eq!(found[1].trim(), "---\nb: |\n  ---x\n  --- y\n...");
         assert_eq!(found[1].lines().position(|line| line.starts_with("b:")), Some(6));

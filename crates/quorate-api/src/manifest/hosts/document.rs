@@ -103,7 +103,7 @@ pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>
     let (mut hosts, mut settings) = (Vec::new(), HostSettings::default());
     for document in documents {
         for Host { name, address, ssh, zone, port, listen, listen_peer, .. } in document.hosts {
-            let host = HostSpec::new(&name, &address).map_err(|why| invalid("hosts", why))?;
+            let host = HostSpec::new(&name, &address).map_err(|error| invalid("hosts", error))?;
             let host = HostSpec { ssh: ssh.or(host.ssh), zone, listen, listen_peer, ..host };
             hosts.push(host.with_port(port.or(default_port)));
         }
@@ -112,9 +112,12 @@ pub fn read_settings(text: &str) -> Result<Option<(Vec<HostSpec>, HostSettings)>
         settings.require_client_certificates |= document.require_client_certificates;
         settings.credential_groups.extend(document.credential_groups);
     }
-    check(&hosts).map_err(|why| invalid("hosts", why))?;
-    for (field, place) in [("tls", &settings.tls), ("login", &settings.login)] {
-        if place.as_ref().is_some_and(|place| place.folder.is_none() || place.secret_name.is_some()) {
+    check(&hosts).map_err(|error| invalid("hosts", error))?;
+    for (field, field_path) in [("tls", &settings.tls), ("login", &settings.login)] {
+        if field_path
+            .as_ref()
+            .is_some_and(|field_path| field_path.folder.is_none() || field_path.secret_name.is_some())
+        {
             return Err(invalid(field, "set only folder, to the directory that holds the files".into()));
         }
     }
@@ -160,7 +163,7 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
         }
         let document = document.in_place();
         let (mut read, mut ignored) = yaml::parse_with_ignored::<Document>(&document)
-            .map_err(|why| error::from_yaml(why, &document))?;
+            .map_err(|error| error::from_yaml(error, &document))?;
         read.set_added(read_fields(&document, &mut ignored)?, read_fields(&document, &mut ignored)?);
         if let Some(spec) = &mut read.spec {
             spec.set_added(read_spec(&document, &mut ignored)?, read_spec(&document, &mut ignored)?);

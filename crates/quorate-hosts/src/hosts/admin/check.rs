@@ -39,10 +39,9 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error if an agent does not respond, or if two hosts have the same agent ID.
-    pub async fn entries(&self, register: Option<&StoredState>) -> Result<Vec<HostEntry>> {
+    pub async fn entries(&self, state: Option<&StoredState>) -> Result<Vec<HostEntry>> {
         let entry = async |host: &HostSpec| {
-            let known =
-                register.and_then(|all| all.hosts.iter().find(|other| other.spec.host() == host.host()));
+            let known = state.and_then(|all| all.hosts.iter().find(|other| other.spec.host() == host.host()));
             match known.filter(|_| !self.has_reached(host)) {
                 Some(known) => Ok(HostEntry { spec: host.clone(), ..known.clone() }),
                 None => self.admin.await_agent(host).await,
@@ -50,8 +49,8 @@ impl Installation {
         };
         let entries = all(join_all(self.named().map(entry)).await)?;
         for (index, host) in entries.iter().enumerate() {
-            if let Some(twin) = entries.iter().take(index).find(|other| other.agent == host.agent) {
-                let (first, second) = (&twin.spec.name, &host.spec.name);
+            if let Some(duplicate) = entries.iter().take(index).find(|other| other.agent == host.agent) {
+                let (first, second) = (&duplicate.spec.name, &host.spec.name);
                 return Err(HostsError::Refused(format!(
                     "{first} and {second} have the same agent ID: they are the same host, or their disks \
                      are clones"
@@ -88,10 +87,11 @@ impl Admin {
     /// Checks that no agent that responds is from the first release. As the leader, it would drop the parts of the
     /// cluster state that `feature` needs.
     pub(super) async fn check_upgraded(&self, hosts: &[&HostEntry], feature: &str) -> Result<()> {
-        let heard =
+        let reports =
             join_all(hosts.iter().map(|host| self.agents.request_report(host, &Request::Report))).await;
-        let is_old = |heard: &ReportResult| heard.as_ref().is_ok_and(|(report, _)| report.network.is_none());
-        let Some((host, _)) = hosts.iter().zip(&heard).find(|(_, heard)| is_old(heard)) else {
+        let is_old =
+            |response: &ReportResult| response.as_ref().is_ok_and(|(report, _)| report.network.is_none());
+        let Some((host, _)) = hosts.iter().zip(&reports).find(|(_, response)| is_old(response)) else {
             return Ok(());
         };
         Err(too_old(host, feature))
@@ -126,18 +126,18 @@ impl Admin {
     /// # Errors
     /// Returns an error that lists the unreachable ports, and the ports that are already in use on a new host
     /// without a member.
-    pub async fn check_ports(&self, register: &StoredState, new: &[HostEntry]) -> Result<()> {
+    pub async fn check_ports(&self, state: &StoredState, new: &[HostEntry]) -> Result<()> {
         let others =
-            register.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
+            state.hosts.iter().filter(|host| new.iter().all(|other| other.spec.name != host.spec.name));
         let hosts: Vec<_> = new.iter().chain(others).collect();
-        let has_settings = |host: &&HostEntry| register.site(&host.spec).network != Network::default();
-        let network = (hosts.iter().any(has_settings) || !register.extras.own_cas.is_empty())
+        let has_settings = |host: &&HostEntry| state.site(&host.spec).network != Network::default();
+        let network = (hosts.iter().any(has_settings) || !state.extras.own_cas.is_empty())
             .then_some("listen addresses, DNS names or your own CA");
-        let logins = (!register.logins().is_empty()).then_some(LOGINS);
-        if let Some(feature) = network.or(newer_feature(&register.cluster.spec)).or(logins) {
+        let logins = (!state.logins().is_empty()).then_some(LOGINS);
+        if let Some(feature) = network.or(newer_feature(&state.cluster.spec)).or(logins) {
             self.check_upgraded(&hosts, feature).await?;
         }
-        self.check_added_fields(&hosts, register.added_fields()).await?;
+        self.check_added_fields(&hosts, state.added_fields()).await?;
         let listen = async |on| {
             let request = Request::Listen(on);
             join_all(hosts.iter().map(|host| self.agents.request::<Vec<u16>>(&host.spec, &request))).await
@@ -146,8 +146,7 @@ impl Admin {
         for (host, taken) in hosts.iter().zip(listen(true).await) {
             listening.extend(taken.is_ok().then_some(*host));
             // A wiped host may still run the etcd process that its previous agent started.
-            let has_member =
-                register.host(&host.spec.name).is_ok_and(|known| register.member_on(known).is_some());
+            let has_member = state.host(&host.spec.name).is_ok_and(|known| state.member_on(known).is_some());
             if new.contains(host) && !has_member {
                 found.push(taken.and_then(|taken| reject_used_ports(&host.spec.name, &taken)));
             }

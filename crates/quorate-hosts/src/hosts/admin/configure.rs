@@ -63,11 +63,11 @@ impl Installation {
 
     /// Returns the names under which the cluster knows these hosts. They are identified by their agent IDs,
     /// because a command may name a host by another of its addresses.
-    pub async fn names_in(&self, register: &StoredState) -> Vec<String> {
+    pub async fn names_in(&self, state: &StoredState) -> Vec<String> {
         let path = format!("{AGENT}/agent.yaml");
         let read = async |host: &HostSpec| shell(host, r#"cat "$1""#, &[&path]).await.ok();
         let files: String = join_all(self.named().map(read)).await.into_iter().flatten().collect();
-        let found = register.hosts.iter().filter(|host| files.contains(&host.agent.0));
+        let found = state.hosts.iter().filter(|host| files.contains(&host.agent.0));
         found.map(|host| host.spec.name.clone()).collect()
     }
 

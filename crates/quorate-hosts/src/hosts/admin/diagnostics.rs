@@ -61,11 +61,11 @@ impl Admin {
     async fn read_log(&self, host: &HostEntry, script: &str, arguments: &[&str]) -> Result<String> {
         let limit = LIMIT.to_string();
         let arguments = [&["-ec", script, "sh", &limit], arguments].concat();
-        let own = files::read_yaml::<Identity>(&self.folder.agent()).ok().flatten();
-        if own.is_none_or(|own| own.id != host.agent) {
+        let identity = files::read_yaml::<Identity>(&self.folder.agent()).ok().flatten();
+        if identity.is_none_or(|identity| identity.id != host.agent) {
             return ssh::run(&host.spec, &[&["sh"], &arguments[..]].concat(), tokio::io::empty()).await;
         }
-        let failed = |why: String| HostsError::Failed(format!("{}: {}", host.spec.name, why.trim()));
+        let failed = |reason: String| HostsError::Failed(format!("{}: {}", host.spec.name, reason.trim()));
         let output =
             Command::new("sh").args(arguments).stdin(Stdio::null()).kill_on_drop(true).output().await;
         let output = output.map_err(|error| failed(format!("cannot run sh: {error}")))?;

@@ -48,11 +48,11 @@ pub(super) async fn with_listen_addresses(mut host: HostSpec, peer_port: u16) ->
 fn listening(tables: &str, port: u16) -> BTreeSet<IpAddr> {
     let address = |line: &str| {
         let mut fields = line.split_whitespace();
-        let ((address, own), state) = (fields.nth(1)?.split_once(':')?, fields.nth(1)?);
+        let ((address, local_port), state) = (fields.nth(1)?.split_once(':')?, fields.nth(1)?);
         // The kernel prints each 32-bit word in host byte order, which is little-endian on amd64 and arm64.
         let word = |at| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_le_bytes());
         let bytes = (0..address.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
-        ip_address(&bytes).filter(|_| state == LISTEN && u16::from_str_radix(own, 16) == Ok(port))
+        ip_address(&bytes).filter(|_| state == LISTEN && u16::from_str_radix(local_port, 16) == Ok(port))
     };
     tables.lines().filter_map(address).collect()
 }

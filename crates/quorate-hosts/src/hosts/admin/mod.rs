@@ -78,20 +78,17 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the directory cannot be read.
-    pub fn open(folder: HostDir) -> Result<Self> {
-        let pem = SecretKey::new(files::read(&folder.authority())?.unwrap_or_default());
-        Self::with(folder, pem, &[])
+    pub fn open(dir: HostDir) -> Result<Self> {
+        let pem = SecretKey::new(files::read(&dir.authority())?.unwrap_or_default());
+        Self::with(dir, pem, &[])
     }
 
-    fn with(folder: HostDir, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
-        let known = folder
-            .read_replica()?
-            .into_iter()
-            .flat_map(|replica| replica.register.hosts)
-            .map(|host| host.spec);
+    fn with(dir: HostDir, pem: SecretKey, named: &[HostSpec]) -> Result<Self> {
+        let known =
+            dir.read_replica()?.into_iter().flat_map(|replica| replica.register.hosts).map(|host| host.spec);
         let others = known.filter(|host| !named.iter().any(|other| is_same_agent(other, host)));
         let hosts = others.chain(named.iter().cloned()).collect();
-        Ok(Self { agents: Agents::new(&pem)?, folder, pem, hosts })
+        Ok(Self { agents: Agents::new(&pem)?, folder: dir, pem, hosts })
     }
 
     /// Queries all agents concurrently until the leading agent responds.
@@ -103,19 +100,19 @@ impl Admin {
             (self.agents.request::<AgentView>(&host, &Request::Known).await, host)
         };
         let mut hosts = self.hosts.clone();
-        let mut asked: FuturesUnordered<_> = hosts.iter().cloned().map(ask).collect();
+        let mut requests: FuturesUnordered<_> = hosts.iter().cloned().map(ask).collect();
         let (mut newest, mut engine, mut unelected, mut silent) =
             (None::<Replica>, None, None::<String>, Vec::new());
         while engine.is_none()
-            && let Some((answer, host)) = asked.next().await
+            && let Some((response, host)) = requests.next().await
         {
-            let Ok(known) = answer.map_err(|error| silent.push(error.to_string())) else { continue };
+            let Ok(known) = response.map_err(|error| silent.push(error.to_string())) else { continue };
             let Some(replica) = known.replica else { continue };
             // The local list of hosts may be out of date.
             for HostEntry { spec, .. } in &replica.register.hosts {
                 if !hosts.iter().any(|other| is_same_agent(other, spec)) {
                     hosts.push(spec.clone());
-                    asked.push(ask(spec.clone()));
+                    requests.push(ask(spec.clone()));
                 }
             }
             newest = newest.into_iter().chain([replica]).reduce(Replica::merged);
@@ -128,8 +125,8 @@ impl Admin {
             false => HostsError::Failed(silent.join("\n")),
         })?;
         self.remember(&replica)?;
-        let why = unelected.map(|why| format!(" ({why})")).unwrap_or_default();
-        Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{why}")) })
+        let reason = unelected.map(|reason| format!(" ({reason})")).unwrap_or_default();
+        Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{reason}")) })
     }
 
     /// Like [`Self::survey`], but retries, for commands that wait anyway. All hosts may be briefly too busy
@@ -219,9 +216,9 @@ impl Admin {
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn probe(&self, replica: &Replica) -> Result<Observed> {
-        let heard = self.agents.reports(&replica.register).await;
+        let reports = self.agents.reports(&replica.register).await;
         let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
-        observe::observed(replica, &heard, credentials, Timestamp::now())
+        observe::observed(replica, &reports, credentials, Timestamp::now())
     }
 
     /// Like [`Self::probe`], but also queries the etcd members.
@@ -246,10 +243,11 @@ impl Admin {
     pub async fn status(&self, survey: &Survey) -> Result<ClusterStatus> {
         match &survey.engine {
             Ok((_, status)) => Ok(status.clone()),
-            Err(why) => {
-                let decision = Decision::Wait { operation: None, reason: why.clone(), again: POLL_INTERVAL };
+            Err(error) => {
+                let decision =
+                    Decision::Wait { operation: None, reason: error.clone(), again: POLL_INTERVAL };
                 let world = self.observe(&survey.replica).await?;
-                Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), why))
+                Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), error))
             }
         }
     }
@@ -282,16 +280,16 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error that lists the hosts on which the request failed.
-    pub async fn down(&self, register: &StoredState, down: bool) -> Result<()> {
-        self.request_all(register, &Request::Down(down)).await
+    pub async fn down(&self, state: &StoredState, down: bool) -> Result<()> {
+        self.request_all(state, &Request::Down(down)).await
     }
 
     /// Tells all agents to delete their data and leave the cluster.
     ///
     /// # Errors
     /// Returns an error that lists the hosts on which the request failed.
-    pub async fn wipe(&self, register: &StoredState) -> Result<()> {
-        self.request_all(register, &Request::Wipe).await?;
+    pub async fn wipe(&self, state: &StoredState) -> Result<()> {
+        self.request_all(state, &Request::Wipe).await?;
         self.forget_cluster()
     }
 
@@ -306,8 +304,8 @@ impl Admin {
             .try_for_each(|path| files::remove(path))?)
     }
 
-    async fn request_all(&self, register: &StoredState, request: &Request) -> Result<()> {
-        all(join_all(register.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request))).await)
+    async fn request_all(&self, state: &StoredState, request: &Request) -> Result<()> {
+        all(join_all(state.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request))).await)
             .map(drop)
     }
 }
@@ -318,9 +316,11 @@ fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {
 
 /// Marks a status as that of a cluster without a leading agent. However well its members are, nothing repairs
 /// them or takes backups.
-pub(super) fn unmanaged(mut status: ClusterStatus, why: &str) -> ClusterStatus {
-    let message = format!("{why}, so nothing repairs members or takes backups; check the agents' logs");
-    for condition in status.conditions.iter_mut().filter(|one| one.reason() != Some(Reason::Abandoned)) {
+pub(super) fn unmanaged(mut status: ClusterStatus, reason: &str) -> ClusterStatus {
+    let message = format!("{reason}, so nothing repairs members or takes backups; check the agents' logs");
+    for condition in
+        status.conditions.iter_mut().filter(|condition| condition.reason() != Some(Reason::Abandoned))
+    {
         let value = match (condition.kind(), condition.is_true()) {
             (Some(ConditionType::Ready), true) => "False",
             (Some(ConditionType::Degraded), false) => "True",
@@ -334,11 +334,11 @@ pub(super) fn unmanaged(mut status: ClusterStatus, why: &str) -> ClusterStatus {
 
 /// Collects the results of all hosts. The error lists every failure, so that the user can fix them all at
 /// once.
-fn all<T>(answers: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
+fn all<T>(responses: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
     let mut failed = Vec::new();
-    let done = answers
+    let done = responses
         .into_iter()
-        .filter_map(|answer| answer.map_err(|error| failed.push(error.to_string())).ok())
+        .filter_map(|response| response.map_err(|error| failed.push(error.to_string())).ok())
         .collect();
     if failed.is_empty() { Ok(done) } else { Err(HostsError::Failed(failed.join("\n"))) }
 }

@@ -18,8 +18,9 @@ impl Admin {
     pub async fn rotate_password(&self) -> Result<StoredState> {
         let replica = self.survey_with_retries().await?.replica;
         // As the leader, an older agent would forget the former passwords.
-        for (host, heard) in replica.register.hosts.iter().zip(self.agents.reports(&replica.register).await) {
-            if heard.is_ok_and(|(report, _)| !report.rotates_password) {
+        for (host, reports) in replica.register.hosts.iter().zip(self.agents.reports(&replica.register).await)
+        {
+            if reports.is_ok_and(|(report, _)| !report.rotates_password) {
                 return Err(HostsError::Refused(format!(
                     "the agent on {} is too old to rotate the admin password: upgrade it with `quorate up`, or \
                      upgrade its container",

@@ -34,14 +34,14 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the request is rejected, or if no agent leads before the timeout.
-    pub async fn request_change(&self, wish: ChangeRequest) -> Result<StoredState> {
-        if let ChangeRequest::Apply(Some(spec), added) = &wish
+    pub async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
+        if let ChangeRequest::Apply(Some(spec), added) = &change
             && let Some(feature) = newer_feature(spec)
         {
-            let register = self.survey_with_retries().await?.replica.register;
-            self.check_upgraded(&Vec::from_iter(register.hosts.iter().chain(added)), feature).await?;
+            let state = self.survey_with_retries().await?.replica.register;
+            self.check_upgraded(&Vec::from_iter(state.hosts.iter().chain(added)), feature).await?;
         }
-        self.submit(Request::Wish(wish), None).await
+        self.submit(Request::Wish(change), None).await
     }
 
     /// Sets the spec and the added fields in one write, and adds or updates hosts.
@@ -50,16 +50,16 @@ impl Admin {
     /// Returns an error if the request is rejected, if an agent is too old, or if no agent leads before the timeout.
     pub async fn apply_spec(
         &self,
-        register: &StoredState,
+        state: &StoredState,
         spec: EtcdClusterSpec,
         added: added::Manifest,
         hosts: Vec<HostEntry>,
     ) -> Result<StoredState> {
         // An agent up to 08effe3 knows only this request.
-        if added == *register.added_fields() {
+        if added == *state.added_fields() {
             return self.request_change(ChangeRequest::Apply(Some(Box::new(spec)), hosts)).await;
         }
-        let all = Vec::from_iter(register.hosts.iter().chain(&hosts));
+        let all = Vec::from_iter(state.hosts.iter().chain(&hosts));
         self.check_added_fields(&all, &added).await?;
         if let Some(feature) = newer_feature(&spec) {
             self.check_upgraded(&all, feature).await?;
@@ -80,8 +80,8 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no agent responds.
-    pub async fn resume(&self, register: &StoredState) -> Result<StoredState> {
-        let spec = EtcdClusterSpec { paused: false, ..register.cluster.spec.clone() };
+    pub async fn resume(&self, state: &StoredState) -> Result<StoredState> {
+        let spec = EtcdClusterSpec { paused: false, ..state.cluster.spec.clone() };
         self.request_change_in_outage(ChangeRequest::Apply(Some(Box::new(spec)), Vec::new())).await
     }
 
@@ -89,9 +89,9 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if the host is unreachable, if the cluster would lose quorum, or if an agent is too old.
-    pub async fn drain(&self, register: &StoredState, host: &HostEntry) -> Result<StoredState> {
+    pub async fn drain(&self, state: &StoredState, host: &HostEntry) -> Result<StoredState> {
         self.agents.request_report(host, &Request::Report).await?;
-        self.check_upgraded(&Vec::from_iter(&register.hosts), "drains").await?;
+        self.check_upgraded(&Vec::from_iter(&state.hosts), "drains").await?;
         self.submit(Request::Amend(Amendment::Drain(host.spec.name.clone())), None).await
     }
 
@@ -108,7 +108,7 @@ impl Admin {
     /// Returns an error if the host does not exist, or if no agent responds.
     pub async fn undrain(&self, host: &str) -> Result<StoredState> {
         let amendment = Amendment::Undrain(host.to_owned());
-        let edit = |register: &mut StoredState| amendment.clone().apply(register, None);
+        let edit = |state: &mut StoredState| amendment.clone().apply(state, None);
         self.submit(Request::Amend(amendment.clone()), Some(&edit)).await
     }
 
@@ -117,10 +117,10 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
-    pub async fn apply_settings(&self, register: &StoredState, settings: &HostSettings) -> Result<()> {
-        let mut wanted = register.clone();
-        wanted.apply_settings(settings)?;
-        if wanted == *register {
+    pub async fn apply_settings(&self, state: &StoredState, settings: &HostSettings) -> Result<()> {
+        let mut desired = state.clone();
+        desired.apply_settings(settings)?;
+        if desired == *state {
             return Ok(());
         }
         self.submit(Request::Amend(Amendment::of(settings)), None).await.map(drop)
@@ -143,11 +143,11 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if no agent leads before the timeout.
-    pub async fn apply_logins(&self, register: &StoredState, logins: Logins) -> Result<()> {
-        if logins == *register.logins() {
+    pub async fn apply_logins(&self, state: &StoredState, logins: Logins) -> Result<()> {
+        if logins == *state.logins() {
             return Ok(());
         }
-        self.check_upgraded(&Vec::from_iter(&register.hosts), LOGINS).await?;
+        self.check_upgraded(&Vec::from_iter(&state.hosts), LOGINS).await?;
         self.submit(Request::Amend(Amendment::Logins(logins)), None).await.map(drop)
     }
 
@@ -166,9 +166,9 @@ impl Admin {
         }
     }
 
-    async fn request_change_in_outage(&self, wish: ChangeRequest) -> Result<StoredState> {
-        let edit = |register: &mut StoredState| wish.clone().apply(register, Timestamp::now());
-        self.submit(Request::Wish(wish.clone()), Some(&edit)).await
+    async fn request_change_in_outage(&self, change: ChangeRequest) -> Result<StoredState> {
+        let edit = |state: &mut StoredState| change.clone().apply(state, Timestamp::now());
+        self.submit(Request::Wish(change.clone()), Some(&edit)).await
     }
 
     pub(super) async fn submit(
@@ -176,24 +176,24 @@ impl Admin {
         request: Request,
         without_leader: Option<Edit<'_>>,
     ) -> Result<StoredState> {
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
             let Survey { replica, engine } = self.survey().await?;
-            let answer = match (engine, without_leader) {
+            let response = match (engine, without_leader) {
                 (Ok((host, _)), _) => self.agents.request(&host, &request).await,
-                (Err(_), Some(edit)) if began.elapsed() >= LEADERLESS_AFTER => {
+                (Err(_), Some(edit)) if start.elapsed() >= LEADERLESS_AFTER => {
                     self.distribute(replica, edit).await
                 }
-                (Err(why), _) => Err(HostsError::Failed(format!(
-                    "{why}, so the cluster cannot be changed: check `quorate status`, and run \
+                (Err(error), _) => Err(HostsError::Failed(format!(
+                    "{error}, so the cluster cannot be changed: check `quorate status`, and run \
                      `quorate recover` if a majority of the hosts is permanently lost"
                 ))),
             };
-            match answer {
-                Err(HostsError::NotLeading | HostsError::Failed(_)) if began.elapsed() < LEADER_TIMEOUT => {
+            match response {
+                Err(HostsError::NotLeading | HostsError::Failed(_)) if start.elapsed() < LEADER_TIMEOUT => {
                     sleep(POLL_INTERVAL).await
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     }
@@ -203,8 +203,8 @@ impl Admin {
     async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<StoredState> {
         edit(&mut replica.register)?;
         replica.register.stamp.number += 1;
-        let answers = self.agents.order_all(&replica, Order::Keep).await;
-        answers.into_iter().reduce(std::result::Result::or).transpose()?;
+        let responses = self.agents.order_all(&replica, Order::Keep).await;
+        responses.into_iter().reduce(std::result::Result::or).transpose()?;
         self.remember(&replica)?;
         Ok(replica.register)
     }

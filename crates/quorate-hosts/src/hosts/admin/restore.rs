@@ -173,45 +173,45 @@ impl Admin {
         parent: Option<Branch>,
     ) -> Result<(Replica, Restored)> {
         if replica.register.has_manual_members() {
-            let why = "cannot restore because manually started members would keep running next to the new \
+            let reason = "cannot restore because manually started members would keep running next to the new \
                        members: stop them, run `quorate down --wipe`, and restore with -f";
-            return Err(HostsError::Refused(why.into()));
+            return Err(HostsError::Refused(reason.into()));
         }
-        let recipe = first_template(&mut replica)?;
-        let register = &mut replica.register;
-        let serial = register.cluster.record.serial + SKIPPED_SERIALS;
-        let name = MemberName::nth(&register.cluster.name, &register.cluster.uid, serial);
-        let is_exposed = |MemberEntry { recipe, .. }: &MemberEntry| {
-            server_only::is_exposed(recipe.version, recipe.options.is_server_only())
+        let template = first_template(&mut replica)?;
+        let state = &mut replica.register;
+        let serial = state.cluster.record.serial + SKIPPED_SERIALS;
+        let name = MemberName::nth(&state.cluster.name, &state.cluster.uid, serial);
+        let is_exposed = |MemberEntry { recipe: template, .. }: &MemberEntry| {
+            server_only::is_exposed(template.version, template.options.is_server_only())
         };
-        register.extras.replaced_exposed_members =
-            !register.members.is_empty() && register.members.iter().all(is_exposed);
-        register.members.clear();
-        register.reserve(
-            MemberEntry::new(name.clone(), host.agent.clone(), recipe.clone(), Timestamp::now()),
+        state.extras.replaced_exposed_members =
+            !state.members.is_empty() && state.members.iter().all(is_exposed);
+        state.members.clear();
+        state.reserve(
+            MemberEntry::new(name.clone(), host.agent.clone(), template.clone(), Timestamp::now()),
             serial,
             &host.spec,
         );
         // A host that was drained or being removed may hold the only data, and its agent then has to lead.
-        register.extras.drained.remove(&host.spec.name);
-        register.hosts.iter_mut().for_each(|other| other.leaving &= other.agent != host.agent);
-        register.drop_removed_hosts();
+        state.extras.drained.remove(&host.spec.name);
+        state.hosts.iter_mut().for_each(|other| other.leaving &= other.agent != host.agent);
+        state.drop_removed_hosts();
         let order = SeedOrder {
-            version: recipe.version,
-            peer_url: register.site(&host.spec).endpoint(&recipe.transport).peer_url,
-            token: format!("{}-{name}", register.cluster.uid),
+            version: template.version,
+            peer_url: state.site(&host.spec).endpoint(&template.transport).peer_url,
+            token: format!("{}-{name}", state.cluster.uid),
             // The term is an etcd revision too.
             seen: seen
-                .max(register.cluster.restored.as_ref().map(|restore| restore.revision))
-                .max(Some(register.stamp.term)),
+                .max(state.cluster.restored.as_ref().map(|restore| restore.revision))
+                .max(Some(state.stamp.term)),
             name,
         };
         let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);
-        restored.notes.extend(Lineage::replacing(register.cluster.record.cluster_id));
-        register.extras.lineage =
-            Some(Lineage { parent, replaces: register.cluster.record.cluster_id.map(Into::into) });
-        let member = register.member_mut(&order.name)?;
+        restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
+        state.extras.lineage =
+            Some(Lineage { parent, replaces: state.cluster.record.cluster_id.map(Into::into) });
+        let member = state.member_mut(&order.name)?;
         member.started = true;
         member.admission = Some(Admission {
             state: ClusterState::New,
@@ -219,10 +219,9 @@ impl Admin {
             token: order.token,
             id: Some(restored.member_id),
         });
-        register.stamp = Stamp { life: register.stamp.life + 1, ..Stamp::default() };
-        register.cluster.record.cluster_id = Some(restored.cluster_id);
-        register.cluster.restored =
-            Some(Restore { revision: restored.revision, message: restored.message() });
+        state.stamp = Stamp { life: state.stamp.life + 1, ..Stamp::default() };
+        state.cluster.record.cluster_id = Some(restored.cluster_id);
+        state.cluster.restored = Some(Restore { revision: restored.revision, message: restored.message() });
         Ok((replica, restored))
     }
 }

@@ -30,7 +30,7 @@ pub(super) async fn run(
 ) -> Result<String> {
     let (destination, line) = (destination(host), first_line(SCRIPT, arguments));
     let mut input = line.as_bytes().chain(input);
-    let failed = |why: String| HostsError::Failed(format!("{}: {why}", host.name));
+    let failed = |reason: String| HostsError::Failed(format!("{}: {reason}", host.name));
     let mut child = Command::new("ssh")
         .args(["-T", "-oBatchMode=yes", "-oConnectTimeout=5", "-oServerAliveInterval=5", "--", &destination])
         .arg(COMMAND)

@@ -70,7 +70,7 @@ pub async fn adopt_with(
 ) -> Result<UnmanagedCluster> {
     let credentials = access.credentials()?;
     let running = find_members(hosts, &Http::with(credentials.clone())).await?;
-    let endpoints: Vec<_> = running.iter().map(|one| one.client.endpoint().client_url.clone()).collect();
+    let endpoints: Vec<_> = running.iter().map(|item| item.client.endpoint().client_url.clone()).collect();
     let old = Inspection::of(&endpoints, access).await.map_err(|error| refused(error.0))?;
     let version = running.first().map(|first| first.report.version.clone()).unwrap_or_default();
     let mut cluster = RecordFile::new(manifest, PinnedDefaults { version, compaction: None });
@@ -78,11 +78,11 @@ pub async fn adopt_with(
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
-    let recipe = desired.template(Transport::default());
+    let template = desired.template(Transport::default());
     let mut server_names = BTreeSet::new();
     for Running { host, client, report } in &running {
         let secured = Scheme::of(&client.endpoint().client_url) == Scheme::Https;
-        let why = if secured != old.tls.client {
+        let reason = if secured != old.tls.client {
             Some("does not use client TLS in the same way as the other members".into())
         } else if client.serves_v2().await? {
             Some(
@@ -91,10 +91,10 @@ pub async fn adopt_with(
                     .into(),
             )
         } else {
-            incompatibility(report, &recipe)
+            incompatibility(report, &template)
         };
-        if let Some(why) = why {
-            return Err(refused(format!("etcd on {} {why}", host.name)));
+        if let Some(reason) = reason {
+            return Err(refused(format!("etcd on {} {reason}", host.name)));
         }
         if let Some(config) = credentials.client.clone().filter(|_| secured) {
             server_names.extend(exposure::server_names(host, config).await?);
@@ -108,7 +108,7 @@ pub async fn adopt_with(
             old.obstacles.join("; ")
         )));
     }
-    Ok(UnmanagedCluster { cluster, template: recipe, members, old, server_names })
+    Ok(UnmanagedCluster { cluster, template, members, old, server_names })
 }
 
 /// Returns the members that respond on the hosts' client ports, with TLS or without.
@@ -127,8 +127,8 @@ async fn find_members<'h>(hosts: &'h [HostSpec], http: &Http) -> Result<Vec<Runn
         Err(failures.join("; "))
     };
     let (mut running, mut first_failure) = (Vec::new(), None);
-    for answer in join_all(hosts.iter().map(ask)).await {
-        match answer {
+    for response in join_all(hosts.iter().map(ask)).await {
+        match response {
             Ok(member) => running.push(member),
             Err(failure) => _ = first_failure.get_or_insert(failure),
         }
@@ -148,7 +148,8 @@ fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Liste
     let mut members: Vec<(Listed, String)> = Vec::new();
     for listed in old.members.iter().map(|member| &member.listed) {
         let member = format!("member {} ({} at {})", listed.id, listed.name, listed.peer_urls.join(", "));
-        let Some(Running { host, .. }) = running.iter().find(|one| one.report.id == listed.id) else {
+        let Some(Running { host, .. }) = running.iter().find(|candidate| candidate.report.id == listed.id)
+        else {
             return Err(refused(format!(
                 "{member} does not respond on any of the hosts: list its host, start the member, or remove it"
             )));
@@ -166,18 +167,18 @@ fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Liste
     Ok(members)
 }
 
-fn refused(why: String) -> HostsError {
-    HostsError::Refused(format!("spec.bootstrap.adopt: {why}"))
+fn refused(reason: String) -> HostsError {
+    HostsError::Refused(format!("spec.bootstrap.adopt: {reason}"))
 }
 
 /// Returns why the reporting member cannot be replaced by a member with this template, as the rest of a
 /// sentence that begins with "etcd on HOST".
-fn incompatibility(report: &Report, recipe: &MemberTemplate) -> Option<String> {
-    let quota = recipe.options.quota_backend_bytes.filter(|quota| *quota != 0).unwrap_or(DEFAULT_QUOTA);
-    if !report.version.parse::<EtcdVersion>().is_ok_and(|runs| runs.minor() == recipe.version.minor()) {
+fn incompatibility(report: &Report, template: &MemberTemplate) -> Option<String> {
+    let quota = template.options.quota_backend_bytes.filter(|quota| *quota != 0).unwrap_or(DEFAULT_QUOTA);
+    if !report.version.parse::<EtcdVersion>().is_ok_and(|runs| runs.minor() == template.version.minor()) {
         Some(format!(
             "is version {}, but spec.version is {}: change the minor version before or after the adoption",
-            report.version, recipe.version
+            report.version, template.version
         ))
     } else if !report.ready || !report.alarms.is_empty() {
         Some("is not a healthy voter: check `etcdctl endpoint status` and `etcdctl alarm list`".into())
@@ -208,37 +209,38 @@ impl UnmanagedCluster {
     }
 
     /// Returns a warning for each URL that the running members listen on or advertise, and that their replacements
-    /// will not. `given` has the hosts of the manifest, and `hosts` the result of [`Self::keep_listen_addresses`].
+    /// will not. `specified` has the hosts of the manifest, and `hosts` the result of [`Self::keep_listen_addresses`].
     ///
     /// # Errors
     /// Returns an error if clients would lose a URL on a host whose `listen` field is not set.
-    pub async fn compare_urls(&self, given: &[HostSpec], hosts: &[HostSpec]) -> Result<Vec<String>> {
+    pub async fn compare_urls(&self, specified: &[HostSpec], hosts: &[HostSpec]) -> Result<Vec<String>> {
         let advertised = self.old.client.client_urls().await?;
         let scheme = if self.old.tls.client { Scheme::Https } else { Scheme::Http };
         let mut warnings = Vec::new();
-        for (given, host) in given.iter().zip(hosts) {
+        for (specified, host) in specified.iter().zip(hosts) {
             let Some((listed, name)) = self.members.iter().find(|(_, name)| *name == host.name) else {
                 continue;
             };
-            let own = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
+            let own_url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
             let settings = urls::read(host).await?;
             if !settings.contains("listen-client-urls=") {
                 warnings.push(format!(
-                    "cannot read the listen URLs of etcd on {name}; check that clients use only {own}"
+                    "cannot read the listen URLs of etcd on {name}; check that clients use only {own_url}"
                 ));
             }
             for urls::UnservedUrl { url, serves_clients } in urls::lost(&settings, host, self.old.tls) {
-                if serves_clients && given.listen.is_empty() {
+                if serves_clients && specified.listen.is_empty() {
                     return Err(refused(format!(
                         "etcd on {name} serves clients at {url}, which a new member cannot do: move these clients to \
-                         {own}, and then set listen for this host to confirm the addresses to keep"
+                         {own_url}, and then set listen for this host to confirm the addresses to keep"
                     )));
                 }
                 warnings.push(format!("{name} will no longer listen on {url}"));
             }
-            let others = advertised.iter().filter(|(id, url)| *id == listed.id && *url != own);
-            warnings
-                .extend(others.map(|(_, url)| format!("{name} will advertise {own}, and no longer {url}")));
+            let others = advertised.iter().filter(|(id, url)| *id == listed.id && *url != own_url);
+            warnings.extend(
+                others.map(|(_, url)| format!("{name} will advertise {own_url}, and no longer {url}")),
+            );
         }
         Ok(warnings)
     }
@@ -258,24 +260,24 @@ impl UnmanagedCluster {
     pub fn replica(&self, hosts: Vec<HostEntry>, access: &Access) -> Result<Replica> {
         let mut replica = Replica::from(StoredState::new(self.cluster.clone(), hosts));
         replica.import_cas(access, Timestamp::now())?;
-        let mut recipe = self.template.clone();
+        let mut template = self.template.clone();
         for side in Side::ALL.into_iter().filter(|side| *self.old.tls.get(*side)) {
             let trust = replica.authorities(side).observed().trusted();
-            *recipe.transport.get_mut(side) = Channel { listen: Listen::Tls, trust };
+            *template.transport.get_mut(side) = Channel { listen: Listen::Tls, trust };
         }
-        let register = &mut replica.register;
-        register.secured = self.old.tls;
-        register.extras.server_names.clone_from(&self.server_names);
-        register.extras.optional_client_certificates = self.has_optional_client_certificates();
-        register.extras.made_admin = self.old.auth.enabled;
+        let state = &mut replica.register;
+        state.secured = self.old.tls;
+        state.extras.server_names.clone_from(&self.server_names);
+        state.extras.optional_client_certificates = self.has_optional_client_certificates();
+        state.extras.made_admin = self.old.auth.enabled;
         for (listed, host) in &self.members {
             let admission = Admission { id: Some(listed.id), ..Admission::over_data() };
-            let (name, agent) = (MemberName(listed.name.clone()), register.host(host)?.agent.clone());
-            register.members.push(MemberEntry {
+            let (name, agent) = (MemberName(listed.name.clone()), state.host(host)?.agent.clone());
+            state.members.push(MemberEntry {
                 admission: Some(admission),
                 started: true,
                 by_hand: listed.peer_urls.first().cloned(),
-                ..MemberEntry::new(name, agent, recipe.clone(), Timestamp::now())
+                ..MemberEntry::new(name, agent, template.clone(), Timestamp::now())
             });
         }
         Ok(replica)

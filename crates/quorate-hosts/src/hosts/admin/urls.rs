@@ -62,7 +62,10 @@ fn address_in(url: &str, scheme: Scheme, port: u16) -> Option<IpAddr> {
 }
 
 fn covers(addresses: &BTreeSet<IpAddr>, address: IpAddr) -> bool {
-    addresses.is_empty() || addresses.iter().any(|own| own.is_unspecified() || *own == address)
+    addresses.is_empty()
+        || addresses
+            .iter()
+            .any(|listen_address| listen_address.is_unspecified() || *listen_address == address)
 }
 
 #[cfg(test)]
@@ -75,7 +78,7 @@ mod tests {
     fn a_url_is_kept_only_with_its_scheme_address_and_port() {
         let host = json!({ "name": "a", "address": "10.0.0.1", "listen": ["10.0.0.1", "127.0.0.1"] });
         let host: HostSpec = serde_json::from_value(host).unwrap();
-        for (setting, kept, serves_clients) in [
+        for (setting, retained, serves_clients) in [
             ("listen-client-urls=https://10.0.0.1:2379", true, true),
             ("listen-client-urls=https://localhost:2379", true, true),
             ("listen-client-urls=http://127.0.0.1:2379", false, true),
@@ -90,7 +93,7 @@ mod tests {
             ("listen-metrics-urls=https://127.0.0.1:2381", false, false),
         ] {
             let url = setting.split_once('=').unwrap().1.to_owned();
-            let expected = Vec::from_iter((!kept).then_some(UnservedUrl { url, serves_clients }));
+            let expected = Vec::from_iter((!retained).then_some(UnservedUrl { url, serves_clients }));
             assert_eq!(lost(setting, &host, Sides { peer: false, client: true }), expected, "{setting}");
         }
     }

@@ -39,8 +39,8 @@ impl Agent {
                 }
                 to_value(self.report())
             }
-            Request::Wish(wish) => {
-                to_value(leading.ok_or(HostsError::NotLeading)?.request_change(wish).await?)
+            Request::Wish(change) => {
+                to_value(leading.ok_or(HostsError::NotLeading)?.request_change(change).await?)
             }
             Request::Amend(amendment) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.amend(amendment).await?)
@@ -92,7 +92,7 @@ impl Agent {
                 self.reconcile_member().await
             }
             Order::Restart(name) => self.restart(&name, None).await,
-            Order::Recreate(name, recipe) => self.restart(&name, Some(&recipe)).await,
+            Order::Recreate(name, template) => self.restart(&name, Some(&template)).await,
             Order::Snapshot(name, to) => Ok(self.members.snapshot(self.check_own_member(&name)?, to)?),
         }
     }

@@ -42,7 +42,7 @@ impl Agent {
     pub(super) async fn campaign_loop(
         &self,
         agents: &Rc<Agents>,
-        beside: &impl BackgroundTask,
+        background_task: &impl BackgroundTask,
     ) -> Infallible {
         let credentials = OperatorCredentials::default();
         loop {
@@ -53,13 +53,13 @@ impl Agent {
                 let (elected, ()) =
                     tokio::join!(Box::pin(self.campaign(agents, &credentials)), self.catch_up(agents));
                 let led = match elected {
-                    Ok(Some(platform)) => Box::pin(self.lead(platform, beside)).await,
+                    Ok(Some(platform)) => Box::pin(self.lead(platform, background_task)).await,
                     other => other.map(drop),
                 };
                 failure = led.err().map(|error| error.to_string());
             }
-            if let (None, Some(why)) = (self.election_error.replace(failure.clone()), failure) {
-                warn!(error = %why, "no leading agent is reachable, and this agent cannot take over");
+            if let (None, Some(reason)) = (self.election_error.replace(failure.clone()), failure) {
+                warn!(error = %reason, "no leading agent is reachable, and this agent cannot take over");
             }
             sleep(CAMPAIGN_INTERVAL).await;
         }
@@ -67,10 +67,10 @@ impl Agent {
 
     /// Returns whether this agent may lead. The agent of a host that is leaving, drained or down never leads.
     /// Until the cluster has formed, only the agent of the first host leads.
-    fn may_lead(&self, register: &StoredState, elected: bool) -> bool {
-        let stays = |host: &&HostEntry| !host.leaving && !register.is_drained(&host.spec.name);
-        let candidates = register.hosts.iter().take(if elected { usize::MAX } else { 1 });
-        elected == register.cluster.record.cluster_id.is_some()
+    fn may_lead(&self, state: &StoredState, elected: bool) -> bool {
+        let stays = |host: &&HostEntry| !host.leaving && !state.is_drained(&host.spec.name);
+        let candidates = state.hosts.iter().take(if elected { usize::MAX } else { 1 });
+        elected == state.cluster.record.cluster_id.is_some()
             && candidates.filter(stays).any(|host| host.agent == self.id())
             && !self.dir.down_request().exists()
     }
@@ -81,34 +81,34 @@ impl Agent {
         credentials: &OperatorCredentials,
     ) -> Result<Option<HostsPlatform>> {
         let Some(replica) = self.replica() else { return Ok(None) };
-        let (register, own) = (&replica.register, self.id());
-        let cluster = register.cluster.record.cluster_id;
-        let Some(host) = register.host_of(&own).filter(|_| self.may_lead(register, cluster.is_some())) else {
+        let (state, own_id) = (&replica.register, self.id());
+        let cluster = state.cluster.record.cluster_id;
+        let Some(host) = state.host_of(&own_id).filter(|_| self.may_lead(state, cluster.is_some())) else {
             return Ok(None);
         };
         // Commands must be able to reach the leading agent at the address in the cluster state.
         agents.request_report(host, &Request::Report).await?;
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
-            election.follow(register, &own, observe::credentials(&replica, credentials)?);
-            let lease = match (election.campaign(&host.spec.name).await, register.member_on(host)) {
+            election.follow(state, &own_id, observe::credentials(&replica, credentials)?);
+            let lease = match (election.campaign(&host.spec.name).await, state.member_on(host)) {
                 (Ok(Campaign::Won(lease)), _) => Some(lease),
                 (Ok(Campaign::Lost), _) => None,
                 (Ok(Campaign::Foreign { lease, ttl }), _) => {
                     return self.evict_when_due(&election, lease, ttl).await.map(|()| None);
                 }
-                (Err(why), Some(member))
+                (Err(error), Some(member))
                     if self.last_order_at.get().is_none_or(|at| at.elapsed() > STAND_IN_AFTER) =>
                 {
-                    let own = register.site(&host.spec).endpoint(&member.recipe.transport);
-                    Some(election.stand_in(&own).await.ok_or(why)?)
+                    let own = state.site(&host.spec).endpoint(&member.recipe.transport);
+                    Some(election.stand_in(&own).await.ok_or(error)?)
                 }
-                (Err(why), _) => return Err(why),
+                (Err(error), _) => return Err(error),
             };
             let Some(lease) = lease else { return Ok(None) };
             elected = Some((election, lease));
         }
-        Ok(Some(HostsPlatform::new(own, Rc::clone(agents), Replica::clone(&replica), elected)))
+        Ok(Some(HostsPlatform::new(own_id, Rc::clone(agents), Replica::clone(&replica), elected)))
     }
 
     /// Deletes a leader key whose holder has sent no order for [`EVICT_AFTER`]. Fails with the reason until then.
@@ -131,7 +131,7 @@ impl Agent {
 
     /// Runs the reconciler until leadership is lost. Stopping in the middle of a pass is equivalent to a
     /// crash between two steps: the next leading agent continues.
-    async fn lead(&self, platform: HostsPlatform, beside: &impl BackgroundTask) -> Result<()> {
+    async fn lead(&self, platform: HostsPlatform, background_task: &impl BackgroundTask) -> Result<()> {
         let platform = Rc::new(platform);
         let (serves, mut generation) = watch::channel(None);
         let work = async {
@@ -159,14 +159,14 @@ impl Agent {
             led
         };
         // The backups outlast the leadership for a moment, to flush the change log when the members are stopped.
-        let mut ended = generation.clone();
+        let mut stopped = generation.clone();
         let backups = async {
             if generation.changed().await.is_ok() {
                 generation.mark_changed();
                 tokio::select! {
-                    () = Box::pin(beside(generation, &platform.recording)) => {}
+                    () = Box::pin(background_task(generation, &platform.recording)) => {}
                     () = async {
-                        while ended.changed().await.is_ok() {}
+                        while stopped.changed().await.is_ok() {}
                         sleep(FLUSH_TIMEOUT).await;
                     } => {}
                 }

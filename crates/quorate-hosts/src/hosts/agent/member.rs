@@ -31,11 +31,11 @@ const MIN_FREE_BYTES: u64 = 64_000_000;
 impl Agent {
     pub(super) async fn manage_member(&self) -> Infallible {
         loop {
-            let trouble = self.reconcile_member().await.err().map(|error| error.to_string());
-            if self.member_error.replace(trouble.clone()) != trouble
-                && let Some(trouble) = trouble
+            let problem = self.reconcile_member().await.err().map(|error| error.to_string());
+            if self.member_error.replace(problem.clone()) != problem
+                && let Some(problem) = problem
             {
-                warn!(error = %trouble, "cannot manage the member on this host");
+                warn!(error = %problem, "cannot manage the member on this host");
             }
             self.distribute_credentials().await;
             self.share_credentials();
@@ -66,28 +66,28 @@ impl Agent {
         let Some(replica) = self.replica() else { return self.check_disk_space() };
         // The member keeps running on its own disk even if the agent's disk is full.
         let saved = self.save();
-        let register = &replica.register;
-        self.members.set_names(register.names(&self.id()));
-        let host = register.host_of(&self.id());
-        let wanted = host.and_then(|host| register.member_on(host)).filter(|member| member.by_hand.is_none());
+        let state = &replica.register;
+        self.members.set_names(state.names(&self.id()));
+        let host = state.host_of(&self.id());
+        let desired = host.and_then(|host| state.member_on(host)).filter(|member| member.by_hand.is_none());
         // Check the directories too: a remounted disk may hold a member that has since been removed.
-        let folders = files::names(&self.dir.members())?.into_iter();
-        let folders = folders.filter(|name| MemberName::is_of(&register.cluster.name, name)).map(MemberName);
+        let dirs = files::names(&self.dir.members())?.into_iter();
+        let dirs = dirs.filter(|name| MemberName::is_of(&state.cluster.name, name)).map(MemberName);
         for name in self
             .member()
             .into_iter()
-            .chain(folders)
-            .filter(|name| wanted.is_none_or(|member| member.name != *name))
+            .chain(dirs)
+            .filter(|name| desired.is_none_or(|member| member.name != *name))
         {
             self.move_aside(&name).await?;
         }
         let Some(host) = host else {
-            info!(cluster = %register.cluster.name, "host was removed from the cluster; deleting its keys");
+            info!(cluster = %state.cluster.name, "host was removed from the cluster; deleting its keys");
             return self.leave_cluster();
         };
-        if let Some(member) = wanted {
+        if let Some(member) = desired {
             if self.member().is_none() {
-                self.create_member(member, &register.site(&host.spec))?;
+                self.create_member(member, &state.site(&host.spec))?;
             }
             self.members.stop_stalled_joiners().await?;
             self.keep_running(member)?;
@@ -103,8 +103,8 @@ impl Agent {
 
     /// Returns `name` if it names this host's member, and an error otherwise.
     pub(super) fn check_own_member<'n>(&self, name: &'n MemberName) -> Result<&'n MemberName> {
-        let own = self.member().as_ref() == Some(name);
-        own.then_some(name).ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
+        let is_own = self.member().as_ref() == Some(name);
+        is_own.then_some(name).ok_or_else(|| ProcessError::NoSuchMember(name.clone()).into())
     }
 
     fn record_member(&self, member: Option<MemberName>) -> Result<()> {
@@ -117,16 +117,16 @@ impl Agent {
     /// Creates the member's directory. Every step can be repeated after a crash, and etcd does not start
     /// before the last step is complete.
     fn create_member(&self, member: &MemberEntry, site: &Site) -> Result<()> {
-        let (name, folder) = (&member.name, self.dir.member(&member.name));
-        if !folder.root().exists() {
+        let (name, dir) = (&member.name, self.dir.member(&member.name));
+        if !dir.root().exists() {
             self.members.create_member_dir(name, site.ports, &member.recipe)?;
         }
-        site.network.write(&folder)?;
+        site.network.write(&dir)?;
         self.requested_start.set(true);
         if member.started {
             let restored = self.dir.seeds().join(&name.0).join("data");
             if restored.exists() {
-                files::rename(&restored, &folder.data())?;
+                files::rename(&restored, &dir.data())?;
             }
             self.members.edit_member(name, |file| file.started = true)?;
         }
@@ -137,15 +137,15 @@ impl Agent {
 
     async fn move_aside(&self, name: &MemberName) -> Result<()> {
         self.members.stop_process(name).await?;
-        let (folder, removed) = (self.dir.member(name), self.dir.removed());
-        if folder.data().exists() {
+        let (dir, removed) = (self.dir.member(name), self.dir.removed());
+        if dir.data().exists() {
             // The certificates would give anyone who obtains the disk access to the cluster.
-            files::remove_dir(&folder.root().join("tls"))?;
+            files::remove_dir(&dir.root().join("tls"))?;
             fs::create_dir_all(&removed).map_err(|error| FileError::io("creating", &removed, error))?;
-            files::rename(folder.root(), &removed.join(&name.0))?;
+            files::rename(dir.root(), &removed.join(&name.0))?;
             info!(member = %name, path = %removed.display(), "moved the data of a removed member aside");
         }
-        files::remove_dir(folder.root())?;
+        files::remove_dir(dir.root())?;
         if self.check_own_member(name).is_ok() { self.record_member(None) } else { Ok(()) }
     }
 
@@ -184,24 +184,24 @@ impl Agent {
             return Some("it was stopped by `quorate down`; run `quorate up` to start it".into());
         }
         let replica = self.replica()?;
-        let (register, host) = (&replica.register, &replica.register.host_of(&self.id())?.spec.name);
-        if register.is_drained(host) {
+        let (state, host) = (&replica.register, &replica.register.host_of(&self.id())?.spec.name);
+        if state.is_drained(host) {
             return Some(drain_notice(host));
         }
-        (register.cluster.spec.paused && !self.requested_start.get())
+        (state.cluster.spec.paused && !self.requested_start.get())
             .then(|| "the cluster is paused; remove spec.paused and run `quorate up -f FILE`".into())
     }
 
-    /// Stops the member so that it is started again. If `recipe` is given, also applies that template and the
+    /// Stops the member so that it is started again. If `template` is given, also applies that template and the
     /// host's current address and network settings.
-    pub(super) async fn restart(&self, name: &MemberName, recipe: Option<&MemberTemplate>) -> Result<()> {
+    pub(super) async fn restart(&self, name: &MemberName, template: Option<&MemberTemplate>) -> Result<()> {
         let working = self.working.lock().await;
         self.members.stop_process(self.check_own_member(name)?).await?;
-        let site = |register: &StoredState| Some(register.site(&register.host_of(&self.id())?.spec));
-        if let (Some(recipe), Some(site)) =
-            (recipe, self.replica().and_then(|replica| site(&replica.register)))
+        let site = |state: &StoredState| Some(state.site(&state.host_of(&self.id())?.spec));
+        if let (Some(template), Some(site)) =
+            (template, self.replica().and_then(|replica| site(&replica.register)))
         {
-            self.members.recreate(name, recipe).await?;
+            self.members.recreate(name, template).await?;
             site.network.write(&self.dir.member(name))?;
             self.members.edit_member(name, |file| file.ports.address = site.ports.address)?;
         }
@@ -267,7 +267,7 @@ impl Agent {
             .members
             .member(&name)
             .and_then(|(_, mut file)| Ok((self.members.state(&mut file, now)?, file)));
-        let blocked = |why| Process::Blocked { why, at: now };
+        let blocked = |reason| Process::Blocked { why: reason, at: now };
         let ((process, data), file) = match read {
             Ok(read) => read,
             Err(error) => {
@@ -275,8 +275,9 @@ impl Agent {
                 let unmounted = self.check_mounted().err();
                 let gone =
                     matches!(error, ProcessError::NoSuchMember(_)) && !self.dir.member(&name).data_present();
-                let why = unmounted.as_ref().map_or_else(|| error.to_string(), ToString::to_string);
-                let stopped = blocked(format!("{why}, or replace the member with `quorate replace {name}`"));
+                let reason = unmounted.as_ref().map_or_else(|| error.to_string(), ToString::to_string);
+                let stopped =
+                    blocked(format!("{reason}, or replace the member with `quorate replace {name}`"));
                 let process = self
                     .members
                     .running_since(&name, now)

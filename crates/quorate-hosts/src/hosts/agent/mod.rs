@@ -105,39 +105,39 @@ pub struct Agent {
 
 impl Agent {
     /// Opens and locks the agent's directory. The directory is never created here, because a missing
-    /// directory may mean that a disk is not mounted. `programs` contains `VERSION/etcd` for each installed
+    /// directory may mean that a disk is not mounted. `binaries` contains `VERSION/etcd` for each installed
     /// version.
     ///
     /// # Errors
     /// Returns an error if the directory is unusable or locked by another agent.
-    pub fn open(folder: HostDir, programs: PathBuf) -> Result<Self> {
-        if folder.record().exists() {
+    pub fn open(dir: HostDir, binaries: PathBuf) -> Result<Self> {
+        if dir.record().exists() {
             return Err(HostsError::Refused(format!(
                 "{} is the directory of a local cluster: choose another directory with --dir",
-                folder.root().display()
+                dir.root().display()
             )));
         }
-        let lock = Lock::take(&folder).map_err(|error| match error {
-            LockError::Held { folder, holder } => {
-                HostsError::Failed(format!("another agent is already running in {folder} (PID {holder})"))
+        let lock = Lock::take(&dir).map_err(|error| match error {
+            LockError::Held { folder: dir, holder } => {
+                HostsError::Failed(format!("another agent is already running in {dir} (PID {holder})"))
             }
             other => other.into(),
         })?;
         // The previous agent may have been killed while it verified a backup.
-        WorkDir::clear_if_abandoned(folder.scratch());
-        let file = match files::read_yaml(&folder.agent())? {
+        WorkDir::clear_if_abandoned(dir.scratch());
+        let file = match files::read_yaml(&dir.agent())? {
             Some(file) => file,
-            None => new_identity(&folder)?,
+            None => new_identity(&dir)?,
         };
         // An unreadable copy is not fatal, because the leading agent sends the cluster state again.
-        let replica = folder
+        let replica = dir
             .read_replica()
             .inspect_err(|error| warn!(%error, "failed to read the saved cluster state"))
             .unwrap_or_default();
         Ok(Self {
-            members: Members::new(folder.0.clone(), Binaries::installed(&programs)),
-            dir: folder,
-            binary_dir: programs,
+            members: Members::new(dir.0.clone(), Binaries::installed(&binaries)),
+            dir,
+            binary_dir: binaries,
             _lock: lock,
             file: RefCell::new(file),
             replica: RefCell::new(replica.map(Rc::new)),
@@ -168,7 +168,7 @@ impl Agent {
     ///
     /// # Errors
     /// Returns an error if the agent's port cannot be bound.
-    pub async fn run(&self, beside: impl BackgroundTask) -> Result<Infallible> {
+    pub async fn run(&self, background_task: impl BackgroundTask) -> Result<Infallible> {
         let sockets = Sockets::default();
         sockets.follow(&self.dir)?;
         let member = async {
@@ -181,13 +181,17 @@ impl Agent {
         };
         tokio::select! {
             never = Box::pin(member) => Ok(never),
-            never = Box::pin(self.serve_and_campaign(&sockets, beside)) => Ok(never),
+            never = Box::pin(self.serve_and_campaign(&sockets, background_task)) => Ok(never),
             never = Box::pin(self.run_hooks()) => Ok(never),
         }
     }
 
     /// Serves requests and campaigns for leadership. Restarts both whenever the agent CA changes.
-    async fn serve_and_campaign(&self, sockets: &Sockets, beside: impl BackgroundTask) -> Infallible {
+    async fn serve_and_campaign(
+        &self,
+        sockets: &Sockets,
+        background_task: impl BackgroundTask,
+    ) -> Infallible {
         loop {
             let pem = self.authority();
             let work = async {
@@ -195,7 +199,11 @@ impl Agent {
                     .and_then(|agents| Ok((agents.authority.server()?, Rc::new(agents))))
                 {
                     Ok((config, agents)) => {
-                        tokio::join!(self.serve(sockets, config), self.campaign_loop(&agents, &beside)).0
+                        tokio::join!(
+                            self.serve(sockets, config),
+                            self.campaign_loop(&agents, &background_task)
+                        )
+                        .0
                     }
                     Err(error) => {
                         info!(reason = %error, "waiting for a usable agent CA");
@@ -204,14 +212,14 @@ impl Agent {
                 }
             };
             let changed = async {
-                let mut complaint = LastError::default();
+                let mut last_error = LastError::default();
                 while self.authority() == pem {
                     sleep(AUTHORITY_INTERVAL).await;
                     let failure = sockets.follow(&self.dir).err().map(|error| error.to_string());
                     match failure {
-                        Some(error) if complaint.is_new(&error) => warn!(%error, "cannot accept requests"),
+                        Some(error) if last_error.is_new(&error) => warn!(%error, "cannot accept requests"),
                         Some(_) => {}
-                        None => _ = complaint.settle(),
+                        None => _ = last_error.settle(),
                     }
                 }
             };
@@ -295,8 +303,8 @@ impl Agent {
     }
 }
 
-fn new_identity(folder: &HostDir) -> Result<AgentFile> {
+fn new_identity(dir: &HostDir) -> Result<AgentFile> {
     let file = AgentFile { id: AgentId(uuid::Uuid::new_v4().to_string()), member: None };
-    files::write_yaml(&folder.agent(), &file)?;
+    files::write_yaml(&dir.agent(), &file)?;
     Ok(file)
 }

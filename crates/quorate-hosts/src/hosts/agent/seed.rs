@@ -55,10 +55,10 @@ impl Agent {
     /// during the operation.
     pub(super) async fn salvage(&self, name: &MemberName) -> Result<i64> {
         let _working = self.working.lock().await;
-        let (folder, file) = self.members.member(self.check_own_member(name)?)?;
-        let (programs, work) = (self.etcd_binaries(file.version)?, WorkDir::begin(self.dir.seeds())?);
+        let (dir, file) = self.members.member(self.check_own_member(name)?)?;
+        let (binaries, work) = (self.etcd_binaries(file.version)?, WorkDir::begin(self.dir.seeds())?);
         self.members.stop_process(name).await?;
-        let saved = backup::salvage(&programs, &folder.data(), work.path(), &|_, _, _| {}).await?;
+        let saved = backup::salvage(&binaries, &dir.data(), work.path(), &|_, _, _| {}).await?;
         files::rename(&saved.file, &self.snapshot())?;
         work.keep();
         Ok(saved.revision)

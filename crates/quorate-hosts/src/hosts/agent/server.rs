@@ -52,8 +52,8 @@ impl Agent {
         let _ = stream.set_nodelay(true);
         let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else { return };
         let service = service_fn(async |request| {
-            let answer = Box::pin(self.route(request)).await;
-            serde_json::to_vec(&answer).map(|json| Response::new(Full::<Bytes>::from(json)))
+            let response = Box::pin(self.route(request)).await;
+            serde_json::to_vec(&response).map(|json| Response::new(Full::<Bytes>::from(json)))
         });
         // With a timer, hyper closes a connection that has been idle for 30 s.
         let _ = http1::Builder::new()

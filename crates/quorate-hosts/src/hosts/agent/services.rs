@@ -76,7 +76,7 @@ impl Agent {
                 };
             }
             let messages =
-                failed.values().map(|(_, why)| why.clone()).reduce(|all, one| format!("{all}; {one}"));
+                failed.values().map(|(_, reason)| reason.clone()).reduce(|all, one| format!("{all}; {one}"));
             self.failures.set(OptionalPart::Hooks, HOOKS, messages);
         }
     }
@@ -84,12 +84,12 @@ impl Agent {
     async fn notify(&self, user: &str) -> Result<()> {
         let shared = Path::new(SHARED).join(user);
         let dir = if shared.is_dir() { shared } else { self.dir.users().join(user) };
-        let held = read_user_files(&dir);
-        let sum = digest(&SHA256, &serde_json::to_vec(&(&dir, &held))?);
+        let data = read_user_files(&dir);
+        let sum = digest(&SHA256, &serde_json::to_vec(&(&dir, &data))?);
         let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         // The mark is on disk, so that a renewal is not missed when the agent restarts.
         let mark = self.dir.users().join(format!(".notified-{user}"));
-        if held.is_empty() || files::read(&mark)?.as_ref() == Some(&sum) {
+        if data.is_empty() || files::read(&mark)?.as_ref() == Some(&sum) {
             return Ok(());
         }
         let hook = installed_by_root(Path::new(HOOKS).join(user))?;
@@ -97,7 +97,7 @@ impl Agent {
         // The agent's environment holds the credentials of the backup store.
         command.env_clear().env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
         command.arg(&dir).stdin(Stdio::null()).kill_on_drop(true);
-        let why = match timeout(HOOK_TIMEOUT, command.status()).await {
+        let reason = match timeout(HOOK_TIMEOUT, command.status()).await {
             Ok(Ok(status)) if status.success() => {
                 info!(%user, "ran the hook for new credentials");
                 return Ok(files::write(&mark, &sum)?);
@@ -106,7 +106,7 @@ impl Agent {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("timed out after {} s", HOOK_TIMEOUT.as_secs()),
         };
-        Err(HostsError::Failed(format!("{}: {why}", hook.display())))
+        Err(HostsError::Failed(format!("{}: {reason}", hook.display())))
     }
 }
 

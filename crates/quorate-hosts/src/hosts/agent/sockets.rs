@@ -20,14 +20,14 @@ impl Sockets {
     /// # Errors
     /// Returns an error if the file is unreadable or no socket is open. One missing address is tolerated, so that
     /// the agent can report why its member does not start.
-    pub fn follow(&self, folder: &HostDir) -> Result<()> {
-        let file = ListenFile::read(folder)?;
+    pub fn follow(&self, dir: &HostDir) -> Result<()> {
+        let file = ListenFile::read(dir)?;
         let port = agent_port(file.port);
-        let wanted = file.sockets(port);
+        let desired = file.sockets(port);
         let mut open = self.0.borrow_mut();
-        open.retain(|sockets, _| wanted.contains(sockets));
+        open.retain(|sockets, _| desired.contains(sockets));
         let mut failure = None;
-        let missing: Vec<_> = wanted.into_iter().filter(|sockets| !open.contains_key(sockets)).collect();
+        let missing: Vec<_> = desired.into_iter().filter(|sockets| !open.contains_key(sockets)).collect();
         for sockets in missing {
             match bind(&sockets) {
                 Ok(listener) => _ = open.insert(sockets, listener),

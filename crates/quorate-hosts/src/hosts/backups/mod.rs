@@ -42,11 +42,11 @@ pub async fn back_up(
         let lineage = cluster.read_stored_record().await?.lineage();
         // Look for the binaries first, so that a backup that cannot be verified fails before anything is
         // written.
-        let programs = (!spec.skip_verification).then(|| etcd_binaries(cluster, &member)).transpose()?;
+        let binaries = (!spec.skip_verification).then(|| etcd_binaries(cluster, &member)).transpose()?;
         let job = Job {
             store,
             owner: Owner::named(&spec.cluster),
-            programs,
+            programs: binaries,
             scratch: work.path(),
             keep: spec.keep.as_deref(),
         };

@@ -86,13 +86,13 @@ pub struct Backups<'b, C> {
 impl<'b, C: BackupAccess> Backups<'b, C> {
     pub fn new(
         cluster: &'b C,
-        folder: &ClusterDir,
+        dir: &ClusterDir,
         recording: &'b Mutex<Option<Recording>>,
         check: &'b Mutex<Option<StoreCheck>>,
     ) -> Self {
         Self {
             cluster,
-            attempts: folder.backup_attempts(),
+            attempts: dir.backup_attempts(),
             recording,
             check,
             flusher: Mutex::default(),
@@ -106,17 +106,17 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     ///
     /// `generation` is the spec generation of the last reconcile pass that found the cluster available or asleep.
     pub async fn follow(&self, mut generation: watch::Receiver<Option<i64>>) {
-        let mut wanted = None;
+        let mut desired = None;
         loop {
             let next = async {
-                let next = self.next(wanted.as_ref(), &mut generation).await;
+                let next = self.next(desired.as_ref(), &mut generation).await;
                 let flusher = self.flusher.lock().take();
                 // With other keys, the next recorder reads the buffered changes again and encrypts them.
-                let keys = |wanted: &Option<BackupSettings>| {
-                    wanted.as_ref()?.policy.recipients().map(<[String]>::to_vec)
+                let keys = |desired: &Option<BackupSettings>| {
+                    desired.as_ref()?.policy.recipients().map(<[String]>::to_vec)
                 };
                 let rekeyed =
-                    next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&wanted));
+                    next.as_ref().is_ok_and(|next| keys(next).is_some() && keys(next) != keys(&desired));
                 let is_unprotected = matches!(
                     next,
                     Ok(Some(BackupSettings { suspended: Some(SuspendReason::Unprotected(_)), .. }))
@@ -127,17 +127,18 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 next
             };
             let next = tokio::select! {
-                never = Box::pin(self.run(wanted.as_ref())) => match never {},
+                never = Box::pin(self.run(desired.as_ref())) => match never {},
                 next = next => next,
             };
             *self.recording.lock() = None;
             let Ok(next) = next else { return };
-            let store =
-                |wanted: &Option<BackupSettings>| wanted.as_ref().map(|wanted| wanted.policy.store.clone());
-            if store(&wanted) != store(&next) {
+            let store = |desired: &Option<BackupSettings>| {
+                desired.as_ref().map(|desired| desired.policy.store.clone())
+            };
+            if store(&desired) != store(&next) {
                 *self.check.lock() = None;
             }
-            wanted = next;
+            desired = next;
         }
     }
 
@@ -173,22 +174,24 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 (true, _) => Some(SuspendReason::Paused),
                 (_, true) => Some(SuspendReason::Asleep),
                 _ => match self.cluster.protection().await {
-                    Err(HostsError::Refused(why)) => Some(SuspendReason::Unprotected(why)),
+                    Err(HostsError::Refused(reason)) => Some(SuspendReason::Unprotected(reason)),
                     _ => None,
                 },
             };
-            let wanted = spec.backup.map(|policy| BackupSettings { name, policy, suspended: halted });
-            if wanted.as_ref() != current {
-                return Ok(wanted);
+            let desired = spec.backup.map(|policy| BackupSettings { name, policy, suspended: halted });
+            if desired.as_ref() != current {
+                return Ok(desired);
             }
         }
     }
 
-    async fn run(&self, wanted: Option<&BackupSettings>) -> Infallible {
-        let Some(BackupSettings { name, policy, suspended: halted }) = wanted else { return pending().await };
+    async fn run(&self, desired: Option<&BackupSettings>) -> Infallible {
+        let Some(BackupSettings { name, policy, suspended: halted }) = desired else {
+            return pending().await;
+        };
         let attempt = Attempt::begin(self.attempts.clone());
-        if let Some(why) = attempt.suspension() {
-            self.suspend(policy, why).await;
+        if let Some(reason) = attempt.suspension() {
+            self.suspend(policy, reason).await;
         }
         let proven = async {
             sleep(attempts::INTERVAL).await;
@@ -205,34 +208,34 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let recorded = async {
             match halted {
                 _ if !policy.continuous => {}
-                Some(why) => *self.recording.lock() = Some(Recording::Fails(why.to_string())),
+                Some(reason) => *self.recording.lock() = Some(Recording::Fails(reason.to_string())),
                 None => self.record(&spec).await,
             }
         };
         tokio::join!(self.check_regularly(policy), scheduled, recorded, proven).0
     }
 
-    /// Reports `why` in the status, and leaves the store alone for a while.
-    async fn suspend(&self, policy: &BackupPolicy, why: String) {
-        warn!("{why}");
+    /// Reports `reason` in the status, and leaves the store alone for a while.
+    async fn suspend(&self, policy: &BackupPolicy, reason: String) {
+        warn!("{reason}");
         let newest = self.cluster.observed().await.ok().and_then(|observed| observed.backups?.newest);
-        *self.recording.lock() = policy.continuous.then(|| Recording::Fails(why.clone()));
+        *self.recording.lock() = policy.continuous.then(|| Recording::Fails(reason.clone()));
         *self.check.lock() = Some(StoreCheck {
             expected: newest.map(|backup| backup.place),
             newest: None,
-            problem: Some(why),
+            problem: Some(reason),
         });
         sleep(attempts::INTERVAL).await;
     }
 
     async fn check_regularly(&self, policy: &BackupPolicy) -> Infallible {
         loop {
-            let began = Instant::now();
+            let start = Instant::now();
             // The reconcile pass already reports a cluster that cannot be observed.
             if let Ok(checked) = check(self.cluster, &policy.store).await {
                 *self.check.lock() = Some(checked);
             }
-            let _ = timeout(check_interval(began.elapsed()), self.changed.notified()).await;
+            let _ = timeout(check_interval(start.elapsed()), self.changed.notified()).await;
         }
     }
 
@@ -241,11 +244,11 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     async fn on_schedule(&self, schedule: &str, spec: &EtcdBackupSpec) {
         let (mut last, mut failures) = (Timestamp::now(), 0);
         let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
-        let begun = self.cluster.edit_backups(|file| {
+        let started = self.cluster.edit_backups(|file| {
             last = file.scheduled.map_or(last, |before| before.min(last));
             file.scheduled = Some(last);
         });
-        begun.await.unwrap_or_else(log_error);
+        started.await.unwrap_or_else(log_error);
         let mut retry: Option<Timestamp> = None;
         loop {
             let now = Timestamp::now();
@@ -262,8 +265,8 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 continue;
             }
             match self.back_up(spec).await {
-                Ok(Outcome { place, older, .. }) => {
-                    info!(location = place, retention = older, "created and verified a scheduled backup");
+                Ok(Outcome { place: location, older, .. }) => {
+                    info!(location, retention = older, "created and verified a scheduled backup");
                     failures = 0;
                 }
                 Err(error) => {

@@ -34,15 +34,15 @@ impl BackupAccess for Admin {
 
 /// Returns the protection of a cluster on hosts.
 pub(in crate::hosts) fn of_replica(replica: &Replica) -> Result<Protection, HostsError> {
-    let (register, password) = (&replica.register, replica.password.as_ref());
+    let (state, password) = (&replica.register, replica.password.as_ref());
     // The UID alone would not do, because it is in etcd and so in every unencrypted backup. With a rotated password,
     // the cluster would no longer recognize its timeline.
     let original = replica.original_password().map_or("", |password| password.reveal());
-    let secret = [register.cluster.uid.as_str(), original].concat();
-    protection(&register.cluster, secret, || {
+    let secret = [state.cluster.uid.as_str(), original].concat();
+    protection(&state.cluster, secret, || {
         // A restored cluster would take the user's own CA for one that issues certificates only to administrators.
         let entries =
-            |side| if register.trusts_own_ca(side) { Default::default() } else { replica.entries(side) };
+            |side| if state.trusts_own_ca(side) { Default::default() } else { replica.entries(side) };
         Ok(ClusterCredentials { authorities: Sides::each(entries), password: password.cloned() })
     })
 }

@@ -31,7 +31,7 @@ fn report_result(agent: &str, versions: &[&str]) -> ReportResult {
 
 #[test]
 fn a_new_leader_supersedes_a_term_that_is_ahead_of_the_revision() {
-    let stamp = |life, term, raft_term| Stamp { life, term, raft_term, number: 0 };
+    let stamp = |epoch, term, raft_term| Stamp { life: epoch, term, raft_term, number: 0 };
     for (known, own, takes_over) in [
         (stamp(0, 409, 0), stamp(0, 29, 0), true),
         (stamp(0, 29, 0), stamp(0, 29, 0), true),
@@ -56,15 +56,15 @@ fn a_cluster_without_a_leading_agent_is_never_green() {
 
 #[test]
 fn a_change_to_a_host_makes_the_status_outdated() {
-    let mut register = stored_state();
+    let mut state = stored_state();
     let mut raises = |change: &dyn Fn(&mut StoredState)| {
-        let before = register.cluster.generation;
-        change(&mut register);
-        register.cluster.generation > before
+        let before = state.cluster.generation;
+        change(&mut state);
+        state.cluster.generation > before
     };
     let put = |host: HostEntry| {
-        move |register: &mut StoredState| {
-            ChangeRequest::Apply(None, vec![host.clone()]).apply(register, Timestamp::now()).unwrap();
+        move |state: &mut StoredState| {
+            ChangeRequest::Apply(None, vec![host.clone()]).apply(state, Timestamp::now()).unwrap();
         }
     };
     for changed in [host("b=10.0.0.9", "b"), host("d=10.0.0.4", "d")] {
@@ -72,7 +72,7 @@ fn a_change_to_a_host_makes_the_status_outdated() {
         assert!(!raises(&put(changed)), "the same host again");
     }
     for amendment in [Amendment::Drain("d".into()), Amendment::Undrain("d".into())] {
-        let amend = |register: &mut StoredState| amendment.clone().apply(register, None).unwrap();
+        let amend = |state: &mut StoredState| amendment.clone().apply(state, None).unwrap();
         assert!(raises(&amend));
         assert!(!raises(&amend), "the same request again");
     }
@@ -89,31 +89,31 @@ fn a_drain_never_costs_the_quorum() {
         };
         ClusterStatus { members: ["a", "b", "c"].map(member).into(), ..ClusterStatus::default() }
     };
-    let drain = |register: &mut StoredState, host: &str, down| {
-        Amendment::Drain(host.into()).apply(register, Some(&status(down))).map_err(|error| error.to_string())
+    let drain = |state: &mut StoredState, host: &str, down| {
+        Amendment::Drain(host.into()).apply(state, Some(&status(down))).map_err(|error| error.to_string())
     };
     assert!(drain(&mut stored_state(), "a", "b").unwrap_err().contains("member b is not ready"));
     assert_eq!(drain(&mut stored_state(), "b", "b"), Ok(()));
 
-    let mut register = stored_state();
-    let members = register.members.clone();
-    drain(&mut register, "a", "").unwrap();
-    assert!(register.is_drained("a") && register.members[0].restart);
-    assert!(drain(&mut register, "b", "").unwrap_err().contains("`quorate host undrain a`"));
-    Amendment::Undrain("a".into()).apply(&mut register, None).unwrap();
-    assert_eq!((register.is_drained("a"), &register.members), (false, &members));
-    assert!(!serde_json::to_string(&register).unwrap().contains("extras"));
+    let mut state = stored_state();
+    let members = state.members.clone();
+    drain(&mut state, "a", "").unwrap();
+    assert!(state.is_drained("a") && state.members[0].restart);
+    assert!(drain(&mut state, "b", "").unwrap_err().contains("`quorate host undrain a`"));
+    Amendment::Undrain("a".into()).apply(&mut state, None).unwrap();
+    assert_eq!((state.is_drained("a"), &state.members), (false, &members));
+    assert!(!serde_json::to_string(&state).unwrap().contains("extras"));
 }
 
 #[test]
 fn a_new_member_goes_to_a_spare_that_can_run_it() {
-    let mut register = stored_state();
-    register.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
-    Amendment::Drain("e".into()).apply(&mut register, None).unwrap();
+    let mut state = stored_state();
+    state.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
+    Amendment::Drain("e".into()).apply(&mut state, None).unwrap();
     let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| report_result(agent, &[DEFAULT_VERSION]));
     all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
     all[3] = report_result("d", &["3.5.35"]);
-    let seen = observed(&register.into(), &all, Default::default(), Timestamp::now()).unwrap();
+    let seen = observed(&state.into(), &all, Default::default(), Timestamp::now()).unwrap();
     assert_eq!(choose(&seen.hosts).unwrap().name, "f");
     assert!(seen.hosts[1].trouble.as_ref().unwrap().ends_with("run `quorate host forget b`"));
     assert!(seen.incarnations.iter().all(|member| member.drift.is_none()));
@@ -155,37 +155,34 @@ fn changes_are_listed_with_their_risks() {
 
 #[test]
 fn a_removed_host_is_remembered_until_it_is_added_again() {
-    let (mut register, spare) = (stored_state(), host("d=10.0.0.4", "d"));
-    let risks = |register: &StoredState| {
-        let changes =
-            changes::of_hosts(register, std::slice::from_ref(&spare.spec), &HostSettings::default());
+    let (mut state, spare) = (stored_state(), host("d=10.0.0.4", "d"));
+    let risks = |state: &StoredState| {
+        let changes = changes::of_hosts(state, std::slice::from_ref(&spare.spec), &HostSettings::default());
         Vec::from_iter(changes.into_iter().map(|change| change.risk))
     };
-    assert_eq!(risks(&register), [None]);
-    for (wish, expected) in [
+    assert_eq!(risks(&state), [None]);
+    for (change, expected) in [
         (ChangeRequest::Apply(None, vec![spare.clone()]), vec![]),
         (ChangeRequest::RemoveHost("d".into()), vec![Some("brings back a removed host")]),
         (ChangeRequest::Apply(None, vec![spare.clone()]), vec![]),
     ] {
-        wish.apply(&mut register, Timestamp::now()).unwrap();
-        assert_eq!(risks(&register), expected);
+        change.apply(&mut state, Timestamp::now()).unwrap();
+        assert_eq!(risks(&state), expected);
     }
 }
 
 #[test]
 fn changes_of_hosts_that_would_stop_members_are_refused() {
-    let mut register = stored_state();
-    let other_port = register.hosts[0].spec.clone().with_port(Some(4000));
-    assert!(
-        changes::check_hosts(&register, &[other_port], true).unwrap_err().contains("cannot change to 4000")
-    );
+    let mut state = stored_state();
+    let other_port = state.hosts[0].spec.clone().with_port(Some(4000));
+    assert!(changes::check_hosts(&state, &[other_port], true).unwrap_err().contains("cannot change to 4000"));
 
     let moved = ["a=10.1.0.1", "b=10.1.0.2"].map(|spec| spec.parse().unwrap());
-    assert_eq!(changes::check_hosts(&register, &moved, true), Ok(()));
-    register.hosts.iter_mut().for_each(|host| host.spec.listen = [host.spec.address].into());
-    assert!(changes::check_hosts(&register, &moved, true).unwrap_err().contains("would lose quorum"));
-    assert_eq!(changes::check_hosts(&register, &moved[..1], true), Ok(()));
-    assert_eq!(changes::check_hosts(&register, &moved, false), Ok(()));
+    assert_eq!(changes::check_hosts(&state, &moved, true), Ok(()));
+    state.hosts.iter_mut().for_each(|host| host.spec.listen = [host.spec.address].into());
+    assert!(changes::check_hosts(&state, &moved, true).unwrap_err().contains("would lose quorum"));
+    assert_eq!(changes::check_hosts(&state, &moved[..1], true), Ok(()));
+    assert_eq!(changes::check_hosts(&state, &moved, false), Ok(()));
 }
 
 #[cfg(debug_assertions)]
@@ -203,7 +200,7 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     let mut state = stored_state();
     assert!(json!(state).get("extras").is_none());
     let listed: Vec<_> =
-        changes::of_added(state.added_fields(), &added).into_iter().map(|one| one.text).collect();
+        changes::of_added(state.added_fields(), &added).into_iter().map(|change| change.text).collect();
     assert_eq!(listed, ["hosts.c.testOnly: unset → b", "spec.tls.peer.testOnly: unset → a"]);
     apply(&mut state, added.clone()).unwrap();
     assert_eq!(state.cluster.generation, 2);
@@ -215,8 +212,8 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     }
     let stored: StoredState = serde_json::from_value(json!(state)).unwrap();
     assert_eq!((stored.stored_record().added, stored.cluster.generation), (added.clone(), 2));
-    let kept = |listed: &[_]| state.complete_added_fields(fields(json!({})), listed).hosts;
-    assert_eq!((kept(&[]), kept(&[state.hosts[2].spec.clone()])), (added.hosts, [].into()));
+    let is_kept = |listed: &[_]| state.complete_added_fields(fields(json!({})), listed).hosts;
+    assert_eq!((is_kept(&[]), is_kept(&[state.hosts[2].spec.clone()])), (added.hosts, [].into()));
     let refusal = apply(&mut state, fields(json!({ "spec": { "testOnly": "invalid" } }))).unwrap_err();
     assert!(refusal.to_string().starts_with("spec.testOnly: "), "{refusal}");
 }

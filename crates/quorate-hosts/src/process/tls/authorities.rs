@@ -14,50 +14,50 @@ const CERTIFICATE: &str = ".crt";
 
 /// Reads the peer or client CAs. Unusable entries are reported as a problem in the result rather than as an
 /// error, because running members do not need them.
-pub fn read_authorities(folder: &ClusterDir, side: Side) -> Result<Authorities, FileError> {
-    let place = folder.authorities(side);
-    let mut kept = BTreeMap::new();
-    for name in files::names(&place)?.into_iter().filter(|name| Authorities::keeps(name)) {
-        kept.extend(files::read(&place.join(&name))?.map(|text| (name, text)));
+pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<Authorities, FileError> {
+    let path = dir.authorities(side);
+    let mut stored = BTreeMap::new();
+    for name in files::names(&path)?.into_iter().filter(|name| Authorities::keeps(name)) {
+        stored.extend(files::read(&path.join(&name))?.map(|text| (name, text)));
     }
     // A key without a certificate is left from a crash while the first CA was created. A lost CA is detected
     // from the CAs that members trust.
-    let none = !kept.keys().any(|name| name.ends_with(CERTIFICATE));
+    let none = !stored.keys().any(|name| name.ends_with(CERTIFICATE));
     Ok(if none {
         Authorities::default()
     } else {
-        Authorities::of(&kept).kept_in(&place.display().to_string())
+        Authorities::of(&stored).kept_in(&path.display().to_string())
     })
 }
 
-/// Makes the CA files match `wanted`, the entries from the cluster state.
+/// Makes the CA files match `desired`, the entries from the cluster state.
 pub(crate) fn mirror_authorities(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     side: Side,
-    wanted: BTreeMap<String, String>,
+    desired: BTreeMap<String, String>,
 ) -> Result<(), FileError> {
-    let place = folder.authorities(side);
-    let mut changes: Entries = files::names(&place)?.into_iter().map(|name| (name, None)).collect();
-    changes.extend(wanted.into_iter().map(|(name, text)| (name, Some(text))));
-    changes.retain(|name, text| files::read(&place.join(name)).ok().as_ref() != Some(text));
-    change_authorities(folder, side, &changes)
+    let path = dir.authorities(side);
+    let mut changes: Entries = files::names(&path)?.into_iter().map(|name| (name, None)).collect();
+    changes.extend(desired.into_iter().map(|(name, text)| (name, Some(text))));
+    changes.retain(|name, text| files::read(&path.join(name)).ok().as_ref() != Some(text));
+    change_authorities(dir, side, &changes)
 }
 
 /// Writes the entries that have a value, and deletes the others.
 pub(in crate::process) fn change_authorities(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     side: Side,
     entries: &Entries,
 ) -> Result<(), FileError> {
-    let place = folder.authorities(side);
-    set::create_private_dir(&place).map_err(|error| FileError::io("creating", &place, error))?;
+    let path = dir.authorities(side);
+    set::create_private_dir(&path).map_err(|error| FileError::io("creating", &path, error))?;
     // Certificates come last: a CA exists once its certificate does, and its key and role must be there by
     // then.
     let (last, first): (Vec<_>, Vec<_>) = entries.iter().partition(|(name, _)| name.ends_with(CERTIFICATE));
     for (name, text) in first.into_iter().chain(last) {
         match text {
-            Some(text) => files::write_private(&place.join(name), text)?,
-            None => files::remove(&place.join(name))?,
+            Some(text) => files::write_private(&path.join(name), text)?,
+            None => files::remove(&path.join(name))?,
         }
     }
     Ok(())
@@ -74,9 +74,9 @@ mod tests {
     #[test]
     fn written_cas_are_read_back() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = ClusterDir::new(dir.path());
-        let read = || read_authorities(&folder, Side::Peer).unwrap();
-        let change = |entries: &Entries| change_authorities(&folder, Side::Peer, entries).unwrap();
+        let cluster_dir = ClusterDir::new(dir.path());
+        let read = || read_authorities(&cluster_dir, Side::Peer).unwrap();
+        let change = |entries: &Entries| change_authorities(&cluster_dir, Side::Peer, entries).unwrap();
         let another = || read().with_another("demo", Timestamp::now(), Duration::from_secs(1 << 20)).unwrap();
         let first = another();
         let no_certificate = |(name, _): &(&String, &Option<String>)| !name.ends_with(CERTIFICATE);
@@ -95,10 +95,10 @@ mod tests {
         }
         let known = read();
         assert_eq!((known.certificates().len(), known.issuer().unwrap().id()), (1, &next));
-        let key = folder.authorities(Side::Peer).join(format!("{next}.key"));
+        let key = cluster_dir.authorities(Side::Peer).join(format!("{next}.key"));
         fs::remove_file(&key).unwrap();
         let problem = read().observed().problem.unwrap();
-        let place = folder.authorities(Side::Peer).display().to_string();
-        assert!(problem.contains(&place) && problem.contains(&format!("{next}.key is missing")), "{problem}");
+        let path = cluster_dir.authorities(Side::Peer).display().to_string();
+        assert!(problem.contains(&path) && problem.contains(&format!("{next}.key is missing")), "{problem}");
     }
 }

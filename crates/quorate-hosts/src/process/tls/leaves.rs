@@ -41,10 +41,10 @@ pub(in crate::process) fn renew_leaf(
     side: Side,
     known: &Authorities,
     extra_names: &[String],
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<(), TlsError> {
-    let folder = member.certificate(side);
-    let kept = read(&folder, ["tls.crt", "tls.key"], known)?;
+    let dir = member.certificate(side);
+    let stored = read(&dir, ["tls.crt", "tls.key"], known)?;
     let mut names = BTreeSet::from(NAMES.map(str::to_owned));
     names.extend(extra_names.iter().cloned());
     if let Some(address) = file.ports.address {
@@ -53,93 +53,94 @@ pub(in crate::process) fn renew_leaf(
         names.extend((!address.is_unspecified()).then(|| address.to_string()));
     }
     let request = Request { common_name: file.name.0.clone(), names: names.into_iter().collect() };
-    let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
-    set::write(&folder, &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())])?;
+    let Some(issued) = renewed(&stored, &request, known, lifetime)? else { return Ok(()) };
+    set::write(&dir, &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())])?;
     tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
     Ok(())
 }
 
 /// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn client_leaf(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     known: &Authorities,
 ) -> Result<Option<Leaf>, FileError> {
-    Ok(pki::in_use(&read(&folder.tls(), ["client.crt", "client.key"], known)?, CLIENT))
+    Ok(pki::in_use(&read(&dir.tls(), ["client.crt", "client.key"], known)?, CLIENT))
 }
 
 /// Issues the cluster's client certificate if it is due or the CA bundle next to it has changed.
 pub(crate) fn renew_client_leaf(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     known: &Authorities,
     common_name: &str,
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<(), TlsError> {
-    let place = folder.tls();
+    let path = dir.tls();
     let trust = known.bundle();
-    let trusts_others = files::read(&place.join("ca.crt"))?.as_deref() != Some(&trust);
-    let kept = match read(&place, ["client.crt", "client.key"], known)? {
+    let trusts_others = files::read(&path.join("ca.crt"))?.as_deref() != Some(&trust);
+    let stored = match read(&path, ["client.crt", "client.key"], known)? {
         StoredCertificate::Leaf(_) if trusts_others => {
             StoredCertificate::Unreadable { why: "the CA bundle has changed".into() }
         }
-        kept => kept,
+        stored => stored,
     };
     let request = Request { common_name: common_name.into(), names: Vec::new() };
-    let Some(issued) = renewed(&kept, &request, known, life)? else { return Ok(()) };
+    let Some(issued) = renewed(&stored, &request, known, lifetime)? else { return Ok(()) };
     let key = issued.key.reveal();
-    set::write(&place, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
-    tracing::info!(path = %place.display(), "issued client certificate");
+    set::write(&path, &[("ca.crt", &trust), ("client.crt", &issued.certificate), ("client.key", key)])?;
+    tracing::info!(path = %path.display(), "issued client certificate");
     Ok(())
 }
 
 /// Returns the identities that `up` uses to connect to members. Falls back to the stored client certificate
 /// while no client CA can sign.
 pub(in crate::process) fn identities(
-    folder: &ClusterDir,
+    dir: &ClusterDir,
     known: Sides<Authorities>,
 ) -> Result<Sides<OperatorIdentity>, FileError> {
-    let own = |authorities: Authorities, kept: Option<Identity>| match (authorities.issuer(), kept) {
+    let identities = |authorities: Authorities, stored: Option<Identity>| match (authorities.issuer(), stored)
+    {
         (Some(_), _) => OperatorIdentity::Signed(Box::new(authorities)),
-        (None, Some(kept)) => OperatorIdentity::Kept(kept),
+        (None, Some(stored)) => OperatorIdentity::Kept(stored),
         (None, None) => OperatorIdentity::Nothing,
     };
-    let stored = stored_client_identity(folder, &known.client)?;
-    Ok(Sides { peer: own(known.peer, None), client: own(known.client, stored) })
+    let stored = stored_client_identity(dir, &known.client)?;
+    Ok(Sides { peer: identities(known.peer, None), client: identities(known.client, stored) })
 }
 
 /// Returns the stored client certificate and key, if they are usable.
-fn stored_client_identity(folder: &ClusterDir, known: &Authorities) -> Result<Option<Identity>, FileError> {
-    let place = folder.tls();
-    if !matches!(read(&place, ["client.crt", "client.key"], known)?, StoredCertificate::Leaf(_)) {
+fn stored_client_identity(dir: &ClusterDir, known: &Authorities) -> Result<Option<Identity>, FileError> {
+    let path = dir.tls();
+    if !matches!(read(&path, ["client.crt", "client.key"], known)?, StoredCertificate::Leaf(_)) {
         return Ok(None);
     }
-    let certificate = files::read(&place.join("client.crt"))?;
-    let key = files::read(&place.join("client.key"))?.map(SecretKey::new);
+    let certificate = files::read(&path.join("client.crt"))?;
+    let key = files::read(&path.join("client.key"))?.map(SecretKey::new);
     let authorities = known.bundle();
     Ok(certificate.zip(key).map(|(certificate, key)| Identity { certificate, key, authorities }))
 }
 
 fn read(
-    folder: &Path,
+    dir: &Path,
     [certificate, key]: [&str; 2],
     known: &Authorities,
 ) -> Result<StoredCertificate, FileError> {
-    let certificate = files::read(&folder.join(certificate))?;
-    let key = files::read(&folder.join(key))?.map(SecretKey::new);
+    let certificate = files::read(&dir.join(certificate))?;
+    let key = files::read(&dir.join(key))?.map(SecretKey::new);
     Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
 }
 
 /// Returns a new certificate if the stored one is due for renewal and a CA can sign.
 fn renewed(
-    kept: &StoredCertificate,
+    stored: &StoredCertificate,
     request: &Request,
     known: &Authorities,
-    life: Duration,
+    lifetime: Duration,
 ) -> Result<Option<Issued>, TlsError> {
     let now = Timestamp::now();
     let Some(issuer) = known.issuer() else { return Ok(None) };
-    let Some(why) = issuer.renews(kept, request, now) else { return Ok(None) };
-    tracing::debug!(subject = %request.common_name, reason = why, "certificate is due for renewal");
-    Ok(Some(issuer.issue(request, now, life)?))
+    let Some(reason) = issuer.renews(stored, request, now) else { return Ok(None) };
+    tracing::debug!(subject = %request.common_name, reason, "certificate is due for renewal");
+    Ok(Some(issuer.issue(request, now, lifetime)?))
 }
 
 /// Writes the CA bundle that a member's process loads at startup.
@@ -162,8 +163,8 @@ pub(in crate::process) fn write_trust(
         ))
     })?;
     let path = member.trust(side);
-    let folder = path.parent().unwrap_or(&path);
-    set::create_private_dir(folder).map_err(|error| FileError::io("creating", folder, error))?;
+    let dir = path.parent().unwrap_or(&path);
+    set::create_private_dir(dir).map_err(|error| FileError::io("creating", dir, error))?;
     Ok(files::write(&path, &bundle)?)
 }
 
@@ -173,7 +174,7 @@ pub(in crate::process) fn certificate_files(
     file: &MemberFile,
 ) -> Sides<Option<CertificateFiles>> {
     CertificateFiles::of(&file.transport, |side| {
-        let own = member.certificate(side);
-        [own.join("tls.crt"), own.join("tls.key"), member.trust(side)]
+        let identity_of = member.certificate(side);
+        [identity_of.join("tls.crt"), identity_of.join("tls.key"), member.trust(side)]
     })
 }

@@ -9,24 +9,24 @@ use super::set;
 use crate::process::cluster_dir::ClusterDir;
 
 /// Reads the admin password, if there is one.
-pub(crate) fn read_password(folder: &ClusterDir) -> Result<Option<Password>, FileError> {
-    Ok(files::read(&folder.login().join("password"))?
+pub(crate) fn read_password(dir: &ClusterDir) -> Result<Option<Password>, FileError> {
+    Ok(files::read(&dir.login().join("password"))?
         .as_deref()
         .map(Password::new)
         .filter(|password| !password.reveal().is_empty()))
 }
 
 /// Returns the admin password, and generates it first if there is none.
-pub fn ensure_password(folder: &ClusterDir) -> Result<Password, FileError> {
-    let password = read_password(folder)?.unwrap_or_else(Password::generate);
-    store_password(folder, &password)?;
+pub fn ensure_password(dir: &ClusterDir) -> Result<Password, FileError> {
+    let password = read_password(dir)?.unwrap_or_else(Password::generate);
+    store_password(dir, &password)?;
     Ok(password)
 }
 
 /// Writes the admin credentials, unless this password is already stored.
-pub(crate) fn store_password(folder: &ClusterDir, password: &Password) -> Result<(), FileError> {
-    if read_password(folder)?.as_ref() == Some(password) {
+pub(crate) fn store_password(dir: &ClusterDir, password: &Password) -> Result<(), FileError> {
+    if read_password(dir)?.as_ref() == Some(password) {
         return Ok(());
     }
-    set::write(&folder.login(), &[("username", ADMIN), ("password", password.reveal())])
+    set::write(&dir.login(), &[("username", ADMIN), ("password", password.reveal())])
 }

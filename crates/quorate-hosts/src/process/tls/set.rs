@@ -94,17 +94,17 @@ mod tests {
     #[test]
     fn all_files_change_together_and_only_their_owner_reads_them() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("tls");
+        let cluster_dir = dir.path().join("tls");
         for round in 0..3 {
             let text = format!("round {round}");
-            write(&folder, &[("tls.crt", &text), ("tls.key", &text)]).unwrap();
+            write(&cluster_dir, &[("tls.crt", &text), ("tls.key", &text)]).unwrap();
             for name in ["tls.crt", "tls.key"] {
-                assert_eq!(fs::read_to_string(folder.join(name)).unwrap(), text);
-                let mode = fs::metadata(folder.join(name)).unwrap().permissions().mode();
+                assert_eq!(fs::read_to_string(cluster_dir.join(name)).unwrap(), text);
+                let mode = fs::metadata(cluster_dir.join(name)).unwrap().permissions().mode();
                 assert_eq!(mode & 0o777, 0o400);
             }
-            assert_eq!(versions(&folder).unwrap().len(), 1, "former contents are gone");
+            assert_eq!(versions(&cluster_dir).unwrap().len(), 1, "former contents are gone");
         }
-        assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
+        assert_eq!(fs::metadata(&cluster_dir).unwrap().permissions().mode() & 0o777, 0o700);
     }
 }

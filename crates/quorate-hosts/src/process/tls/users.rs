@@ -39,12 +39,12 @@ impl UserFiles {
             member.data.started && member.report.as_ref().is_none_or(|report| !report.learner)
         });
         // The logins may have changed since the observation.
-        let state = |name, wanted: &[Permission]| match wanted.iter().any(Permission::is_password_mark) {
-            logs_in if logs_in == logins.logs_in(name) => store.state(name, wanted),
+        let state = |name, desired: &[Permission]| match desired.iter().any(Permission::is_password_mark) {
+            logs_in if logs_in == logins.logs_in(name) => store.state(name, desired),
             _ => UserState::Pending,
         };
         Self {
-            users: users.iter().map(|(name, wanted)| (name.clone(), state(name, wanted))).collect(),
+            users: users.iter().map(|(name, desired)| (name.clone(), state(name, desired))).collect(),
             endpoints: voters.map(|member| member.client_url.clone()).collect(),
             passwords: store.password_role.is_some(),
             logins,
@@ -53,14 +53,14 @@ impl UserFiles {
 
     /// Updates the files of the users that are ready, and deletes the directories of removed users. A failure
     /// affects no other user, and the first error is returned.
-    pub fn keep(&self, folder: &ClusterDir, known: &Authorities, life: Duration) -> Result<(), TlsError> {
+    pub fn keep(&self, dir: &ClusterDir, known: &Authorities, lifetime: Duration) -> Result<(), TlsError> {
         let (all, endpoints) =
-            (folder.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
-        let admin = read_password(folder)?;
-        let removed = remove_users(folder, |name| !self.users.contains_key(name));
+            (dir.users(), Vec::from_iter(self.endpoints.iter().map(String::as_str)).join(","));
+        let admin = read_password(dir)?;
+        let removed = remove_users(dir, |name| !self.users.contains_key(name));
         let update = |user: &str| -> Result<(), TlsError> {
-            let place = all.join(user);
-            let held = read_user_files(&place);
+            let path = all.join(user);
+            let data = read_user_files(&path);
             let (logs_in, renamed) = (self.logins.logs_in(user), &self.logins.renamed(user));
             let password = match logs_in {
                 true => self.logins.password(user, admin.as_ref()),
@@ -72,9 +72,9 @@ impl UserFiles {
             }
             let credentials =
                 UserCredentials { name: user, endpoints: &endpoints, password, logs_in, renamed };
-            let wanted = known.files_of(&credentials, &held, Timestamp::now(), life)?;
-            if wanted != held {
-                set::write(&place, &pairs(&wanted))?;
+            let desired = known.files_of(&credentials, &data, Timestamp::now(), lifetime)?;
+            if desired != data {
+                set::write(&path, &pairs(&desired))?;
             }
             Ok(())
         };
@@ -90,24 +90,24 @@ pub(crate) fn read_user_files(dir: &Path) -> BTreeMap<String, String> {
 }
 
 /// Makes the directory `shared`, which a group can read, match a user's own directory.
-pub(crate) fn share_user_files(own: &Path, shared: &Path) -> Result<(), FileError> {
-    let wanted = read_user_files(own);
-    if wanted == read_user_files(shared) {
+pub(crate) fn share_user_files(own_dir: &Path, shared: &Path) -> Result<(), FileError> {
+    let desired = read_user_files(own_dir);
+    if desired == read_user_files(shared) {
         return Ok(());
     }
-    set::write_for_group(shared, &pairs(&wanted))
+    set::write_for_group(shared, &pairs(&desired))
 }
 
 fn pairs(files: &BTreeMap<String, String>) -> Vec<(&str, &str)> {
     files.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect()
 }
 
-/// Deletes the directories of the users that `which` selects. Entries that Quorate did not create are kept.
+/// Deletes the directories of the users that `filter` selects. Entries that Quorate did not create are kept.
 pub(in crate::process) fn remove_users(
-    folder: &ClusterDir,
-    which: impl Fn(&str) -> bool,
+    dir: &ClusterDir,
+    filter: impl Fn(&str) -> bool,
 ) -> Result<(), FileError> {
-    let all = folder.users();
-    let places = files::names(&all)?.into_iter().filter(|name| which(name)).map(|name| all.join(name));
-    places.filter(|place| !set::names(place).is_empty()).try_for_each(|place| files::remove_dir(&place))
+    let all = dir.users();
+    let names = files::names(&all)?.into_iter().filter(|name| filter(name)).map(|name| all.join(name));
+    names.filter(|path| !set::names(path).is_empty()).try_for_each(|path| files::remove_dir(&path))
 }

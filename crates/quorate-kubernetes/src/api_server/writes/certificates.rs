@@ -53,9 +53,9 @@ impl ApiWriter {
         self.create::<Certificate, _>(certificate).await.map(drop)
     }
 
-    /// Updates the spec, labels and owners of an existing Certificate to match `wanted`.
-    pub async fn change_certificate(&self, found: &Certificate, wanted: &Certificate) -> Result<()> {
-        let Certificate { metadata, spec } = wanted;
+    /// Updates the spec, labels and owners of an existing Certificate to match `desired`.
+    pub async fn change_certificate(&self, found: &Certificate, desired: &Certificate) -> Result<()> {
+        let Certificate { metadata, spec } = desired;
         let owned = json!({ "labels": metadata.labels, "ownerReferences": metadata.owner_references });
         let change = json!({ "metadata": owned, "spec": spec });
         self.patch::<Certificate>(&Identity::of(&found.metadata), change).await.map(drop)

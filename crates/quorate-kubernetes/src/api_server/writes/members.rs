@@ -89,7 +89,7 @@ impl ApiWriter {
             resource_version: exactly.then(|| object.version.to_string()),
         });
         let left = match self.api::<Response<K>>(&object.namespace).delete(&object.name, &params).await {
-            Ok(answer) => answer.left().filter(|left| still_exists(left.released.meta())),
+            Ok(response) => response.left().filter(|left| still_exists(left.released.meta())),
             Err(source) => match failed::<K>("delete", &object.name, source) {
                 error if error.not_found() => None,
                 error => return Err(error),
@@ -110,27 +110,27 @@ impl ApiWriter {
 
     /// Detaches a PVC from its cluster so that it is neither deleted nor mounted again. A label records which
     /// cluster's data it holds.
-    pub async fn detach_pvc(&self, claim: &Identity, cluster: &str) -> Result<()> {
+    pub async fn detach_pvc(&self, pvc: &Identity, cluster: &str) -> Result<()> {
         let labels = json!({
             labels::CLUSTER: null, labels::CLUSTER_UID: null, labels::MEMBER: null, labels::FORMER_DATA_OF: cluster,
         });
         let change = json!({ "metadata": { "labels": labels, "ownerReferences": null } });
-        self.change::<PersistentVolumeClaim>(claim, change).await
+        self.change::<PersistentVolumeClaim>(pvc, change).await
     }
 
-    /// Adds (`tied`) or removes an owner reference on a PVC, which decides whether the PVC is garbage
+    /// Adds (`owned`) or removes an owner reference on a PVC, which decides whether the PVC is garbage
     /// collected with that owner. Other owners are kept. Fails if the PVC's UID has changed.
-    pub async fn set_pvc_owner(&self, claim: &Identity, owner: &OwnerReference, tied: bool) -> Result<()> {
-        let reference = match tied {
+    pub async fn set_pvc_owner(&self, pvc: &Identity, owner: &OwnerReference, owned: bool) -> Result<()> {
+        let reference = match owned {
             true => json!(owner),
             false => json!({ "$patch": "delete", "uid": owner.uid }),
         };
-        let metadata = json!({ "uid": claim.uid, "ownerReferences": [reference] });
+        let metadata = json!({ "uid": pvc.uid, "ownerReferences": [reference] });
         let changed: Response<PersistentVolumeClaim> = self
-            .api(&claim.namespace)
-            .patch(&claim.name, &PatchParams::default(), &Patch::Strategic(json!({ "metadata": metadata })))
+            .api(&pvc.namespace)
+            .patch(&pvc.name, &PatchParams::default(), &Patch::Strategic(json!({ "metadata": metadata })))
             .await
-            .map_err(|source| failed::<PersistentVolumeClaim>("patch", &claim.name, source))?;
+            .map_err(|source| failed::<PersistentVolumeClaim>("patch", &pvc.name, source))?;
         self.remember(changed);
         Ok(())
     }
@@ -171,9 +171,9 @@ mod tests {
         let admit = async |body: String| match serde_json::from_str::<Value>(&body).unwrap() {
             pod if pod["spec"]["securityContext"]["runAsUser"].is_null() => (StatusCode::CREATED, body),
             _ => {
-                let why = "pods \"demo-a\" is forbidden: unable to validate against any security context constraint: []";
+                let reason = "pods \"demo-a\" is forbidden: unable to validate against any security context constraint: []";
                 let refusal =
-                    json!({ "status": "Failure", "reason": "Forbidden", "code": 403, "message": why });
+                    json!({ "status": "Failure", "reason": "Forbidden", "code": 403, "message": reason });
                 (StatusCode::FORBIDDEN, refusal.to_string())
             }
         };
@@ -191,9 +191,9 @@ mod tests {
         };
         writer.create_for_member::<Pod>(&pod(&context)).await.unwrap();
         assert!(writer.stores.pods.get("a", "demo-a").is_some());
-        let own = json!({ "runAsUser": 5 });
+        let security_context = json!({ "runAsUser": 5 });
         assert!(
-            writer.create_for_member::<Pod>(&pod(&own)).await.is_err(),
+            writer.create_for_member::<Pod>(&pod(&security_context)).await.is_err(),
             "an explicitly chosen user is kept"
         );
     }
@@ -201,14 +201,14 @@ mod tests {
     #[test]
     fn a_delete_response_shows_whether_the_object_still_exists() {
         let held = json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0, "finalizers": ["a/b"]});
-        for (meta, there) in [
+        for (meta, present) in [
             (json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}), true),
             (held, true),
             (json!({"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}), false),
             (json!({}), false),
         ] {
             let left: ObjectMeta = serde_json::from_value(meta.clone()).unwrap();
-            assert_eq!(still_exists(&left), there, "{meta}");
+            assert_eq!(still_exists(&left), present, "{meta}");
         }
     }
 }

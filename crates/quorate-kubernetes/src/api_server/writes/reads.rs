@@ -30,20 +30,20 @@ impl ApiWriter {
     /// Reads the EtcdCluster and a member's objects from the API server and updates the caches. Returns
     /// whether the caches were already up to date.
     pub async fn refresh(&self, namespace: &str, cluster: &str, member: &str) -> Result<bool> {
-        let (cluster, object, pod, claim) = futures::join!(
+        let (cluster, object, pod, pvc) = futures::join!(
             self.read::<EtcdCluster>(namespace, cluster),
             self.read::<EtcdMember>(namespace, member),
             self.read::<Pod>(namespace, member),
             self.read::<PersistentVolumeClaim>(namespace, member),
         );
-        Ok([cluster?, object?, pod?, claim?].into_iter().all(|same| same))
+        Ok([cluster?, object?, pod?, pvc?].into_iter().all(|same| same))
     }
 
     /// Returns the IP addresses and hostnames currently assigned to a Service's load balancer.
     pub async fn load_balancer(&self, namespace: &str, name: &str) -> Result<Vec<String>> {
         let service = find(self.api::<k8s_openapi::api::core::v1::Service>(namespace), name).await?;
         let all = service.and_then(|service| service.status?.load_balancer?.ingress).unwrap_or_default();
-        Ok(all.into_iter().flat_map(|one| [one.ip, one.hostname]).flatten().collect())
+        Ok(all.into_iter().flat_map(|item| [item.ip, item.hostname]).flatten().collect())
     }
 
     async fn read<K: CachedKind>(&self, namespace: &str, name: &str) -> Result<bool> {
@@ -116,6 +116,6 @@ impl ApiWriter {
     {
         let found = self.api::<K>(namespace).get_metadata_opt(name).await;
         let found = found.map_err(|source| failed::<K>("read", name, source))?;
-        Ok(found.is_some_and(|one| !one.labels().contains_key(labels::CLUSTER_UID)))
+        Ok(found.is_some_and(|object| !object.labels().contains_key(labels::CLUSTER_UID)))
     }
 }

@@ -13,20 +13,20 @@ fn now() -> Timestamp {
     "2026-01-01T00:00:00Z".parse().unwrap()
 }
 
-fn apply(entries: Entries, held: &mut BTreeMap<String, String>) {
+fn apply(entries: Entries, data: &mut BTreeMap<String, String>) {
     for (name, text) in entries {
         match text {
-            Some(text) => held.insert(name, text),
-            None => held.remove(&name),
+            Some(text) => data.insert(name, text),
+            None => data.remove(&name),
         };
     }
 }
 
-/// Adds a CA to the entries in `kept`.
-fn add_ca(kept: &mut BTreeMap<String, String>, at: Timestamp) -> Authorities {
-    let known = if kept.is_empty() { Authorities::default() } else { Authorities::of(kept) };
-    apply(known.with_another("demo", at, 10 * YEAR).unwrap(), kept);
-    Authorities::of(kept)
+/// Adds a CA to the entries in `stored`.
+fn add_ca(stored: &mut BTreeMap<String, String>, at: Timestamp) -> Authorities {
+    let known = if stored.is_empty() { Authorities::default() } else { Authorities::of(stored) };
+    apply(known.with_another("demo", at, 10 * YEAR).unwrap(), stored);
+    Authorities::of(stored)
 }
 
 fn source(authorities: Authorities) -> CertificateSource {
@@ -78,96 +78,96 @@ fn member(peers: &[AuthorityId]) -> EtcdMember {
 
 fn due(
     member: &EtcdMember,
-    held: &SecretData,
+    data: &SecretData,
     peer: Authorities,
     at: Timestamp,
 ) -> Result<Vec<String>, String> {
-    entries(member, held, peer, at).map(|entries| entries.into_keys().collect())
+    entries(member, data, peer, at).map(|entries| entries.into_keys().collect())
 }
 
 fn entries(
     member: &EtcdMember,
-    held: &SecretData,
+    data: &SecretData,
     peer: Authorities,
     at: Timestamp,
 ) -> Result<Entries, String> {
     let known = Sides { peer: source(peer), client: CertificateSource::default() };
     let names = |side| render::certificate_names("demo", "ns", "cluster.local", "demo-a", side);
-    of_member(member, held, &known, names, at, YEAR).map_err(|error| error.to_string())
+    of_member(member, data, &known, names, at, YEAR).map_err(|error| error.to_string())
 }
 
 #[test]
 fn a_member_gets_a_certificate_and_keeps_it_until_renewal() {
-    let mut kept = BTreeMap::new();
-    let known = add_ca(&mut kept, now());
+    let mut stored = BTreeMap::new();
+    let known = add_ca(&mut stored, now());
     let member = member(&ids(&known));
-    let mut held = SecretData::new();
-    apply(entries(&member, &held, known, now()).unwrap(), &mut held);
-    assert_eq!(held.keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
-    let leaf = Certificate::read(&held["peer.crt"]).unwrap();
+    let mut data = SecretData::new();
+    apply(entries(&member, &data, known, now()).unwrap(), &mut data);
+    assert_eq!(data.keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
+    let leaf = Certificate::read(&data["peer.crt"]).unwrap();
     for name in ["demo-a.demo-peers.ns.svc.cluster.local", "demo-peers.ns.svc.cluster.local", "127.0.0.1"] {
         assert!(leaf.names.iter().any(|san| san == name), "{name}: {:?}", leaf.names);
     }
-    let again = |held: &SecretData, at| due(&member, held, Authorities::of(&kept), at).unwrap();
-    assert_eq!(again(&held, now()), [""; 0]);
-    assert_eq!(again(&held, now() + YEAR * 2 / 3), ["peer.crt", "peer.key"], "renewed in time");
-    let mut corrupt = held.clone();
+    let again = |data: &SecretData, at| due(&member, data, Authorities::of(&stored), at).unwrap();
+    assert_eq!(again(&data, now()), [""; 0]);
+    assert_eq!(again(&data, now() + YEAR * 2 / 3), ["peer.crt", "peer.key"], "renewed in time");
+    let mut corrupt = data.clone();
     corrupt.insert("peer.key".into(), "garbage".into());
     assert_eq!(again(&corrupt, now()), ["peer.crt", "peer.key"]);
-    assert!(observe_member_leaf("demo-a", &corrupt, Side::Peer, &Authorities::of(&kept)).is_none());
+    assert!(observe_member_leaf("demo-a", &corrupt, Side::Peer, &Authorities::of(&stored)).is_none());
     assert_eq!(
-        observe_member_leaf("demo-a", &held, Side::Peer, &Authorities::of(&kept)).unwrap().holder,
+        observe_member_leaf("demo-a", &data, Side::Peer, &Authorities::of(&stored)).unwrap().holder,
         "demo-a"
     );
 }
 
 #[test]
 fn the_ca_bundle_follows_the_member_template_through_a_rotation() {
-    let mut kept = BTreeMap::new();
-    let old = ids(&add_ca(&mut kept, now()));
-    let mut held = SecretData::new();
-    apply(entries(&member(&old), &held, Authorities::of(&kept), now()).unwrap(), &mut held);
+    let mut stored = BTreeMap::new();
+    let old = ids(&add_ca(&mut stored, now()));
+    let mut data = SecretData::new();
+    apply(entries(&member(&old), &data, Authorities::of(&stored), now()).unwrap(), &mut data);
     let later = now() + Duration::from_secs(60);
-    let both = ids(&add_ca(&mut kept, later));
-    assert_eq!(due(&member(&old), &held, Authorities::of(&kept), later).unwrap(), [""; 0], "same template");
-    apply(entries(&member(&both), &held, Authorities::of(&kept), later).unwrap(), &mut held);
-    assert_eq!(pki::bundle(&held["peer-ca.crt"]).unwrap().len(), 2);
-    apply(Authorities::appointing(&both[1]), &mut kept);
-    let files = due(&member(&both), &held, Authorities::of(&kept), later).unwrap();
+    let both = ids(&add_ca(&mut stored, later));
+    assert_eq!(due(&member(&old), &data, Authorities::of(&stored), later).unwrap(), [""; 0], "same template");
+    apply(entries(&member(&both), &data, Authorities::of(&stored), later).unwrap(), &mut data);
+    assert_eq!(pki::bundle(&data["peer-ca.crt"]).unwrap().len(), 2);
+    apply(Authorities::appointing(&both[1]), &mut stored);
+    let files = due(&member(&both), &data, Authorities::of(&stored), later).unwrap();
     assert_eq!(files, ["peer.crt", "peer.key"], "reissued");
-    apply(entries(&member(&both), &held, Authorities::of(&kept), later).unwrap(), &mut held);
-    apply(Authorities::without(&both[0]), &mut kept);
-    assert_eq!(due(&member(&both), &held, Authorities::of(&kept), later).unwrap(), [""; 0]);
-    let files = due(&member(&both[1..]), &held, Authorities::of(&kept), later).unwrap();
+    apply(entries(&member(&both), &data, Authorities::of(&stored), later).unwrap(), &mut data);
+    apply(Authorities::without(&both[0]), &mut stored);
+    assert_eq!(due(&member(&both), &data, Authorities::of(&stored), later).unwrap(), [""; 0]);
+    let files = due(&member(&both[1..]), &data, Authorities::of(&stored), later).unwrap();
     assert_eq!(files, ["peer-ca.crt"]);
 }
 
 #[test]
 fn without_a_ca_existing_certificates_are_kept_and_none_is_issued() {
-    let mut kept = BTreeMap::new();
-    let known = add_ca(&mut kept, now());
+    let mut stored = BTreeMap::new();
+    let known = add_ca(&mut stored, now());
     let member = member(&ids(&known));
-    let mut held = SecretData::new();
-    let missing = entries(&member, &held, Authorities::default(), now()).unwrap_err();
+    let mut data = SecretData::new();
+    let missing = entries(&member, &data, Authorities::default(), now()).unwrap_err();
     assert!(missing.contains("restore the Secret"), "{missing}");
-    apply(entries(&member, &held, known, now()).unwrap(), &mut held);
-    let mut keyless = kept.clone();
+    apply(entries(&member, &data, known, now()).unwrap(), &mut data);
+    let mut keyless = stored.clone();
     keyless.retain(|name, _| !name.ends_with(".key"));
-    assert_eq!(due(&member, &held, Authorities::of(&keyless), now()).unwrap(), [""; 0]);
-    held.remove("peer.key");
-    let message = due(&member, &held, Authorities::of(&keyless), now()).unwrap_err();
+    assert_eq!(due(&member, &data, Authorities::of(&keyless), now()).unwrap(), [""; 0]);
+    data.remove("peer.key");
+    let message = due(&member, &data, Authorities::of(&keyless), now()).unwrap_err();
     assert!(message.contains("cannot issue peer certificates"), "{message}");
 }
 
 #[test]
 fn the_client_secret_holds_the_ca_bundle() {
-    let mut kept = BTreeMap::new();
-    let known = add_ca(&mut kept, now());
-    let mut held = SecretData::new();
-    apply(of_clients(&held, &source(known), now(), YEAR).unwrap(), &mut held);
-    assert_eq!(held.keys().collect::<Vec<_>>(), ["ca.crt", "tls.crt", "tls.key"]);
-    let both = add_ca(&mut kept, now() + Duration::from_secs(60));
-    let changed = of_clients(&held, &source(both), now(), YEAR).unwrap();
+    let mut stored = BTreeMap::new();
+    let known = add_ca(&mut stored, now());
+    let mut data = SecretData::new();
+    apply(of_clients(&data, &source(known), now(), YEAR).unwrap(), &mut data);
+    assert_eq!(data.keys().collect::<Vec<_>>(), ["ca.crt", "tls.crt", "tls.key"]);
+    let both = add_ca(&mut stored, now() + Duration::from_secs(60));
+    let changed = of_clients(&data, &source(both), now(), YEAR).unwrap();
     assert_eq!(changed.keys().collect::<Vec<_>>(), ["ca.crt"]);
 }
 
@@ -175,35 +175,35 @@ fn the_client_secret_holds_the_ca_bundle() {
 fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
     let ids = [old.id().clone(), new.id().clone()];
-    let given = |signs, trusted: &[&pki::Authority]| external_source(signs, &[&old, &new], trusted);
-    let files = |member: &EtcdMember, held: &SecretData, peer| {
+    let external = |signs, trusted: &[&pki::Authority]| external_source(signs, &[&old, &new], trusted);
+    let files = |member: &EtcdMember, data: &SecretData, peer| {
         let known = Sides { peer, client: CertificateSource::default() };
-        let made = of_member(member, held, &known, |_| Vec::new(), now(), YEAR);
-        made.map_err(|error| error.to_string())
+        let created = of_member(member, data, &known, |_| Vec::new(), now(), YEAR);
+        created.map_err(|error| error.to_string())
     };
-    let mut held = SecretData::new();
-    let message = files(&member(&ids), &held, given(&new, &[&old])).unwrap_err();
+    let mut data = SecretData::new();
+    let message = files(&member(&ids), &data, external(&new, &[&old])).unwrap_err();
     assert!(message.contains("until every member trusts that CA"), "{message}");
-    apply(files(&member(&ids[..1]), &held, given(&old, &[&old])).unwrap(), &mut held);
-    assert_eq!(held.keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
-    let waiting = files(&member(&ids), &held, given(&new, &[&old])).unwrap();
+    apply(files(&member(&ids[..1]), &data, external(&old, &[&old])).unwrap(), &mut data);
+    assert_eq!(data.keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
+    let waiting = files(&member(&ids), &data, external(&new, &[&old])).unwrap();
     assert_eq!(waiting.into_keys().collect::<Vec<_>>(), ["peer-ca.crt"], "some trust only the old CA");
-    let taken = files(&member(&ids), &held, given(&new, &[&old, &new])).unwrap();
+    let taken = files(&member(&ids), &data, external(&new, &[&old, &new])).unwrap();
     assert_eq!(taken.into_keys().collect::<Vec<_>>(), ["peer-ca.crt", "peer.crt", "peer.key"]);
     let lost = source(Authorities::unusable("the Secret is gone".into()));
-    assert!(files(&member(&ids[..1]), &held, lost).unwrap().is_empty(), "the copy stays in use");
+    assert!(files(&member(&ids[..1]), &data, lost).unwrap().is_empty(), "the copy stays in use");
 }
 
 #[test]
 fn clients_trust_the_old_ca_while_members_still_use_it() {
     let [old, new] = ["old", "new"].map(|name| pki::Authority::generate(name, now(), 10 * YEAR).unwrap());
-    let given = |signs, trusted| external_source(signs, &[signs], &[trusted]);
-    let mut held = SecretData::new();
-    apply(of_clients(&held, &given(&old, &old), now(), YEAR).unwrap(), &mut held);
-    let before = held["tls.crt"].clone();
-    apply(of_clients(&held, &given(&new, &old), now(), YEAR).unwrap(), &mut held);
-    assert_eq!((pki::bundle(&held["ca.crt"]).unwrap().len(), &held["tls.crt"]), (2, &before));
-    apply(of_clients(&held, &given(&new, &new), now(), YEAR).unwrap(), &mut held);
-    assert_eq!(pki::bundle(&held["ca.crt"]).unwrap().len(), 1);
-    assert_ne!(held["tls.crt"], before);
+    let external = |signs, trusted| external_source(signs, &[signs], &[trusted]);
+    let mut data = SecretData::new();
+    apply(of_clients(&data, &external(&old, &old), now(), YEAR).unwrap(), &mut data);
+    let before = data["tls.crt"].clone();
+    apply(of_clients(&data, &external(&new, &old), now(), YEAR).unwrap(), &mut data);
+    assert_eq!((pki::bundle(&data["ca.crt"]).unwrap().len(), &data["tls.crt"]), (2, &before));
+    apply(of_clients(&data, &external(&new, &new), now(), YEAR).unwrap(), &mut data);
+    assert_eq!(pki::bundle(&data["ca.crt"]).unwrap().len(), 1);
+    assert_ne!(data["tls.crt"], before);
 }

@@ -108,6 +108,6 @@ impl<'c> Caches<'c> {
 /// Returns the ID of the etcd cluster, once the status describes that cluster. Pods are rendered from the status,
 /// which lags behind a restore.
 pub(super) fn published_id(cluster: &EtcdCluster) -> Option<ClusterId> {
-    let shown = cluster.status.as_ref()?.cluster_id.as_ref()?;
-    formed(cluster).filter(|id| id.to_string() == *shown)
+    let reported = cluster.status.as_ref()?.cluster_id.as_ref()?;
+    formed(cluster).filter(|id| id.to_string() == *reported)
 }

@@ -83,18 +83,23 @@ pub fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
 }
 
 impl Checks {
-    /// Continues from `shown`, the backup and the failure in the published status, so that an operator restart
+    /// Continues from `reported`, the backup and the failure in the published status, so that an operator restart
     /// neither hides a loss nor checks all clusters at once. `seed` is any number that differs between clusters.
-    pub fn resume(subject: Subject, causes: Causes, shown: Backups, seed: u64) -> Self {
+    pub fn resume(subject: Subject, causes: Causes, reported: Backups, seed: u64) -> Self {
         let offset = (seed % INTERVAL.cast_unsigned()).cast_signed();
-        let found = shown.newest.filter(|backup| backup.is_of(subject.cluster_id));
+        let found = reported.newest.filter(|backup| backup.is_of(subject.cluster_id));
         let expected = found.clone().map(|backup| VerifiedBackup { restorable: None, ..backup });
-        let range =
-            found.as_ref().and_then(|backup| backup.restorable.as_ref()).filter(|_| shown.failure.is_none());
+        let range = found
+            .as_ref()
+            .and_then(|backup| backup.restorable.as_ref())
+            .filter(|_| reported.failure.is_none());
         let checked = range.and_then(|range| range.checked.parse().ok());
         let due = checked.map_or(Timestamp::UNIX_EPOCH, |checked| next_slot(checked, offset));
-        let result =
-            Some(StoreCheck { expected: location(expected.as_ref()), newest: found, problem: shown.failure });
+        let result = Some(StoreCheck {
+            expected: location(expected.as_ref()),
+            newest: found,
+            problem: reported.failure,
+        });
         Self { subject, offset, causes, expected, result, problems: 0, due, attempt: None }
     }
 
@@ -119,9 +124,9 @@ impl Checks {
         if self.attempt.is_some() {
             return;
         }
-        let (known, news) = (self.known(taken), causes.has_changed_since(&self.causes));
+        let (known, changed) = (self.known(taken), causes.has_changed_since(&self.causes));
         self.causes = causes;
-        if news || now >= self.due || known != self.expected {
+        if changed || now >= self.due || known != self.expected {
             let found = self.result.as_ref().and_then(|result| result.newest.clone());
             let found = found.map(|backup| VerifiedBackup { restorable: None, ..backup });
             let expected = self.known(newest(known.into_iter().chain(found)).as_ref());
@@ -156,14 +161,14 @@ impl Checks {
             (Some(PodProgress::Exited { message, .. }), _) => {
                 return self.finish(serde_json::from_str(&message).map_err(|_| message), now);
             }
-            (Some(PodProgress::Lost(why)), _) => return self.finish(Err(why), now),
-            (Some(PodProgress::Starts(why)), _) => why,
+            (Some(PodProgress::Lost(reason)), _) => return self.finish(Err(reason), now),
+            (Some(PodProgress::Starts(reason)), _) => reason,
             (Some(PodProgress::Runs), _) => "the Pod is still running".to_owned(),
             // The error replaces the name of a Pod that is gone, so that another one is created.
             (None, Some((_, pod))) => {
-                let why = pod.clone().err().unwrap_or_else(|| "the Pod was deleted".to_owned());
-                *pod = Err(why.clone());
-                why
+                let reason = pod.clone().err().unwrap_or_else(|| "the Pod was deleted".to_owned());
+                *pod = Err(reason.clone());
+                reason
             }
             (None, None) => return,
         };
@@ -175,8 +180,8 @@ impl Checks {
     /// Ends the check in progress with its result, or with the reason that there is none.
     pub fn finish(&mut self, result: Result<StoreCheck, String>, now: Timestamp) {
         let Some(Attempt { expected, .. }) = self.attempt.take() else { return };
-        let result = result.unwrap_or_else(|why| StoreCheck {
-            problem: Some(format!("cannot check the backup store: {why}")),
+        let result = result.unwrap_or_else(|reason| StoreCheck {
+            problem: Some(format!("cannot check the backup store: {reason}")),
             ..StoreCheck::default()
         });
         self.problems = if result.problem.is_some() { self.problems.saturating_add(1) } else { 0 };
@@ -241,8 +246,8 @@ mod tests {
         }
     }
 
-    fn resumed(shown: Backups) -> Checks {
-        Checks::resume(subject(1, "s3://a"), Causes::default(), shown, 100)
+    fn resumed(reported: Backups) -> Checks {
+        Checks::resume(subject(1, "s3://a"), Causes::default(), reported, 100)
     }
 
     /// Returns whether a check begins without a new cause.
@@ -329,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_check_without_a_result_leaves_no_range() {
-        for (pod, progress, why) in [
+        for (pod, progress, reason) in [
             (Err("no quota"), None, "no quota"),
             (Ok("pod"), None, "was deleted"),
             (Ok("pod"), Some(PodProgress::Starts("no Secret".into())), "no Secret"),
@@ -344,7 +349,7 @@ mod tests {
             checks.follow(progress, at(401));
             let Backups { newest, failure, .. } = reported(&checks);
             assert_eq!((newest, checks.pod()), (Some(backup("t1")), None));
-            assert!(failure.unwrap().ends_with(why), "{why}");
+            assert!(failure.unwrap().ends_with(reason), "{reason}");
         }
     }
 }

@@ -70,16 +70,16 @@ pub(super) async fn reconcile(key: Key, caches: &Caches<'_>, events: Option<&Eve
 
 /// Returns the Event for a change of the status: the backup has to wait, has started or has finished.
 fn event(before: &EtcdBackupStatus, now: &EtcdBackupStatus) -> Option<EventDraft> {
-    let shown = terminal_condition(now).or(now.conditions.first())?;
-    let reason = Reason::of(shown);
+    let reported = terminal_condition(now).or(now.conditions.first())?;
+    let reason = Reason::of(reported);
     if reason == Some(Reason::Starting)
         || before.conditions.first().is_some_and(|old| Reason::of(old) == reason)
     {
         return None;
     }
     let kind = if now.is("Failed") || reason == Some(Reason::Waiting) { Kind::Warning } else { Kind::Normal };
-    let note = now.place.iter().chain([&shown.message]).map(String::as_str).collect::<Vec<_>>().join(": ");
-    Some(EventDraft { kind, reason: shown.reason.clone(), note, action: "Backup".to_owned() })
+    let note = now.place.iter().chain([&reported.message]).map(String::as_str).collect::<Vec<_>>().join(": ");
+    Some(EventDraft { kind, reason: reported.reason.clone(), note, action: "Backup".to_owned() })
 }
 
 /// Creates the Pod of an unfinished backup if necessary, and returns the stage that it has reached.
@@ -106,11 +106,11 @@ async fn advance(
              another name"
         ))),
     };
-    let Some(why) = start_timed_out(&stage, before, Timestamp::now()) else { return Ok(stage) };
+    let Some(reason) = start_timed_out(&stage, before, Timestamp::now()) else { return Ok(stage) };
     if let Some(pod) = &pod {
         writer.delete_of_backups(pod).await?;
     }
-    Ok(Stage::Finished(Err(why)))
+    Ok(Stage::Finished(Err(reason)))
 }
 
 async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, CallError> {
@@ -120,8 +120,8 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         return Ok(Stage::Waiting(format!("EtcdCluster {name} not found in namespace {namespace}")));
     };
     let policy = view.object.as_ref().ok().and_then(|cluster| cluster.spec.backup.as_ref());
-    if let Some(why) = policy.and_then(render::unusable_encryption) {
-        return Ok(Stage::Finished(Err(why)));
+    if let Some(reason) = policy.and_then(render::unusable_encryption) {
+        return Ok(Stage::Finished(Err(reason)));
     }
     let rendered = view.object.as_ref().ok().and_then(|cluster| {
         published_id(cluster)?;
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_backup_has_an_event_when_it_waits_runs_and_ends() {
-        let waits = |why: &str| Stage::Waiting(why.into());
+        let waits = |reason: &str| Stage::Waiting(reason.into());
         let stages = [
             waits("a"),
             waits("b"),

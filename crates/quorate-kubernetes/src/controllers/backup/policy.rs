@@ -177,13 +177,13 @@ impl<'p> Policies<'p> {
             let elsewhere = all.iter().filter(|backup| !same_location(&backup.spec.store, &policy.store));
             let elsewhere: Vec<_> = elsewhere.filter_map(|backup| Some(verified(backup)?.place)).collect();
             let failed = status.get(ConditionType::BackedUp).filter(|condition| condition.is_false());
-            let shown = Backups {
+            let reported = Backups {
                 newest: status.backup.clone().filter(|backup| !elsewhere.contains(&backup.place)),
                 failure: failed.map(|condition| condition.message.clone()),
                 recording: None,
             };
             let seed = u64::from_str_radix(&render::fingerprint(&key.to_string()), 16).unwrap_or_default();
-            Checks::resume(subject.clone(), causes.clone(), shown, seed)
+            Checks::resume(subject.clone(), causes.clone(), reported, seed)
         });
         if cluster.spec.paused {
             return Some(checks);
@@ -255,8 +255,8 @@ impl<'p> Policies<'p> {
 
     /// Keeps the annotation [`labels::OPERATOR_IMAGE`] up to date. A sleeping cluster has no Pod that names the image.
     async fn publish_image(&self, cluster: &EtcdCluster) -> Result<(), CallError> {
-        let (shared, shown) = (self.caches.shared, cluster.annotations().get(labels::OPERATOR_IMAGE));
-        if (cluster.spec.backup.is_none() && shown.is_none()) || shown == Some(&shared.image) {
+        let (shared, reported) = (self.caches.shared, cluster.annotations().get(labels::OPERATOR_IMAGE));
+        if (cluster.spec.backup.is_none() && reported.is_none()) || reported == Some(&shared.image) {
             return Ok(());
         }
         shared

@@ -28,7 +28,7 @@ pub enum PodProgress {
 /// Returns the progress of a Pod that takes, records, checks or lists backups.
 pub fn progress(pod: &Pod) -> PodProgress {
     let container = container(pod);
-    if let Some(end) = container.and_then(|one| one.state.terminated.as_ref()) {
+    if let Some(end) = container.and_then(|status| status.state.terminated.as_ref()) {
         return PodProgress::Exited { code: end.exit_code, message: exit_message(end) };
     }
     let reported = || pod.status.message.clone().or_else(|| pod.status.reason.clone());
@@ -37,20 +37,25 @@ pub fn progress(pod: &Pod) -> PodProgress {
             reported().unwrap_or_else(|| "the Pod terminated without reporting a reason".to_owned()),
         );
     }
-    if container.is_some_and(|one| one.state.running.is_some()) {
+    if container.is_some_and(|status| status.state.running.is_some()) {
         // On a lost node the Pod would appear to run forever and block the schedule.
         return match pod.metadata.deletion_timestamp {
             Some(_) => PodProgress::Lost("the Pod was deleted or evicted".into()),
             None => PodProgress::Runs,
         };
     }
-    let waiting = |one: &ContainerStatus| one.state.waiting.clone().filter(|one| !one.message.is_empty());
+    let waiting =
+        |one: &ContainerStatus| one.state.waiting.clone().filter(|condition| !condition.message.is_empty());
     let stuck =
         pod.status.init_container_statuses.iter().chain(&pod.status.container_statuses).find_map(waiting);
-    let stuck = stuck.map(|one| format!("{}: {}", one.reason, one.message));
+    let stuck = stuck.map(|condition| format!("{}: {}", condition.reason, condition.message));
+    let unscheduled = pod
+        .status
+        .conditions
+        .iter()
+        .find(|condition| condition.kind == "PodScheduled" && condition.status == "False");
     let unscheduled =
-        pod.status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status == "False");
-    let unscheduled = unscheduled.map(|one| format!("the Pod cannot be scheduled: {}", one.message));
+        unscheduled.map(|condition| format!("the Pod cannot be scheduled: {}", condition.message));
     PodProgress::Starts(stuck.or(unscheduled).or_else(reported).unwrap_or_else(|| {
         "the Pod is starting; if this persists, check that its Secrets and PVC exist".to_owned()
     }))
@@ -62,7 +67,7 @@ pub(super) fn has_terminated(pod: &Pod) -> bool {
 }
 
 pub(super) fn container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.container_statuses.iter().find(|one| one.name == labels::BACKUP_CONTAINER)
+    pod.status.container_statuses.iter().find(|status| status.name == labels::BACKUP_CONTAINER)
 }
 
 pub(super) fn exit_message(end: &Terminated) -> String {

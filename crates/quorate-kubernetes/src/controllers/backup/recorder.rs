@@ -53,15 +53,15 @@ pub(super) async fn reconcile(
         for view in pods.iter().filter(|_| stopped && !cluster.spec.paused) {
             caches.delete_pod(store, view).await?;
         }
-        let why = "the cluster is asleep, so there are no changes to record";
-        return Ok(policy.map(|_| Recording::Fails(why.to_owned())));
+        let reason = "the cluster is asleep, so there are no changes to record";
+        return Ok(policy.map(|_| Recording::Fails(reason.to_owned())));
     }
     let serves = holds(ConditionType::Available) && published_id(cluster).is_some();
     if cluster.spec.paused || cluster.spec.asleep || !serves {
         return Ok(state(pods.pop().as_deref()));
     }
-    if let Some(why) = policy.and_then(render::unusable_policy) {
-        return Ok(Some(Recording::Fails(why)));
+    if let Some(reason) = policy.and_then(render::unusable_policy) {
+        return Ok(Some(Recording::Fails(reason)));
     }
     let desired = policy.and_then(|policy| {
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
@@ -76,13 +76,13 @@ pub(super) async fn reconcile(
         let replaceable = has_terminated(&view.pod) && view.is_older_than(REPLACE_AFTER, now);
         fingerprint.is_some() && view.pod.annotations().get(FINGERPRINT) == fingerprint && !replaceable
     };
-    let kept = pods.iter().position(|view| fits(view)).map(|at| pods.remove(at));
+    let retained = pods.iter().position(|view| fits(view)).map(|index| pods.remove(index));
     for view in pods {
         caches.delete_pod(store, &view).await?;
     }
-    if let (Some(desired), None) = (&desired, &kept) {
+    if let (Some(desired), None) = (&desired, &retained) {
         let pod = caches.create_pod(store, desired).await?;
         info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
     }
-    Ok(state(kept.as_deref()))
+    Ok(state(retained.as_deref()))
 }

@@ -13,30 +13,30 @@ use crate::{labels, render};
 /// How many completed scheduled EtcdBackups are kept, and how many failed ones.
 const HISTORY: usize = 3;
 
-/// Returns the EtcdBackup to create now, if any: the next scheduled one, or else the retry of a failed one. `made`
+/// Returns the EtcdBackup to create now, if any: the next scheduled one, or else the retry of a failed one. `backups`
 /// holds the scheduled EtcdBackups. Returns `None` while one of them is unfinished.
 pub fn next(
     cluster: &EtcdCluster,
     policy: &BackupPolicy,
-    made: &[Arc<EtcdBackup>],
+    backups: &[Arc<EtcdBackup>],
     now: Timestamp,
 ) -> Option<EtcdBackup> {
-    if !made.iter().all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over())) {
+    if !backups.iter().all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over())) {
         return None;
     }
-    let last = made.iter().filter_map(|backup| backup.creation_timestamp()).map(|time| time.0).max();
+    let last = backups.iter().filter_map(|backup| backup.creation_timestamp()).map(|time| time.0).max();
     let created = cluster.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
     if let Due::Since(time) = schedule::due(&policy.schedule, last.unwrap_or(created), now) {
         return Some(render::scheduled_backup(cluster, policy, time));
     }
-    let (failed, end) = last_finished(made).filter(|(_, end)| end.kind == "Failed")?;
+    let (failed, end) = last_finished(backups).filter(|(_, end)| end.kind == "Failed")?;
     let earlier = failed.annotations().get(labels::RETRY).and_then(|count| count.parse::<u32>().ok());
     let failures = earlier.unwrap_or_default().saturating_add(1);
-    let ended: Timestamp = end.last_transition_time.parse().ok()?;
+    let finished: Timestamp = end.last_transition_time.parse().ok()?;
     // A corrected spec is tried at once, even if the retries are used up.
     let due = match is_outdated(failed, policy) {
-        true => ended,
-        false => ended.checked_add(schedule::retry_delay(failures)?).ok()?,
+        true => finished,
+        false => finished.checked_add(schedule::retry_delay(failures)?).ok()?,
     };
     (due <= now).then(|| {
         let mut retry = render::scheduled_backup(cluster, policy, due);
@@ -50,25 +50,25 @@ pub fn next(
 /// an admission webhook may change that of the EtcdBackup.
 fn is_outdated(backup: &EtcdBackup, policy: &BackupPolicy) -> bool {
     let desired = render::fingerprint(&policy.backup_of(backup.spec.cluster.clone()));
-    backup.annotations().get(labels::FINGERPRINT).is_some_and(|made_from| *made_from != desired)
+    backup.annotations().get(labels::FINGERPRINT).is_some_and(|fingerprint| *fingerprint != desired)
 }
 
 /// Returns the backups that have not started and whose spec is outdated. Once they are deleted, they are due again.
-pub fn superseded(policy: &BackupPolicy, made: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
+pub fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     let waits = |backup: &EtcdBackup| backup.status.as_ref().and_then(unstarted).is_some();
-    made.iter().filter(|backup| waits(backup) && is_outdated(backup, policy)).cloned().collect()
+    backups.iter().filter(|backup| waits(backup) && is_outdated(backup, policy)).cloned().collect()
 }
 
 /// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit.
-pub fn expired(made: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
-    let mut all = made.to_vec();
+pub fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
+    let mut all = backups.to_vec();
     all.sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
-    let ended = |kind: &'static str| {
+    let finished = |kind: &'static str| {
         let is =
             move |backup: &&Arc<EtcdBackup>| backup.status.as_ref().is_some_and(|status| status.is(kind));
         all.iter().filter(is).skip(HISTORY).cloned().collect::<Vec<_>>()
     };
-    [ended("Complete"), ended("Failed")].concat()
+    [finished("Complete"), finished("Failed")].concat()
 }
 
 #[cfg(test)]
@@ -97,10 +97,10 @@ mod tests {
         serde_json::from_value(json!({ "store": { "url": url }, "schedule": schedule })).unwrap()
     }
 
-    fn next_at(policy: &BackupPolicy, made: &[Arc<EtcdBackup>], now: Timestamp) -> Option<EtcdBackup> {
+    fn next_at(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>], now: Timestamp) -> Option<EtcdBackup> {
         let metadata = json!({ "name": "demo", "creationTimestamp": "2026-12-20T01:00:00Z" });
         let cluster = serde_json::from_value(json!({ "metadata": metadata, "spec": { "size": 3 } })).unwrap();
-        next(&cluster, policy, made, now)
+        next(&cluster, policy, backups, now)
     }
 
     /// Returns `backup` as it is after it was created at `time` and has reached `condition`.
@@ -114,8 +114,9 @@ mod tests {
     #[test]
     fn a_backup_is_due_once_at_each_time() {
         let (nightly, now) = (policy("0 3 * * *", "s3://a"), at("2026-12-20T03:00:10Z"));
-        let due =
-            |made: &[Arc<EtcdBackup>], now| next_at(&nightly, made, now).map(|backup| backup.name_any());
+        let due = |backups: &[Arc<EtcdBackup>], now| {
+            next_at(&nightly, backups, now).map(|backup| backup.name_any())
+        };
         assert_eq!(due(&[], at("2026-12-20T02:59:59Z")), None);
         assert_eq!(due(&[], now).unwrap(), "demo-20261220-0300");
         assert_eq!(due(&[finished_backup("2026-12-20T03:00:05Z", "Complete")], now), None);

@@ -70,12 +70,12 @@ impl Reason {
 /// Returns the stage that a backup or recorder Pod has reached.
 pub fn of_pod(pod: &Pod) -> Stage {
     match progress(pod) {
-        PodProgress::Starts(why) => Stage::Starting(why),
+        PodProgress::Starts(reason) => Stage::Starting(reason),
         PodProgress::Runs => Stage::Running,
         PodProgress::Exited { message, .. } => {
             Stage::Finished(serde_json::from_str(&message).map(Box::new).map_err(|_| message))
         }
-        PodProgress::Lost(why) => Stage::Finished(Err(why)),
+        PodProgress::Lost(reason) => Stage::Finished(Err(reason)),
     }
 }
 
@@ -86,7 +86,10 @@ pub fn is_scheduled(backup: &EtcdBackup) -> bool {
 
 /// Returns the condition that ended a backup, which is `Complete` or `Failed`.
 pub fn terminal_condition(status: &EtcdBackupStatus) -> Option<&Condition> {
-    status.conditions.iter().find(|one| one.is_true() && ["Complete", "Failed"].contains(&one.kind.as_str()))
+    status
+        .conditions
+        .iter()
+        .find(|condition| condition.is_true() && ["Complete", "Failed"].contains(&condition.kind.as_str()))
 }
 
 /// Returns the first condition of a backup whose Pod is not running yet.
@@ -99,8 +102,9 @@ pub fn unstarted(status: &EtcdBackupStatus) -> Option<&Condition> {
 
 /// Returns the backup that finished last, and the condition that ended it.
 pub fn last_finished(all: &[Arc<EtcdBackup>]) -> Option<(&EtcdBackup, &Condition)> {
-    let ends = all.iter().filter_map(|one| Some((&**one, terminal_condition(one.status.as_ref()?)?)));
-    ends.max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
+    let finished =
+        all.iter().filter_map(|backup| Some((&**backup, terminal_condition(backup.status.as_ref()?)?)));
+    finished.max_by_key(|(_, end)| (&end.last_transition_time, &end.kind))
 }
 
 /// Returns the value of the annotation [`labels::RESULT`] for a finished backup.
@@ -121,10 +125,11 @@ pub fn annotated_result(backup: &EtcdBackup) -> Option<EtcdBackupStatus> {
 
 /// Returns the failure message if a backup has not started within [`START_TIMEOUT`].
 pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> Option<String> {
-    let (Stage::Waiting(why) | Stage::Starting(why)) = stage else { return None };
+    let (Stage::Waiting(reason) | Stage::Starting(reason)) = stage else { return None };
     let since = before.conditions.first()?.last_transition_time.parse().ok()?;
-    (elapsed(since, now) > START_TIMEOUT)
-        .then(|| format!("the backup did not start within {} minutes: {why}", START_TIMEOUT.as_secs() / 60))
+    (elapsed(since, now) > START_TIMEOUT).then(|| {
+        format!("the backup did not start within {} minutes: {reason}", START_TIMEOUT.as_secs() / 60)
+    })
 }
 
 /// Returns the state of a recorder. A recorder exits with an error if it cannot write to the backup store
@@ -133,14 +138,14 @@ pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
     let long =
         |since: Option<Timestamp>| since.is_some_and(|since| elapsed(since, now) > RECORDER_TIMEOUT * 3 / 2);
     let container = container(pod);
-    if long(container.and_then(|one| one.state.running.as_ref()?.started_at)) {
+    if long(container.and_then(|status| status.state.running.as_ref()?.started_at)) {
         return Recording::Works;
     }
-    match (of_pod(pod), container.and_then(|one| one.last_state.terminated.as_ref())) {
-        (Stage::Finished(Err(why)), _) => Recording::Fails(why),
+    match (of_pod(pod), container.and_then(|status| status.last_state.terminated.as_ref())) {
+        (Stage::Finished(Err(error)), _) => Recording::Fails(error),
         (_, Some(end)) => Recording::Fails(exit_message(end)),
-        (Stage::Starting(why), _) if long(pod.creation_timestamp().map(|time| time.0)) => {
-            Recording::Fails(why)
+        (Stage::Starting(reason), _) if long(pod.creation_timestamp().map(|time| time.0)) => {
+            Recording::Fails(reason)
         }
         _ => Recording::Starts,
     }
@@ -149,8 +154,14 @@ pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
 /// Returns the verified backup that an EtcdBackup has produced.
 pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
     let status = backup.status.as_ref().filter(|status| status.verified)?;
-    let (place, time) = (status.place.clone()?, status.time.clone()?);
-    Some(VerifiedBackup { place, revision: status.revision?, bytes: status.bytes?, time, restorable: None })
+    let (location, time) = (status.place.clone()?, status.time.clone()?);
+    Some(VerifiedBackup {
+        place: location,
+        revision: status.revision?,
+        bytes: status.bytes?,
+        time,
+        restorable: None,
+    })
 }
 
 /// Returns the most recent of some backups.
@@ -161,15 +172,16 @@ pub fn newest(backups: impl IntoIterator<Item = VerifiedBackup>) -> Option<Verif
 /// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if a scheduled backup cannot
 /// start or the last backup to finish failed.
 pub fn of_backups(all: &[Arc<EtcdBackup>], now: Timestamp) -> Backups {
-    let stuck = all.iter().filter(|one| is_scheduled(one)).find_map(|one| {
-        let first = unstarted(one.status.as_ref()?)?;
+    let stuck = all.iter().filter(|backup| is_scheduled(backup)).find_map(|object| {
+        let first = unstarted(object.status.as_ref()?)?;
         (elapsed(first.last_transition_time.parse().ok()?, now) > START_WARNING)
-            .then(|| format!("EtcdBackup {} cannot start: {}", one.name_any(), first.message))
+            .then(|| format!("EtcdBackup {} cannot start: {}", object.name_any(), first.message))
     });
     let failed = last_finished(all).filter(|(_, end)| end.kind == "Failed");
     Backups {
-        newest: newest(all.iter().filter_map(|one| verified(one))),
-        failure: stuck.or(failed.map(|(one, end)| format!("EtcdBackup {}: {}", one.name_any(), end.message))),
+        newest: newest(all.iter().filter_map(|item| verified(item))),
+        failure: stuck
+            .or(failed.map(|(object, end)| format!("EtcdBackup {}: {}", object.name_any(), end.message))),
         recording: None,
     }
 }
@@ -196,17 +208,17 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
     };
     let manifest = outcome.map(|outcome| &outcome.manifest);
     let (complete, failed, reason, message) = match stage {
-        Stage::Waiting(why) => (false, false, Reason::Waiting, why.clone()),
-        Stage::Starting(why) => (false, false, Reason::Starting, why.clone()),
+        Stage::Waiting(reason) => (false, false, Reason::Waiting, reason.clone()),
+        Stage::Starting(reason) => (false, false, Reason::Starting, reason.clone()),
         Stage::Running => (
             false,
             false,
             Reason::Running,
             "the backup is running; see the Pod's log for progress".to_owned(),
         ),
-        Stage::Finished(Err(why)) => (false, true, Reason::Failed, why.clone()),
+        Stage::Finished(Err(error)) => (false, true, Reason::Failed, error.clone()),
         Stage::Finished(Ok(outcome)) => match (&outcome.unproven, outcome.manifest.verified) {
-            (Some(why), _) => (false, true, Reason::VerificationFailed, why.clone()),
+            (Some(reason), _) => (false, true, Reason::VerificationFailed, reason.clone()),
             (None, Some(_)) => {
                 let proof = "a test restore of the backup matched the cluster's data".to_owned();
                 let older = outcome.older.iter().map(|older| format!("; other backups: {older}"));
@@ -233,16 +245,16 @@ pub fn status(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp) -> EtcdB
             observed_generation: None,
         }
     };
-    let bytes = manifest.and_then(|one| i64::try_from(one.size).ok());
+    let bytes = manifest.and_then(|backup| i64::try_from(backup.size).ok());
     EtcdBackupStatus {
         observed_generation: None,
         conditions: vec![condition("Complete", complete), condition("Failed", failed)],
         place: outcome.map(|outcome| outcome.place.clone()),
-        revision: manifest.map(|one| one.revision),
+        revision: manifest.map(|item| item.revision),
         bytes,
         size: bytes.map(amount),
-        time: manifest.map(|one| format!("{:.3}", one.time)),
-        verified: manifest.is_some_and(|one| one.verified.is_some()),
+        time: manifest.map(|item| format!("{:.3}", item.time)),
+        verified: manifest.is_some_and(|backup| backup.verified.is_some()),
     }
 }
 
@@ -306,7 +318,12 @@ mod tests {
                 ("Complete", Some(3))
             );
             assert_eq!(with_health(status.clone(), Some(3)), status);
-            status.conditions.into_iter().filter(Condition::is_true).map(|one| one.kind).collect::<Vec<_>>()
+            status
+                .conditions
+                .into_iter()
+                .filter(Condition::is_true)
+                .map(|condition| condition.kind)
+                .collect::<Vec<_>>()
         };
         assert_eq!(holding(Stage::Waiting("no cluster".into())), ["Reconciling"]);
         assert_eq!(holding(Stage::Finished(Err("no bucket".into()))), ["Failed", "Stalled"]);

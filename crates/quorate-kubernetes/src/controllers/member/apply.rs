@@ -45,9 +45,9 @@ fn find(stores: &Stores, Key { namespace, name }: &Key) -> Option<MemberObjects>
     let member = stores.members.get(namespace, name)?.readable()?;
     let cluster = stores.clusters.get(namespace, &member.object.spec.cluster)?;
     // A member without its cluster is about to be garbage collected.
-    let own = cluster.identity.uid == member.object.spec.cluster_uid && !cluster.identity.deleting;
+    let is_own = cluster.identity.uid == member.object.spec.cluster_uid && !cluster.identity.deleting;
     let paused = cluster.object.as_ref().is_ok_and(|cluster| cluster.spec.paused);
-    (own && !paused).then(|| MemberObjects {
+    (is_own && !paused).then(|| MemberObjects {
         pod: stores.pods.get(namespace, name),
         pvc: stores.claims.get(namespace, name),
         started: incarnation::started(&member, formed::may_have_formed(&cluster, &member.object), None),
@@ -100,7 +100,7 @@ impl MemberController {
         if self.shared.writer.terminating.backoff(namespace).is_some() {
             return Ok(None);
         }
-        let Some(MemberObjects { member, cluster, pod, pvc: claim, started }) = find(stores, key) else {
+        let Some(MemberObjects { member, cluster, pod, pvc, started }) = find(stores, key) else {
             return Ok(None);
         };
         if !member.object.labels().contains_key(labels::CLUSTER) {
@@ -110,7 +110,7 @@ impl MemberController {
             let change = json!({ "metadata": { "annotations": { labels::IMAGE_PULL: self.image_pull } } });
             self.shared.writer.change::<EtcdMember>(&member.identity, change).await?;
         }
-        if plan::needs_live_read(&member, pod.as_deref(), claim.as_deref(), started) {
+        if plan::needs_live_read(&member, pod.as_deref(), pvc.as_deref(), started) {
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
         }
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
@@ -137,21 +137,21 @@ impl MemberController {
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
     async fn complete(&self, found: &MemberObjects) -> Requeue {
-        let MemberObjects { member, pod, pvc: claim, started, cluster } = found;
+        let MemberObjects { member, pod, pvc, started, cluster } = found;
         // A member that never ran still gets its Pod: a cluster forms, and a learner joins, before
         // hibernation.
         let asleep = *started
             && cluster
                 .object
                 .as_ref()
-                .is_ok_and(|one| one.spec.asleep && formed::formed_with(one, &member.object).is_some());
+                .is_ok_and(|item| item.spec.asleep && formed::formed_with(item, &member.object).is_some());
         let Identity { namespace, name, .. } = &member.identity;
         let key = member.identity.key();
         if pod.as_ref().is_some_and(|pod| pod.ready.is) {
             self.attempts.succeeded(&key);
         }
         let mut delay = None;
-        for act in plan::decide(member, pod.as_deref(), claim.as_deref(), *started) {
+        for act in plan::decide(member, pod.as_deref(), pvc.as_deref(), *started) {
             if matches!(act, MemberPlan::MakePod | MemberPlan::DeletePod { .. })
                 && let Some(left) = self.attempts.pause(&key, Instant::now())
             {
@@ -162,17 +162,14 @@ impl MemberController {
             }
             match act {
                 MemberPlan::MakeClaim => {
-                    if let Some(claim) = render::pvc(&member.object) {
-                        self.create::<PersistentVolumeClaim>(member, &claim).await?;
+                    if let Some(pvc) = render::pvc(&member.object) {
+                        self.create::<PersistentVolumeClaim>(member, &pvc).await?;
                     }
                     let stores = &self.shared.writer.stores;
                     if !still_needs_volume(stores, member) {
                         // The member was discarded concurrently, by a step that did not see this PVC.
-                        if let Some(claim) = stores.claims.get(namespace, name) {
-                            self.shared
-                                .writer
-                                .delete_unused::<PersistentVolumeClaim>(&claim.identity)
-                                .await?;
+                        if let Some(pvc) = stores.claims.get(namespace, name) {
+                            self.shared.writer.delete_unused::<PersistentVolumeClaim>(&pvc.identity).await?;
                         }
                         return Ok(None);
                     }
@@ -194,12 +191,12 @@ impl MemberController {
                     }
                 }
                 MemberPlan::LabelClaim => {
-                    if let Some(claim) = claim {
-                        self.label::<PersistentVolumeClaim>(&claim.identity, member).await?;
+                    if let Some(pvc) = pvc {
+                        self.label::<PersistentVolumeClaim>(&pvc.identity, member).await?;
                     }
                 }
-                MemberPlan::DeletePod { why } => {
-                    info!(member = name, namespace, reason = why, "member Pod terminated; recreating it");
+                MemberPlan::DeletePod { why: reason } => {
+                    info!(member = name, namespace, reason, "member Pod terminated; recreating it");
                     if let Some(pod) = pod {
                         self.shared.writer.delete_unused::<Pod>(&pod.identity).await?;
                     }
@@ -216,8 +213,8 @@ impl MemberController {
         member: &MemberView,
     ) -> Result<(), KubernetesError> {
         let spec = &member.object.spec;
-        let own = json!({ labels::CLUSTER: spec.cluster, labels::CLUSTER_UID: spec.cluster_uid });
-        self.shared.writer.change::<K>(object, json!({ "metadata": { "labels": own } })).await?;
+        let selector = json!({ labels::CLUSTER: spec.cluster, labels::CLUSTER_UID: spec.cluster_uid });
+        self.shared.writer.change::<K>(object, json!({ "metadata": { "labels": selector } })).await?;
         let Identity { name, namespace, .. } = object;
         info!(kind = %K::kind(&()), name, namespace, "restored missing cluster labels");
         Ok(())
@@ -227,13 +224,12 @@ impl MemberController {
     async fn time_to_bind(&self, namespace: &str, name: &str) -> Option<Duration> {
         let key = Key::new(namespace, name);
         let binding = || self.binding.lock();
-        let Some(claim) =
-            self.shared.writer.stores.claims.get(namespace, name).filter(|claim| claim.pending())
+        let Some(pvc) = self.shared.writer.stores.claims.get(namespace, name).filter(|pvc| pvc.pending())
         else {
             binding().remove(&key);
             return None;
         };
-        let class = claim.class.as_ref()?;
+        let class = pvc.class.as_ref()?;
         let known = binding().get(&key).cloned();
         let Binding { since, mode } = match known {
             Some(known) => known,
@@ -256,11 +252,11 @@ impl MemberController {
         member: &MemberView,
         object: &K::Whole,
     ) -> Result<(), KubernetesError> {
-        let made = self.shared.writer.create_for_member::<K>(object).await;
-        if made.as_ref().is_err_and(CallError::already_exists) {
+        let created = self.shared.writer.create_for_member::<K>(object).await;
+        if created.as_ref().is_err_and(CallError::already_exists) {
             let Identity { namespace, name, .. } = &member.identity;
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;
         }
-        Ok(made?)
+        Ok(created?)
     }
 }

@@ -43,8 +43,11 @@ impl Attempts {
 
     /// Returns the remaining delay before the member's next Pod may be created.
     pub fn pause(&self, member: &Key, now: Instant) -> Option<Duration> {
-        let Attempt { created_at: made, count } = *self.0.lock().get(member)?;
-        BACKOFF.after(count, member).checked_sub(now.duration_since(made)).filter(|left| !left.is_zero())
+        let Attempt { created_at, count } = *self.0.lock().get(member)?;
+        BACKOFF
+            .after(count, member)
+            .checked_sub(now.duration_since(created_at))
+            .filter(|left| !left.is_zero())
     }
 }
 
@@ -57,14 +60,14 @@ mod tests {
         let (attempts, member) = (Attempts::default(), Key::new("ns", "demo-a"));
         let start = Instant::now();
         assert_eq!(attempts.pause(&member, start), None, "the first Pod is created immediately");
-        let (mut now, mut made) = (start, 0);
+        let (mut now, mut created) = (start, 0);
         while now.duration_since(start) < Duration::from_secs(600) {
             attempts.record_creation(member.clone(), now);
-            made += 1;
+            created += 1;
             now += attempts.pause(&member, now).expect("the kubelet rejected the Pod immediately");
             assert_eq!(attempts.pause(&member, now), None);
         }
-        assert!((14..=20).contains(&made), "{made} Pods in ten minutes");
+        assert!((14..=20).contains(&created), "{created} Pods in ten minutes");
         assert!(attempts.pause(&Key::new("ns", "demo-b"), now).is_none(), "other members are not delayed");
         attempts.succeeded(&member);
         attempts.record_creation(member.clone(), now);

@@ -31,14 +31,12 @@ pub enum MemberPlan {
 pub fn needs_live_read(
     member: &MemberView,
     pod: Option<&PodView>,
-    claim: Option<&PvcView>,
+    pvc: Option<&PvcView>,
     started: bool,
 ) -> bool {
     let unseen = |identity: &Identity| identity.cluster.is_none();
-    let missing = started && claim.is_none() && !ephemeral(member);
-    missing
-        || pod.is_some_and(|pod| unseen(&pod.identity))
-        || claim.is_some_and(|claim| unseen(&claim.identity))
+    let missing = started && pvc.is_none() && !ephemeral(member);
+    missing || pod.is_some_and(|pod| unseen(&pod.identity)) || pvc.is_some_and(|pvc| unseen(&pvc.identity))
 }
 
 fn ephemeral(member: &MemberView) -> bool {
@@ -50,7 +48,7 @@ fn ephemeral(member: &MemberView) -> bool {
 pub fn decide(
     member: &MemberView,
     pod: Option<&PodView>,
-    claim: Option<&PvcView>,
+    pvc: Option<&PvcView>,
     started: bool,
 ) -> Vec<MemberPlan> {
     let spec = &member.object.spec;
@@ -58,13 +56,13 @@ pub fn decide(
         return Vec::new();
     }
     let mut actions = Vec::new();
-    match claim {
+    match pvc {
         _ if ephemeral(member) => {}
         // The PVC is being deleted, and a Pod that mounts it would only block the deletion.
-        Some(claim) if claim.identity.deleting => return Vec::new(),
+        Some(pvc) if pvc.identity.deleting => return Vec::new(),
         // Never mount the PVC of another or a previous cluster. The member's status reports the conflict.
-        Some(claim) if claim.is_of_another(&spec.cluster_uid) => return Vec::new(),
-        Some(claim) if claim.identity.cluster.is_none() || claim.cluster_uid.is_none() => {
+        Some(pvc) if pvc.is_of_another(&spec.cluster_uid) => return Vec::new(),
+        Some(pvc) if pvc.identity.cluster.is_none() || pvc.cluster_uid.is_none() => {
             actions.push(MemberPlan::LabelClaim);
         }
         Some(_) => {}
@@ -123,29 +121,29 @@ mod tests {
         PvcView { identity, cluster_uid: Some(cluster.into()), ..PvcView::default() }
     }
 
-    fn actions(pod: Option<PodView>, claim: Option<PvcView>, started: bool) -> Vec<MemberPlan> {
-        decide(&member(), pod.as_ref(), claim.as_ref(), started)
+    fn actions(pod: Option<PodView>, pvc: Option<PvcView>, started: bool) -> Vec<MemberPlan> {
+        decide(&member(), pod.as_ref(), pvc.as_ref(), started)
     }
 
     #[test]
     fn missing_objects_are_created() {
-        let own = || Some(pvc("c-1", false));
+        let own_pvc = || Some(pvc("c-1", false));
         assert_eq!(actions(None, None, false), [MemberPlan::MakeClaim, MemberPlan::MakePod]);
-        assert_eq!(actions(None, own(), true), [MemberPlan::MakePod]);
-        assert_eq!(actions(Some(pod("Running")), own(), true), []);
+        assert_eq!(actions(None, own_pvc(), true), [MemberPlan::MakePod]);
+        assert_eq!(actions(Some(pod("Running")), own_pvc(), true), []);
         let pod = |phase, deleting, released| {
             let pod = pod(phase);
             PodView { identity: Identity { deleting, ..pod.identity }, released, ..pod }
         };
-        for (pod, goes) in [
+        for (pod, is_deleted) in [
             (pod("Failed", false, false), true),
             (pod("Succeeded", true, false), true),
             (pod("Running", true, false), false),
             // A finalizer holds the Pod, so deleting it again has no effect.
             (pod("Succeeded", true, true), false),
         ] {
-            let actions = actions(Some(pod.clone()), own(), true);
-            assert_eq!(matches!(&actions[..], [MemberPlan::DeletePod { .. }]), goes, "{pod:?}");
+            let actions = actions(Some(pod.clone()), own_pvc(), true);
+            assert_eq!(matches!(&actions[..], [MemberPlan::DeletePod { .. }]), is_deleted, "{pod:?}");
         }
     }
 
@@ -170,18 +168,18 @@ mod tests {
 
     #[test]
     fn an_object_that_lost_its_label_is_read_and_relabeled() {
-        let (mut pod, mut claim) = (pod("Running"), pvc("c-1", false));
-        let doubt = |pod: &PodView, claim: Option<&PvcView>, started| {
-            needs_live_read(&member(), Some(pod), claim, started)
+        let (mut pod, mut pvc) = (pod("Running"), pvc("c-1", false));
+        let doubt = |pod: &PodView, pvc: Option<&PvcView>, started| {
+            needs_live_read(&member(), Some(pod), pvc, started)
         };
-        assert!(!doubt(&pod, Some(&claim), true) && !doubt(&pod, None, false));
+        assert!(!doubt(&pod, Some(&pvc), true) && !doubt(&pod, None, false));
         assert!(doubt(&pod, None, true), "the cache alone does not prove that a volume is lost");
         pod.identity.cluster = None;
-        assert!(doubt(&pod, Some(&claim), true));
-        assert_eq!(actions(Some(pod.clone()), Some(claim.clone()), true), [MemberPlan::LabelPod]);
-        claim.identity.cluster = None;
+        assert!(doubt(&pod, Some(&pvc), true));
+        assert_eq!(actions(Some(pod.clone()), Some(pvc.clone()), true), [MemberPlan::LabelPod]);
+        pvc.identity.cluster = None;
         assert_eq!(
-            actions(Some(pod.clone()), Some(claim), true),
+            actions(Some(pod.clone()), Some(pvc), true),
             [MemberPlan::LabelClaim, MemberPlan::LabelPod]
         );
         let nameless = PvcView { cluster_uid: None, ..super::tests::pvc("c-1", false) };

@@ -118,22 +118,22 @@ impl Round {
             return Err(no_cluster(user));
         }
         let (certificates, form) = (shared.certificates(cluster), shared.secrets.forms.of(user));
-        let (mut wanted, mut password) = (user.permissions.clone(), None);
+        let (mut desired, mut password) = (user.permissions.clone(), None);
         if let Some(source) = &form.password {
             let admin = certificates.password().await.ok().flatten().ok_or(None)?;
-            let own = shared.secrets.user_password(user, source, &admin).await;
-            let own = own.map_err(|why| Some(("NoPassword", why)))?;
+            let user_password = shared.secrets.user_password(user, source, &admin).await;
+            let own = user_password.map_err(|error| Some(("NoPassword", error)))?;
             if own.is_too_long() {
-                let why = format!(
+                let reason = format!(
                     "the password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts; an existing user \
                      keeps its password"
                 );
-                return Err(Some(("NoPassword", why)));
+                return Err(Some(("NoPassword", reason)));
             }
-            wanted.push(admin.mark(&user.name(), &own));
+            desired.push(admin.mark(&user.name(), &own));
             password = Some(own);
         }
-        let store = in_etcd(shared, user, &wanted, cluster)?;
+        let store = in_etcd(shared, user, &desired, cluster)?;
         if self.source.is_none() {
             self.source = certificates.of_users(store.password_role.is_some()).await;
         }
@@ -153,7 +153,7 @@ impl Round {
         };
         let expires = checked.expires.clone();
         self.checked.insert(user.identity.uid.clone(), checked);
-        Ok((expires.map_err(|why| Some(("NoSecret", why)))?, store.enabled))
+        Ok((expires.map_err(|error| Some(("NoSecret", error)))?, store.enabled))
     }
 }
 
@@ -172,16 +172,16 @@ fn no_cluster(user: &UserView) -> Unready {
 fn in_etcd(
     shared: &Shared,
     user: &UserView,
-    wanted: &[Permission],
+    desired: &[Permission],
     cluster: &EtcdCluster,
 ) -> Result<Arc<AuthStore>, Unready> {
     let condition = cluster.status.as_ref().and_then(|status| status.get(ConditionType::AuthReady));
-    if let Some(condition) = condition.filter(|one| one.reason() == Some(Reason::RoleMissing)) {
+    if let Some(condition) = condition.filter(|candidate| candidate.reason() == Some(Reason::RoleMissing)) {
         return Err(Some(("ClusterNotReady", condition.message.clone())));
     }
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
     let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
-    match store.state(&user.name(), wanted) {
+    match store.state(&user.name(), desired) {
         UserState::Ready => Ok(store),
         // The condition's stale observedGeneration already shows this, and an extra status update for each of
         // a thousand users would slow them down.
@@ -208,14 +208,16 @@ fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) 
         ),
         Err(unready) => ("False", unready?),
     };
-    let before = user.status.conditions.first().filter(|one| one.status == status);
+    let before = user.status.conditions.first().filter(|condition| condition.status == status);
     let condition = Condition {
         kind: ConditionType::Ready.to_string(),
         status: status.into(),
         reason: reason.into(),
         message,
-        last_transition_time: before
-            .map_or_else(|| format!("{:.0}", Timestamp::now()), |one| one.last_transition_time.clone()),
+        last_transition_time: before.map_or_else(
+            || format!("{:.0}", Timestamp::now()),
+            |condition| condition.last_transition_time.clone(),
+        ),
         observed_generation: user.generation,
     };
     Some(EtcdUserStatus { expires, conditions: vec![condition] })
@@ -252,9 +254,9 @@ mod tests {
         let granted = status(&user, Ok((None, true))).unwrap();
         let renewed = status(&user, Ok((Some(Timestamp::MAX), true))).unwrap();
         assert_eq!(json!(granted)["observedGeneration"], 4);
-        let told = |before, after| event(before, after).map(|event| (event.kind, event.reason));
-        assert_eq!(told(&user.status, &missing), Some((Kind::Warning, "NoCluster".into())));
-        assert_eq!(told(&missing, &granted), Some((Kind::Normal, "Granted".into())));
-        assert_eq!(told(&granted, &renewed), None);
+        let reported = |before, after| event(before, after).map(|event| (event.kind, event.reason));
+        assert_eq!(reported(&user.status, &missing), Some((Kind::Warning, "NoCluster".into())));
+        assert_eq!(reported(&missing, &granted), Some((Kind::Normal, "Granted".into())));
+        assert_eq!(reported(&granted, &renewed), None);
     }
 }

@@ -18,14 +18,14 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Service endpoints. On a busy node, each step takes time.
 pub fn draining(facts: &Facts<'_>) -> Option<Draining> {
     let since: Timestamp = facts.member.object.spec.draining.as_deref()?.parse().ok()?;
-    let spread = match facts.pod.filter(|pod| !pod.identity.deleting).map(|pod| &pod.ready) {
+    let propagated = match facts.pod.filter(|pod| !pod.identity.deleting).map(|pod| &pod.ready) {
         Some(Readiness { is: true, .. }) => {
             since.checked_add(DRAIN_TIMEOUT).ok().filter(|limit| *limit <= facts.now)
         }
         Some(Readiness { since: Some(unready), .. }) => Some(transition_time(facts, *unready, since)),
         Some(Readiness { since: None, .. }) | None => Some(since),
     };
-    Some(Draining { since, spread })
+    Some(Draining { since, spread: propagated })
 }
 
 /// Returns when clients were last routed to the member, either for the first time or after a drain.
@@ -51,12 +51,12 @@ const READY_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// or another gate.
 pub fn closed(facts: &Facts<'_>) -> Option<String> {
     let pod = facts.pod.filter(|pod| !pod.identity.deleting && pod.in_service == Some(true))?;
-    let Readiness { is, since, why } = &pod.ready;
+    let Readiness { is, since, why: reason } = &pod.ready;
     let opened = (*since).max(pod.in_service_since)?;
     // Kubernetes gives no message when it marks the Pods of a failed node.
-    let separator = if why.is_empty() { "" } else { ": " };
+    let separator = if reason.is_empty() { "" } else { ": " };
     (!is && elapsed(opened, facts.now) >= READY_GRACE_PERIOD)
-        .then(|| format!("its Pod is not ready{separator}{why}"))
+        .then(|| format!("its Pod is not ready{separator}{reason}"))
 }
 
 /// Converts a timestamp from the node's clock to the operator's clock.

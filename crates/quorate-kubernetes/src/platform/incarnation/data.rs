@@ -13,11 +13,11 @@ use crate::cache::cached::MemberView;
 /// This is the case if the start is recorded, the guard reports it, the member is an initial member of a
 /// cluster that has formed, or the member was created on an existing volume.
 pub fn started(member: &MemberView, formed: bool, guard: Option<&GuardState>) -> bool {
-    let founder = |admission: &Admission| admission.state == ClusterState::New;
+    let initial_member = |admission: &Admission| admission.state == ClusterState::New;
     member.started()
         || member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data)
         || guard.is_some_and(|guard| guard.started)
-        || (formed && member.object.spec.admission.as_ref().is_some_and(founder))
+        || (formed && member.object.spec.admission.as_ref().is_some_and(initial_member))
 }
 
 /// How long a new etcd process may take to create its files. Until then, an empty data directory does not
@@ -35,7 +35,7 @@ pub fn data(facts: &Facts<'_>) -> Data {
     let present = match (facts.guard, facts.volume_gone) {
         (_, Some(_)) => false,
         // A PVC deletion cannot be canceled, and completes as soon as the Pod is gone.
-        _ if facts.pvc.is_some_and(|claim| claim.identity.deleting) => false,
+        _ if facts.pvc.is_some_and(|pvc| pvc.identity.deleting) => false,
         (Some(guard), None) => guard.present,
         // Without the guard, assume that the data exists as long as the volume does.
         (None, None) => started && volume_exists(facts),
@@ -51,6 +51,6 @@ pub fn ephemeral(facts: &Facts<'_>) -> bool {
 fn volume_exists(facts: &Facts<'_>) -> bool {
     match ephemeral(facts) {
         true => facts.pod.is_some_and(|pod| !pod.identity.deleting),
-        false => facts.pvc.is_some_and(|claim| !claim.identity.deleting && claim.phase != "Lost"),
+        false => facts.pvc.is_some_and(|pvc| !pvc.identity.deleting && pvc.phase != "Lost"),
     }
 }

@@ -73,7 +73,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
     let annotation = |name: &str| annotations.and_then(|all| all.get(name));
     let (peer_url, second_peer_url) = facts.domain.peer_urls(&name, spec.transport.peer.listen);
     let (data, (process, blocker)) = (data(facts), process(facts));
-    let recipe = MemberTemplate {
+    let member_template = MemberTemplate {
         version: spec.version,
         options: spec.options.clone(),
         transport: spec.transport.clone(),
@@ -103,7 +103,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
             .max(facts.restart_all),
         replace_requested: annotation(labels::REPLACE).is_some(),
         node: pod.and_then(|pod| pod.node.clone()).unwrap_or_default(),
-        ..Incarnation::new(name, recipe, admitted.or(created).unwrap_or(facts.now), process, data)
+        ..Incarnation::new(name, member_template, admitted.or(created).unwrap_or(facts.now), process, data)
     }
 }
 
@@ -111,6 +111,6 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
 fn client_url(facts: &Facts<'_>, name: &MemberName) -> String {
     let listen = facts.member.object.spec.transport.client.listen;
     let mut urls = render::client_urls(&name.0, &facts.domain.0, listen);
-    let wanted = urls.iter().position(|url| Scheme::of(url) == facts.clients).unwrap_or_default();
-    if wanted < urls.len() { urls.swap_remove(wanted) } else { String::new() }
+    let desired = urls.iter().position(|url| Scheme::of(url) == facts.clients).unwrap_or_default();
+    if desired < urls.len() { urls.swap_remove(desired) } else { String::new() }
 }

@@ -21,15 +21,17 @@ const BACK_OFF: &str = "CrashLoopBackOff";
 
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
 pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
-    let blocked_by = |why: String, blocker| (Process::Blocked { why, at: since(facts) }, blocker);
-    let blocked = |why: String| blocked_by(why, None);
-    if let Some(why) = facts.volume_gone {
-        return blocked_by(why.to_owned(), Some(Blocker::Volume));
+    let blocked_by = |reason: String, blocker| (Process::Blocked { why: reason, at: since(facts) }, blocker);
+    let blocked = |reason: String| blocked_by(reason, None);
+    if let Some(reason) = facts.volume_gone {
+        return blocked_by(reason.to_owned(), Some(Blocker::Volume));
     }
     let Some(pod) = facts.pod else {
         return match (facts.setback, volume_problem(facts)) {
-            (Some(why), _) => blocked_by(format!("its Pod cannot be created: {why}"), invalid_restore(facts)),
-            (None, Some(why)) => blocked_by(why, Some(Blocker::Volume)),
+            (Some(reason), _) => {
+                blocked_by(format!("its Pod cannot be created: {reason}"), invalid_restore(facts))
+            }
+            (None, Some(reason)) => blocked_by(reason, Some(Blocker::Volume)),
             (None, None) => blocked("its Pod is being created".into()),
         };
     };
@@ -55,12 +57,12 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
         }
         _ if is_lost(&pod.container) => {
             let name = &pod.identity.name;
-            let why = format!(
+            let reason = format!(
                 "its Pod has not started again since its node restarted; if `kubectl describe pod {name}` shows that \
                  the volume cannot be mounted, run `quorate replace {name}`"
             );
             (
-                Process::Blocked { why, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) },
+                Process::Blocked { why: reason, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) },
                 Some(Blocker::Manual),
             )
         }
@@ -70,21 +72,21 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
 
 /// Returns the process state that the guard reports.
 fn from_guard(facts: &Facts<'_>, guard: &GuardState) -> Process {
-    let blocked = |why: String| Process::Blocked { why, at: since(facts) };
-    let why = || guard.why.clone().unwrap_or_default();
+    let blocked = |reason: String| Process::Blocked { why: reason, at: since(facts) };
+    let reason = || guard.why.clone().unwrap_or_default();
     match guard.phase {
         Phase::Running => {
             Process::Running { since: guard.since.map_or(facts.now, |since| to_operator_clock(facts, since)) }
         }
         // The guard has already been told to start etcd, and reports what it is waiting for.
         Phase::Waiting if guard.told.is_some() && guard.told == facts.member.object.spec.admission => {
-            blocked(why())
+            blocked(reason())
         }
         Phase::Waiting if guard.unfit.is_some() => blocked(guard.unfit.clone().unwrap_or_default()),
         Phase::Waiting if facts.peers_placed => Process::NotStarted,
         Phase::Waiting => blocked("the Pods of its peers have no IP addresses yet".into()),
         Phase::Resolving => blocked("it is waiting for the DNS names of its peers to resolve".into()),
-        Phase::Refused => blocked(why()),
+        Phase::Refused => blocked(reason()),
         Phase::Stopping => blocked("it is being stopped".into()),
     }
 }
@@ -92,24 +94,24 @@ fn from_guard(facts: &Facts<'_>, guard: &GuardState) -> Process {
 /// Returns the process state according to the Pod status, for a guard that does not respond.
 fn from_pod_status(pod: &PodView) -> Process {
     let at = pod.created.unwrap_or(Timestamp::UNIX_EPOCH);
-    let blocked = |why: String| Process::Blocked { why, at };
-    let ContainerView { running, waiting, ended, restarts } = &pod.container;
+    let blocked = |reason: String| Process::Blocked { why: reason, at };
+    let ContainerView { running, waiting, ended: termination, restarts } = &pod.container;
     if let Some(since) = running {
         return Process::Running { since: *since };
     }
     // What the container is waiting for now matters more than an earlier exit.
-    if let Some(ended) =
-        ended.as_ref().filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
+    if let Some(finished) =
+        termination.as_ref().filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
     {
-        let killed = if ended.reason == "OOMKilled" { "out of memory: killed\n" } else { "" };
+        let killed = if finished.reason == "OOMKilled" { "out of memory: killed\n" } else { "" };
         return Process::Exited {
-            at: ended.at.unwrap_or(at),
+            at: finished.at.unwrap_or(at),
             failures: (*restarts).max(1),
-            last_words: format!("{killed}{}", ended.message),
+            last_words: format!("{killed}{}", finished.message),
         };
     }
-    if let Some(why) = &pod.unschedulable {
-        return blocked(format!("its Pod cannot be scheduled: {why}"));
+    if let Some(reason) = &pod.unschedulable {
+        return blocked(format!("its Pod cannot be scheduled: {reason}"));
     }
     match waiting {
         Some((reason, message)) if !message.is_empty() => blocked(format!("{reason}: {message}")),
@@ -122,9 +124,11 @@ fn from_pod_status(pod: &PodView) -> Process {
 }
 
 /// Returns whether the kubelet has lost track of a container, as after a reboot, and has not started it again.
-fn is_lost(ContainerView { running, waiting, ended, .. }: &ContainerView) -> bool {
+fn is_lost(ContainerView { running, waiting, ended: termination, .. }: &ContainerView) -> bool {
     running.is_none()
-        && ended.as_ref().is_some_and(|ended| ["Unknown", "ContainerStatusUnknown"].contains(&&*ended.reason))
+        && termination
+            .as_ref()
+            .is_some_and(|finished| ["Unknown", "ContainerStatusUnknown"].contains(&&*finished.reason))
         && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
 }
 
@@ -143,12 +147,12 @@ fn volume_problem(facts: &Facts<'_>) -> Option<String> {
     let (name, spec) = (&facts.member.identity.name, &facts.member.object.spec);
     Some(match facts.pvc {
         _ if ephemeral(facts) => return None,
-        Some(claim) if claim.identity.deleting => format!("its PVC {name} is being deleted"),
-        Some(claim) if claim.is_of_another(&spec.cluster_uid) => {
+        Some(pvc) if pvc.identity.deleting => format!("its PVC {name} is being deleted"),
+        Some(pvc) if pvc.is_of_another(&spec.cluster_uid) => {
             format!("its PVC {name} belongs to another cluster")
         }
-        Some(claim) if claim.phase == "Lost" => format!("the volume of its PVC {name} no longer exists"),
-        Some(claim) if claim.pending() => format!("its PVC {name} is waiting for a volume"),
+        Some(pvc) if pvc.phase == "Lost" => format!("the volume of its PVC {name} no longer exists"),
+        Some(pvc) if pvc.pending() => format!("its PVC {name} is waiting for a volume"),
         Some(_) => return None,
         None if started(facts.member, facts.formed, facts.guard) => {
             format!("its PVC {name} no longer exists")

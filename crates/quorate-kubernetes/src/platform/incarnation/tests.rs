@@ -64,18 +64,18 @@ fn fixture() -> Fixture {
 
 /// Applies `change` to the default scene, and returns the planner's view of the member.
 fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
-    let mut scene = fixture();
-    change(&mut scene);
+    let mut fixture = fixture();
+    change(&mut fixture);
     incarnation(&Facts {
-        member: &scene.member,
-        pod: scene.pod.as_ref(),
-        pvc: scene.pvc.as_ref(),
-        guard: scene.guard.as_ref(),
+        member: &fixture.member,
+        pod: fixture.pod.as_ref(),
+        pvc: fixture.pvc.as_ref(),
+        guard: fixture.guard.as_ref(),
         clock_offset: None,
-        seen: scene.seen,
+        seen: fixture.seen,
         formed: true,
         peers_placed: true,
-        volume_gone: scene.volume_gone.as_deref(),
+        volume_gone: fixture.volume_gone.as_deref(),
         setback: None,
         restart_all: None,
         guard_blocker: None,
@@ -89,7 +89,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
 
 fn blocked(incarnation: &Incarnation) -> &str {
     match &incarnation.process {
-        Process::Blocked { why, .. } => why,
+        Process::Blocked { why: reason, .. } => reason,
         other => panic!("{other:?}"),
     }
 }
@@ -107,38 +107,38 @@ fn a_member_that_runs() {
 
 #[test]
 fn data_count_as_lost_only_when_that_is_certain() {
-    let gone = |scene: &mut Fixture| (scene.pod, scene.guard) = (None, None);
+    let gone = |fixture: &mut Fixture| (fixture.pod, fixture.guard) = (None, None);
     assert_eq!(observed(gone).data, INTACT, "a Pod that is deleted leaves its volume");
-    let silent = |scene: &mut Fixture| scene.guard = None;
+    let silent = |fixture: &mut Fixture| fixture.guard = None;
     assert_eq!(observed(silent).data, INTACT, "a guard that does not answer is no proof");
-    let claimless = |scene: &mut Fixture| (scene.pod, scene.pvc, scene.guard) = (None, None, None);
+    let claimless = |fixture: &mut Fixture| (fixture.pod, fixture.pvc, fixture.guard) = (None, None, None);
     assert_eq!(observed(claimless).data, LOST);
     assert!(blocked(&observed(claimless)).contains("its PVC demo-a no longer exists"));
-    let lost = |scene: &mut Fixture| {
-        (scene.pod, scene.guard) = (None, None);
-        scene.pvc = Some(PvcView { phase: "Lost".into(), ..PvcView::default() });
+    let lost = |fixture: &mut Fixture| {
+        (fixture.pod, fixture.guard) = (None, None);
+        fixture.pvc = Some(PvcView { phase: "Lost".into(), ..PvcView::default() });
     };
     assert_eq!(observed(lost).data, LOST);
-    let going = |scene: &mut Fixture| {
+    let deleting = |fixture: &mut Fixture| {
         let identity = Identity { deleting: true, ..Identity::default() };
-        scene.pvc = Some(PvcView { identity, phase: "Bound".into(), ..PvcView::default() });
+        fixture.pvc = Some(PvcView { identity, phase: "Bound".into(), ..PvcView::default() });
     };
-    assert_eq!(observed(going).data, LOST, "a PVC deletion cannot be canceled");
-    let foreign = |scene: &mut Fixture| {
-        (scene.pod, scene.guard) = (None, None);
-        scene.pvc.as_mut().unwrap().cluster_uid = Some("other".into());
+    assert_eq!(observed(deleting).data, LOST, "a PVC deletion cannot be canceled");
+    let foreign = |fixture: &mut Fixture| {
+        (fixture.pod, fixture.guard) = (None, None);
+        fixture.pvc.as_mut().unwrap().cluster_uid = Some("other".into());
     };
     assert!(blocked(&observed(foreign)).contains("its PVC demo-a belongs to another cluster"));
-    let node_lost = |scene: &mut Fixture| scene.volume_gone = Some("its volume is on node x".into());
+    let node_lost = |fixture: &mut Fixture| fixture.volume_gone = Some("its volume is on node x".into());
     assert_eq!(observed(node_lost).data, LOST);
-    let emptied = |scene: &mut Fixture| scene.guard.as_mut().unwrap().present = false;
+    let emptied = |fixture: &mut Fixture| fixture.guard.as_mut().unwrap().present = false;
     assert_eq!(observed(emptied).data, LOST);
 }
 
 #[test]
 fn a_new_process_may_not_have_created_its_files_yet() {
-    let young = observed(|scene| {
-        let guard = scene.guard.as_mut().unwrap();
+    let young = observed(|fixture| {
+        let guard = fixture.guard.as_mut().unwrap();
         (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:58Z")));
     });
     assert!(!young.data.started, "{:?}", young.data);
@@ -147,37 +147,44 @@ fn a_new_process_may_not_have_created_its_files_yet() {
 #[test]
 fn the_pod_status_is_used_when_the_guard_does_not_respond() {
     let container = |change: fn(&mut PodView)| {
-        observed(|scene| {
-            scene.guard = None;
-            let pod = scene.pod.as_mut().unwrap();
+        observed(|fixture| {
+            fixture.guard = None;
+            let pod = fixture.pod.as_mut().unwrap();
             pod.container = ContainerView::default();
             change(pod);
         })
     };
     let pull = container(|pod| pod.container.waiting = Some(("ErrImagePull".into(), "no such image".into())));
     assert_eq!(blocked(&pull), "ErrImagePull: no such image");
-    let made = container(|pod| pod.container.waiting = Some(("ContainerCreating".into(), String::new())));
-    assert_eq!(blocked(&made), "its Pod is being created");
+    let created = container(|pod| pod.container.waiting = Some(("ContainerCreating".into(), String::new())));
+    assert_eq!(blocked(&created), "its Pod is being created");
     let nowhere = container(|pod| pod.unschedulable = Some("0/1 nodes".into()));
     assert!(blocked(&nowhere).contains("cannot be scheduled: 0/1 nodes"));
     let killed = container(|pod| {
-        let ended = Termination { at: None, code: 137, reason: "OOMKilled".into(), message: "words".into() };
-        (pod.container.ended, pod.container.restarts) = (Some(ended), 2);
+        let termination =
+            Termination { at: None, code: 137, reason: "OOMKilled".into(), message: "words".into() };
+        (pod.container.ended, pod.container.restarts) = (Some(termination), 2);
     });
-    let Process::Exited { failures: 2, last_words, .. } = &killed.process else { panic!("{killed:?}") };
-    assert!(last_words.contains("out of memory") && last_words.contains("words"));
+    let Process::Exited { failures: 2, last_words: log_tail, .. } = &killed.process else {
+        panic!("{killed:?}")
+    };
+    assert!(log_tail.contains("out of memory") && log_tail.contains("words"));
 }
 
 #[test]
 fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
-    let after = |ended: &str, waiting: &str| {
-        observed(|scene| {
-            let ended =
-                Termination { at: None, code: 137, reason: ended.into(), message: "a slow request".into() };
+    let after = |finished: &str, waiting: &str| {
+        observed(|fixture| {
+            let termination = Termination {
+                at: None,
+                code: 137,
+                reason: finished.into(),
+                message: "a slow request".into(),
+            };
             let waiting = Some((waiting.into(), String::new()));
-            scene.guard = None;
-            scene.pod.as_mut().unwrap().container =
-                ContainerView { running: None, waiting, ended: Some(ended), restarts: 1 };
+            fixture.guard = None;
+            fixture.pod.as_mut().unwrap().container =
+                ContainerView { running: None, waiting, ended: Some(termination), restarts: 1 };
         })
     };
     for reason in ["Unknown", "ContainerStatusUnknown"] {
@@ -191,12 +198,12 @@ fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
 
 #[test]
 fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
-    let gone = |scene: &mut Fixture| {
-        (scene.volume_gone, scene.guard) = (Some("its volume is on node x".into()), None)
+    let gone = |fixture: &mut Fixture| {
+        (fixture.volume_gone, fixture.guard) = (Some("its volume is on node x".into()), None)
     };
-    let new = observed(|scene| {
-        gone(scene);
-        scene.member.object.status = None;
+    let new = observed(|fixture| {
+        gone(fixture);
+        fixture.member.object.status = None;
     });
     assert_eq!((new.misplaced.as_deref(), new.data_loss_evidence()), (Some("its volume is on node x"), None));
     assert_eq!(
@@ -209,10 +216,10 @@ fn a_member_whose_volume_is_gone_before_its_first_start_is_misplaced() {
 fn drain_and_return_times_follow_pod_readiness() {
     let ready = |is, since: &str| Readiness { is, since: Some(at(since)), why: String::new() };
     let draining_seen = |ready: Readiness, witnessed: Option<Timestamp>| {
-        let member = observed(|scene| {
-            scene.seen = witnessed;
-            scene.member.object.spec.draining = Some("2026-01-01T00:00:55.400Z".into());
-            scene.pod.as_mut().unwrap().ready = ready;
+        let member = observed(|fixture| {
+            fixture.seen = witnessed;
+            fixture.member.object.spec.draining = Some("2026-01-01T00:00:55.400Z".into());
+            fixture.pod.as_mut().unwrap().ready = ready;
         });
         member.draining.unwrap().spread
     };
@@ -228,16 +235,16 @@ fn drain_and_return_times_follow_pod_readiness() {
             [witnessed, expected].map(|second| at(&format!("2026-01-01T00:00:{second}Z")));
         assert_eq!(draining_seen(ready(false, "2026-01-01T00:00:57Z"), Some(witnessed)), Some(expected));
     }
-    let silent = observed(|scene| {
-        scene.member.object.spec.draining = Some("2026-01-01T00:00:40Z".into());
-        scene.pod.as_mut().unwrap().ready = ready(true, "2026-01-01T00:00:10Z");
+    let silent = observed(|fixture| {
+        fixture.member.object.spec.draining = Some("2026-01-01T00:00:40Z".into());
+        fixture.pod.as_mut().unwrap().ready = ready(true, "2026-01-01T00:00:10Z");
     });
     assert_eq!(silent.draining.unwrap().spread, Some(at("2026-01-01T00:00:50Z")), "the wait times out");
 
     let returned = |ready: Readiness| {
-        let member = observed(|scene| {
-            scene.member.object.spec.returned = Some("2026-01-01T00:00:55.400Z".into());
-            let pod = scene.pod.as_mut().unwrap();
+        let member = observed(|fixture| {
+            fixture.member.object.spec.returned = Some("2026-01-01T00:00:55.400Z".into());
+            let pod = fixture.pod.as_mut().unwrap();
             (pod.ready, pod.in_service) = (ready, Some(true));
         });
         member.returned.unwrap()
@@ -250,11 +257,11 @@ fn drain_and_return_times_follow_pod_readiness() {
 #[test]
 fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     let closed = |in_service, is, since: &str| {
-        observed(|scene| {
-            let pod = scene.pod.as_mut().unwrap();
+        observed(|fixture| {
+            let pod = fixture.pod.as_mut().unwrap();
             pod.in_service = in_service;
-            let why = "containers with unready status: [sidecar]".to_owned();
-            pod.ready = Readiness { is, since: Some(at(since)), why };
+            let reason = "containers with unready status: [sidecar]".to_owned();
+            pod.ready = Readiness { is, since: Some(at(since)), why: reason };
         })
         .closed
     };
@@ -263,8 +270,8 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
     assert_eq!(closed(Some(true), true, long_ago), None);
     assert_eq!(closed(Some(false), false, long_ago), None, "the operator itself keeps clients away");
     assert_eq!(closed(Some(true), false, "2026-01-01T00:00:58Z"), None, "it may just be coming up");
-    let fresh = observed(|scene| {
-        let pod = scene.pod.as_mut().unwrap();
+    let fresh = observed(|fixture| {
+        let pod = fixture.pod.as_mut().unwrap();
         (pod.in_service, pod.in_service_since) = (Some(true), Some(at("2026-01-01T00:00:58Z")));
         pod.ready = Readiness { is: false, since: Some(at(long_ago)), why: String::new() };
     });
@@ -274,40 +281,40 @@ fn a_pod_that_a_sidecar_keeps_unready_is_reported() {
 
 #[test]
 fn a_replaced_pod_is_blocked_since_its_drain_began() {
-    let going = observed(|scene| {
-        scene.member.object.spec.draining = Some("2026-01-01T00:00:55Z".into());
-        let pod = scene.pod.as_mut().unwrap();
+    let deleting = observed(|fixture| {
+        fixture.member.object.spec.draining = Some("2026-01-01T00:00:55Z".into());
+        let pod = fixture.pod.as_mut().unwrap();
         (pod.identity.deleting, pod.created) = (true, Some(at("2026-01-01T00:00:00Z")));
     });
-    let Process::Blocked { at: since, .. } = going.process else { panic!("{:?}", going.process) };
+    let Process::Blocked { at: since, .. } = deleting.process else { panic!("{:?}", deleting.process) };
     assert_eq!(since, at("2026-01-01T00:00:55Z"));
 }
 
 #[test]
 fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
-    let unfit = observed(|scene| {
-        let guard = scene.guard.as_mut().unwrap();
+    let incompatible = observed(|fixture| {
+        let guard = fixture.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
         guard.unfit = Some("its peer certificates cannot be used".into());
-        scene.member.object.status = None;
+        fixture.member.object.status = None;
     });
-    assert!(blocked(&unfit).contains("cannot be used"));
+    assert!(blocked(&incompatible).contains("cannot be used"));
 }
 
 #[test]
 fn a_terminating_or_foreign_pod_does_not_count_as_running() {
-    let going = observed(|scene| scene.pod.as_mut().unwrap().identity.deleting = true);
-    assert!(blocked(&going).contains("is being deleted"));
-    let foreign = observed(|scene| scene.pod.as_mut().unwrap().owner = Some("other".into()));
+    let deleting = observed(|fixture| fixture.pod.as_mut().unwrap().identity.deleting = true);
+    assert!(blocked(&deleting).contains("is being deleted"));
+    let foreign = observed(|fixture| fixture.pod.as_mut().unwrap().owner = Some("other".into()));
     assert!(blocked(&foreign).contains("not managed by the operator"));
 }
 
 #[test]
 fn a_guard_that_waits_has_not_started_once_its_peers_are_placed() {
-    let waiting = |scene: &mut Fixture| {
-        let guard = scene.guard.as_mut().unwrap();
+    let waiting = |fixture: &mut Fixture| {
+        let guard = fixture.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);
-        scene.member.object.status = None;
+        fixture.member.object.status = None;
     };
     let member = observed(waiting);
     assert_eq!((member.process, member.data), (Process::NotStarted, Data { started: false, present: false }));

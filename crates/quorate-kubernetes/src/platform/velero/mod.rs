@@ -48,12 +48,12 @@ pub(crate) fn is_ownerless(pod: &PodView) -> bool {
 
 /// Returns the PVCs of the former cluster, adopted or not. Returns `None` if there are also others.
 fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<Arc<PvcView>>> {
-    let mut claims = objects.pvcs();
-    claims.retain(|claim| !claim.identity.deleting);
-    let known = |claim: &Arc<PvcView>| {
-        claim.cluster_uid.as_ref().is_some_and(|uid| uid == former.uid || *uid == objects.uid)
+    let mut pvcs = objects.pvcs();
+    pvcs.retain(|pvc| !pvc.identity.deleting);
+    let known = |pvc: &Arc<PvcView>| {
+        pvc.cluster_uid.as_ref().is_some_and(|uid| uid == former.uid || *uid == objects.uid)
     };
-    claims.iter().all(known).then_some(claims)
+    pvcs.iter().all(known).then_some(pvcs)
 }
 
 fn is_adopted(member: &MemberView) -> bool {
@@ -61,9 +61,9 @@ fn is_adopted(member: &MemberView) -> bool {
 }
 
 /// Returns the error that stops the pass before the planner runs, as for any other existing cluster that
-/// cannot be taken over. The status shows `why`.
-fn blocked_error(why: String) -> KubernetesError {
-    JoinError(why).into()
+/// cannot be taken over. The status shows `reason`.
+fn blocked_error(reason: String) -> KubernetesError {
+    JoinError(reason).into()
 }
 
 impl KubernetesPlatform {
@@ -94,11 +94,11 @@ impl KubernetesPlatform {
         // Members that were not adopted are already bootstrapping from `spec.bootstrap.from`.
         let members = objects.members();
         let adopting = members.iter().all(|member| is_adopted(member));
-        let Some(claims) = volumes(objects, &former).filter(|_| adopting) else { return Ok(()) };
-        let contents = join_all(claims.iter().map(|claim| self.content(claim))).await;
+        let Some(pvcs) = volumes(objects, &former).filter(|_| adopting) else { return Ok(()) };
+        let contents = join_all(pvcs.iter().map(|pvc| self.content(pvc))).await;
         let names = |content| {
-            let found = claims.iter().zip(&contents).filter(|(_, one)| **one == content);
-            found.map(|(claim, _)| claim.identity.name.as_str()).collect::<Vec<_>>().join(", ")
+            let found = pvcs.iter().zip(&contents).filter(|(_, one)| **one == content);
+            found.map(|(pvc, _)| pvc.identity.name.as_str()).collect::<Vec<_>>().join(", ")
         };
         match verdict::verdict(&contents) {
             Verdict::Wait if members.is_empty() => Err(blocked_error(format!(
@@ -108,12 +108,12 @@ impl KubernetesPlatform {
             ))),
             Verdict::Wait | Verdict::Adopt => Ok(()),
             Verdict::Lost if render::first_data(cluster).is_some() => {
-                self.set_aside(cluster, contents.into_iter().zip(claims).collect()).await
+                self.set_aside(cluster, contents.into_iter().zip(pvcs).collect()).await
             }
             Verdict::Lost => Err(blocked_error(format!(
                 "Velero restored the cluster without its data ({}), so it is not started; to restore a backup, \
                  set spec.bootstrap.from; to start empty, {}",
-                match claims.is_empty() {
+                match pvcs.is_empty() {
                     true => "it has no PVCs".to_owned(),
                     false => format!("no keys in PVC {}", names(Content::Empty)),
                 },
@@ -148,11 +148,11 @@ impl KubernetesPlatform {
         Ok(())
     }
 
-    async fn content(&self, claim: &PvcView) -> Content {
+    async fn content(&self, pvc: &PvcView) -> Content {
         let guards = &self.shared.guards;
         let pod = self
             .objects
-            .pod(&claim.identity.name)
+            .pod(&pvc.identity.name)
             .filter(|pod| !pod.identity.deleting && !pod.has_terminated());
         let Some(pod) = pod else { return Content::Unknown };
         let guard = guards.query(&pod).await.map(|(guard, _)| guard);
@@ -175,9 +175,9 @@ impl KubernetesPlatform {
         }
         // The empty volumes go last, so that the verdict is the same after an interruption.
         volumes.sort_by_key(|(content, _)| *content);
-        for (_, claim) in volumes {
-            writer.detach_pvc(&claim.identity, name).await?;
-            info!(pvc = claim.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
+        for (_, pvc) in volumes {
+            writer.detach_pvc(&pvc.identity, name).await?;
+            info!(pvc = pvc.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
         }
         for pod in writer.stores.pods.of_cluster(namespace, name).iter().filter(|pod| is_ownerless(pod)) {
             // The operator may not delete Secrets, so this one is left to be deleted with the cluster.

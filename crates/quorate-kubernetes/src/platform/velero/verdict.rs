@@ -54,7 +54,7 @@ pub(super) enum Verdict {
 
 /// Decides from the content of each restored volume.
 pub(super) fn verdict(volumes: &[Content]) -> Verdict {
-    let count = |content| volumes.iter().filter(|one| **one == content).count();
+    let count = |content| volumes.iter().filter(|volume| **volume == content).count();
     let needed = quorum(volumes.len());
     if volumes.len() - count(Content::Empty) < needed {
         Verdict::Lost

@@ -27,16 +27,16 @@ pub enum Fit {
 
 /// Compares a member's storage with the spec. A field that the spec omits matches any value.
 ///
-/// A PVC is compared directly. An emptyDir is compared through `made`, the storage spec at the time when the
+/// A PVC is compared directly. An emptyDir is compared through `created`, the storage spec at the time when the
 /// member was created.
-pub fn fit(made: Option<&Storage>, claim: Option<&PvcView>, wanted: Option<&Storage>) -> Fit {
-    let Some(wanted) = wanted else { return Fit::Fits };
-    if let Some(template) = &wanted.volume_claim_template {
-        return claim.map_or(Fit::Fits, |claim| pvc_fit(claim, &template.spec));
+pub fn fit(created: Option<&Storage>, pvc: Option<&PvcView>, desired: Option<&Storage>) -> Fit {
+    let Some(desired) = desired else { return Fit::Fits };
+    if let Some(template) = &desired.volume_claim_template {
+        return pvc.map_or(Fit::Fits, |pvc| pvc_fit(pvc, &template.spec));
     }
-    let made = made.and_then(|made| made.empty_dir.as_ref());
-    match (made, &wanted.empty_dir) {
-        (Some(made), Some(wanted)) if made != wanted => {
+    let created = created.and_then(|created| created.empty_dir.as_ref());
+    match (created, &desired.empty_dir) {
+        (Some(created), Some(desired)) if created != desired => {
             Fit::Replace("its emptyDir volume does not match spec.storage.emptyDir".into())
         }
         _ => Fit::Fits,
@@ -44,31 +44,31 @@ pub fn fit(made: Option<&Storage>, claim: Option<&PvcView>, wanted: Option<&Stor
 }
 
 /// Returns whether two storage specs describe different volumes. Ignores the state of existing volumes.
-pub fn volume_spec_differs(made: Option<&Storage>, wanted: Option<&Storage>) -> bool {
+pub fn volume_spec_differs(created: Option<&Storage>, desired: Option<&Storage>) -> bool {
     let volume = |storage: &Storage| (storage.volume_claim_template.clone(), storage.empty_dir.clone());
-    made.map(volume) != wanted.map(volume)
+    created.map(volume) != desired.map(volume)
 }
 
-fn pvc_fit(claim: &PvcView, wanted: &ClaimSpec) -> Fit {
-    let class = claim.class.as_deref().unwrap_or_default();
-    if let Some(other) = wanted.storage_class_name.as_deref().filter(|wanted| *wanted != class) {
+fn pvc_fit(pvc: &PvcView, desired: &ClaimSpec) -> Fit {
+    let class = pvc.class.as_deref().unwrap_or_default();
+    if let Some(other) = desired.storage_class_name.as_deref().filter(|desired| *desired != class) {
         return Fit::Replace(format!("its PVC has StorageClass {class:?}, but the spec requests {other:?}"));
     }
     let default = [DEFAULT_MODE.to_owned()];
-    let modes = if wanted.access_modes.is_empty() { &default[..] } else { &wanted.access_modes };
-    let same = modes.iter().all(|mode| claim.access_modes.contains(mode))
-        && claim.access_modes.iter().all(|mode| modes.contains(mode));
+    let modes = if desired.access_modes.is_empty() { &default[..] } else { &desired.access_modes };
+    let same = modes.iter().all(|mode| pvc.access_modes.contains(mode))
+        && pvc.access_modes.iter().all(|mode| modes.contains(mode));
     if !same {
-        let has = claim.access_modes.join(", ");
+        let has = pvc.access_modes.join(", ");
         let modes = modes.join(", ");
         return Fit::Replace(format!("its PVC has access modes {has}, but the spec requests {modes}"));
     }
-    let size = &wanted.resources.requests.storage;
-    let Some(asked) = claim.requested.clone().map(Quantity) else { return Fit::Fits };
-    match asked.compare(size) {
-        Some(Ordering::Less) => Fit::Larger { has: asked.0, wanted: size.clone() },
-        Some(Ordering::Greater) if claim.requested_by_operator => {
-            lower(claim, &asked, size).map_or(Fit::Fits, Fit::Lower)
+    let size = &desired.resources.requests.storage;
+    let Some(requested) = pvc.requested.clone().map(Quantity) else { return Fit::Fits };
+    match requested.compare(size) {
+        Some(Ordering::Less) => Fit::Larger { has: requested.0, wanted: size.clone() },
+        Some(Ordering::Greater) if pvc.requested_by_operator => {
+            lower(pvc, &requested, size).map_or(Fit::Fits, Fit::Lower)
         }
         _ => Fit::Fits,
     }
@@ -78,10 +78,10 @@ fn pvc_fit(claim: &PvcView, wanted: &ClaimSpec) -> Fit {
 ///
 /// Kubernetes accepts a lowered request only if it exceeds the current capacity. If the spec asks for no more
 /// than that capacity, the volume therefore grows by the smallest step that its StorageClass supports.
-fn lower(claim: &PvcView, asked: &Quantity, wanted: &Quantity) -> Option<Quantity> {
-    let has = Quantity(claim.capacity.clone()?);
-    let least = if is_less(&has, wanted) { wanted.clone() } else { has.above()? };
-    is_less(&least, asked).then_some(least)
+fn lower(pvc: &PvcView, requested: &Quantity, desired: &Quantity) -> Option<Quantity> {
+    let has = Quantity(pvc.capacity.clone()?);
+    let least = if is_less(&has, desired) { desired.clone() } else { has.above()? };
+    is_less(&least, requested).then_some(least)
 }
 
 fn is_less(size: &Quantity, other: &Quantity) -> bool {
@@ -90,15 +90,15 @@ fn is_less(size: &Quantity, other: &Quantity) -> bool {
 
 /// Returns a message if a volume is smaller than both its PVC's request and the spec. The expansion is either
 /// in progress or has failed.
-pub fn growing(claim: &PvcView, wanted: Option<&Storage>) -> Option<String> {
-    let (asked, has) = (Quantity(claim.requested.clone()?), Quantity(claim.capacity.clone()?));
-    let wanted = wanted.and_then(|storage| storage.volume_claim_template.as_ref());
-    let enough = wanted.is_some_and(|wanted| !is_less(&has, &wanted.spec.resources.requests.storage));
-    (is_less(&has, &asked) && !enough).then(|| {
+pub fn growing(pvc: &PvcView, desired: Option<&Storage>) -> Option<String> {
+    let (requested, has) = (Quantity(pvc.requested.clone()?), Quantity(pvc.capacity.clone()?));
+    let desired = desired.and_then(|storage| storage.volume_claim_template.as_ref());
+    let enough = desired.is_some_and(|desired| !is_less(&has, &desired.spec.resources.requests.storage));
+    (is_less(&has, &requested) && !enough).then(|| {
         format!(
-            "PVC {} requests {asked}, but its capacity is still {has}; if the expansion does not finish, \
+            "PVC {} requests {requested}, but its capacity is still {has}; if the expansion does not finish, \
              check `kubectl describe pvc`",
-            claim.identity.name
+            pvc.identity.name
         )
     })
 }
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn a_pvc_is_compared_only_with_the_fields_that_the_spec_sets() {
-        let larger = |wanted: &str| Fit::Larger { has: "1Gi".into(), wanted: Quantity(wanted.into()) };
+        let larger = |desired: &str| Fit::Larger { has: "1Gi".into(), wanted: Quantity(desired.into()) };
         let another = |text: &str| Fit::Replace(text.into());
         let table = [
             ("", "1Gi", Fit::Fits),
@@ -158,24 +158,24 @@ mod tests {
             ),
         ];
         for (fields, size, expected) in table {
-            let wanted = template(fields, size);
-            assert_eq!(fit(None, Some(&pvc()), Some(&wanted)), expected, "{fields}{size}");
+            let desired = template(fields, size);
+            assert_eq!(fit(None, Some(&pvc()), Some(&desired)), expected, "{fields}{size}");
         }
-        let wanted = template("storageClassName: fast, ", "2Gi");
-        assert_eq!(fit(None, None, Some(&wanted)), Fit::Fits, "a missing PVC does not count as too small");
+        let desired = template("storageClassName: fast, ", "2Gi");
+        assert_eq!(fit(None, None, Some(&desired)), Fit::Fits, "a missing PVC does not count as too small");
         assert_eq!(fit(None, Some(&pvc()), None), Fit::Fits, "the spec has no storage");
     }
 
     #[test]
     fn a_request_that_was_never_reached_is_lowered_as_far_as_kubernetes_allows() {
-        let fits = |by_operator, asked: &str, has: Option<&str>, wanted: &str| {
-            let claim = PvcView {
-                requested: Some(asked.into()),
+        let fits = |by_operator, requested: &str, has: Option<&str>, desired: &str| {
+            let pvc = PvcView {
+                requested: Some(requested.into()),
                 requested_by_operator: by_operator,
                 capacity: has.map(str::to_owned),
                 ..pvc()
             };
-            fit(None, Some(&claim), Some(&template("", wanted)))
+            fit(None, Some(&pvc), Some(&template("", desired)))
         };
         let lower = |size: &str| Fit::Lower(Quantity(size.into()));
         assert_eq!(fits(true, "100Gi", Some("1Gi"), "2Gi"), lower("2Gi"));
@@ -206,14 +206,14 @@ mod tests {
 
     #[test]
     fn a_volume_that_is_smaller_than_its_claim_is_still_growing() {
-        let sized = |asked: &str, has: Option<&str>| {
-            let claim = PvcView {
-                requested: Some(asked.into()),
+        let sized = |requested: &str, has: Option<&str>| {
+            let pvc = PvcView {
+                requested: Some(requested.into()),
                 capacity: has.map(str::to_owned),
                 ..PvcView::default()
             };
-            assert_eq!(growing(&claim, Some(&template("", "1Gi"))), None, "the spec wants no more");
-            growing(&claim, Some(&template("", asked)))
+            assert_eq!(growing(&pvc, Some(&template("", "1Gi"))), None, "the spec wants no more");
+            growing(&pvc, Some(&template("", requested)))
         };
         assert!(sized("2Gi", Some("1Gi")).unwrap().contains("requests 2Gi, but its capacity is still 1Gi"));
         assert_eq!(sized("1Gi", Some("10Gi")), None, "an existing volume may be larger");

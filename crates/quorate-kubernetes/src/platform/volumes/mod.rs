@@ -52,12 +52,12 @@ impl<T: Clone> LookupCache<T> {
     /// Returns the cached result, or awaits the lookup if that has expired. Errors are not cached.
     async fn get(&self, name: &str, lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
         let known = self.0.lock().get(name).cloned();
-        if let Some((_, answer)) = known.filter(|(at, _)| at.elapsed() < CACHE_TTL) {
-            return Ok(answer);
+        if let Some((_, response)) = known.filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+            return Ok(response);
         }
-        let answer = lookup.await?;
-        self.0.lock().insert(name.to_owned(), (Instant::now(), answer.clone()));
-        Ok(answer)
+        let response = lookup.await?;
+        self.0.lock().insert(name.to_owned(), (Instant::now(), response.clone()));
+        Ok(response)
     }
 }
 
@@ -73,18 +73,18 @@ pub struct Storage {
 /// Returns a member's PVC, and how its storage compares with the spec.
 fn compare_with_spec<'c>(
     member: &MemberView,
-    claims: &'c [Arc<PvcView>],
+    pvcs: &'c [Arc<PvcView>],
     cluster: &EtcdCluster,
 ) -> (Option<&'c PvcView>, Fit) {
-    let own = |claim: &&PvcView| claim.identity.name == member.identity.name && !claim.identity.deleting;
-    let claim = claims.iter().map(|claim| &**claim).find(own);
-    (claim, fit::fit(member.object.spec.storage.as_ref(), claim, cluster.spec.storage.as_ref()))
+    let is_owned = |pvc: &&PvcView| pvc.identity.name == member.identity.name && !pvc.identity.deleting;
+    let pvc = pvcs.iter().map(|pvc| &**pvc).find(is_owned);
+    (pvc, fit::fit(member.object.spec.storage.as_ref(), pvc, cluster.spec.storage.as_ref()))
 }
 
 /// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
 /// no volume counts as local.
-pub(super) async fn is_local(writer: &ApiWriter, claim: &PvcView) -> Result<bool, CallError> {
-    let Some(name) = &claim.volume else { return Ok(false) };
+pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, CallError> {
+    let Some(name) = &pvc.volume else { return Ok(false) };
     match writer.volume(name).await {
         Ok(volume) => Ok(volume.is_some_and(|volume| !nodes::node_labels(&volume).is_empty())),
         Err(error) if error.passes() => Err(error),
@@ -101,10 +101,10 @@ impl Volumes {
         &self,
         writer: &ApiWriter,
         pod: Option<&PodView>,
-        claim: Option<&PvcView>,
+        pvc: Option<&PvcView>,
     ) -> VolumeLocation {
         let stranded = pod.is_some_and(|pod| pod.unschedulable.is_some());
-        let Some(volume) = claim.and_then(|claim| claim.volume.as_ref()).filter(|_| stranded) else {
+        let Some(volume) = pvc.and_then(|pvc| pvc.volume.as_ref()).filter(|_| stranded) else {
             return VolumeLocation::default();
         };
         let lookup = async {
@@ -117,13 +117,14 @@ impl Volumes {
                 Err(_) => return Ok(VolumeLocation::default()),
             };
             let mut known = BTreeMap::new();
-            for place in nodes::node_labels(&found) {
-                let Ok(there) = writer.nodes(&place.0, &place.1).await else {
+            for label in nodes::node_labels(&found) {
+                let Ok(there) = writer.nodes(&label.0, &label.1).await else {
                     return Ok(VolumeLocation::default());
                 };
-                known.insert(place, there);
+                known.insert(label, there);
             }
-            let gone = nodes::lost_reason(&known).map(|why| format!("its volume {volume} is on node {why}"));
+            let gone =
+                nodes::lost_reason(&known).map(|reason| format!("its volume {volume} is on node {reason}"));
             let node = known.values().flatten().next().filter(|_| gone.is_none()).map(ResourceExt::name_any);
             Ok(VolumeLocation { lost_reason: gone, node })
         };
@@ -137,14 +138,13 @@ impl Volumes {
         writer: &ApiWriter,
         cluster: &EtcdCluster,
         members: &[Arc<MemberView>],
-        claims: &[Arc<PvcView>],
+        pvcs: &[Arc<PvcView>],
     ) -> BTreeSet<String> {
         let mut refused = BTreeSet::new();
-        let goes = render::deletes_pvcs_with(cluster);
-        for claim in claims.iter().filter(|claim| claim.goes_with_cluster != goes && !claim.identity.deleting)
-        {
+        let is_deleted = render::deletes_pvcs_with(cluster);
+        for pvc in pvcs.iter().filter(|pvc| pvc.goes_with_cluster != is_deleted && !pvc.identity.deleting) {
             if let Err(error) =
-                writer.set_pvc_owner(&claim.identity, &render::waiting_owner(cluster), goes).await
+                writer.set_pvc_owner(&pvc.identity, &render::waiting_owner(cluster), is_deleted).await
             {
                 let policy = cluster.spec.deletion_policy.as_deref().unwrap_or("Retain");
                 refused.insert(format!("spec.deletionPolicy: {policy} is not applied: {error}"));
@@ -152,24 +152,25 @@ impl Volumes {
         }
         if let Some(more) = render::pvc_metadata(cluster.spec.storage.as_ref()) {
             let mark = more.annotations.get(labels::FINGERPRINT);
-            for claim in claims.iter().filter(|claim| claim.fingerprint.as_ref() != mark) {
-                let changed = writer
-                    .change::<PersistentVolumeClaim>(&claim.identity, json!({ "metadata": more }))
-                    .await;
+            for pvc in pvcs.iter().filter(|pvc| pvc.fingerprint.as_ref() != mark) {
+                let changed =
+                    writer.change::<PersistentVolumeClaim>(&pvc.identity, json!({ "metadata": more })).await;
                 refused.extend(changed.err().map(|error| error.to_string()));
             }
         }
         for member in members {
-            let (Some(claim), fit) = compare_with_spec(member, claims, cluster) else { continue };
+            let (Some(pvc), fit) = compare_with_spec(member, pvcs, cluster) else { continue };
             let size = match fit {
-                Fit::Larger { wanted, .. } if self.expansion_obstacle(writer, claim).await == Ok(None) => {
-                    wanted
+                Fit::Larger { wanted: desired, .. }
+                    if self.expansion_obstacle(writer, pvc).await == Ok(None) =>
+                {
+                    desired
                 }
                 Fit::Lower(size) => size,
                 _ => continue,
             };
             let change = json!({ "spec": { "resources": { "requests": { "storage": size.0 } } } });
-            let changed = writer.change::<PersistentVolumeClaim>(&claim.identity, change).await;
+            let changed = writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await;
             refused.extend(changed.err().map(|error| error.to_string()));
         }
         refused
@@ -181,35 +182,35 @@ impl Volumes {
         writer: &ApiWriter,
         cluster: &EtcdCluster,
         members: &[Arc<MemberView>],
-        claims: &[Arc<PvcView>],
+        pvcs: &[Arc<PvcView>],
     ) -> Storage {
         let mut storage = Storage::default();
         for member in members {
             let name = &member.identity.name;
-            match compare_with_spec(member, claims, cluster) {
-                (_, Fit::Replace(why)) => {
-                    storage.misplaced.insert(name.clone(), why);
+            match compare_with_spec(member, pvcs, cluster) {
+                (_, Fit::Replace(reason)) => {
+                    storage.misplaced.insert(name.clone(), reason);
                 }
                 (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
                     storage
                         .refused
                         .insert(format!("the volume of {name} stays at {has}: the cluster is paused"));
                 }
-                (Some(claim), Fit::Larger { has, wanted }) => {
-                    match self.expansion_obstacle(writer, claim).await {
+                (Some(pvc), Fit::Larger { has, wanted: desired }) => {
+                    match self.expansion_obstacle(writer, pvc).await {
                         Ok(None) => {}
-                        Ok(Some(why)) => {
-                            let why =
-                                format!("its volume has {has}, but the spec requests {wanted} and {why}");
-                            storage.misplaced.insert(name.clone(), why);
+                        Ok(Some(reason)) => {
+                            let reason =
+                                format!("its volume has {has}, but the spec requests {desired} and {reason}");
+                            storage.misplaced.insert(name.clone(), reason);
                         }
-                        Err(why) => {
-                            storage.refused.insert(format!("the volume of {name} stays at {has}: {why}"));
+                        Err(error) => {
+                            storage.refused.insert(format!("the volume of {name} stays at {has}: {error}"));
                         }
                     }
                 }
-                (claim, Fit::Fits | Fit::Lower(_) | Fit::Larger { .. }) => {
-                    let growing = claim.and_then(|claim| fit::growing(claim, cluster.spec.storage.as_ref()));
+                (pvc, Fit::Fits | Fit::Lower(_) | Fit::Larger { .. }) => {
+                    let growing = pvc.and_then(|pvc| fit::growing(pvc, cluster.spec.storage.as_ref()));
                     storage.refused.extend(growing);
                 }
             }
@@ -218,12 +219,8 @@ impl Volumes {
     }
 
     /// Returns why a PVC's volume cannot be expanded, or `None` if it can.
-    async fn expansion_obstacle(
-        &self,
-        writer: &ApiWriter,
-        claim: &PvcView,
-    ) -> Result<Option<String>, String> {
-        let class = claim.class.as_deref().unwrap_or_default();
+    async fn expansion_obstacle(&self, writer: &ApiWriter, pvc: &PvcView) -> Result<Option<String>, String> {
+        let class = pvc.class.as_deref().unwrap_or_default();
         let lookup = async {
             Ok(match writer.class(class).await.map_err(|error| error.to_string())? {
                 Some(found) if found.allow_volume_expansion => None,

@@ -58,8 +58,8 @@ mod tests {
     }
 
     fn lost_reason_of(nodes: &[(&str, &[Node])]) -> Option<String> {
-        let place = |name: &str| (NODE_NAME_LABELS[0].to_owned(), name.to_owned());
-        lost_reason(&nodes.iter().map(|(name, nodes)| (place(name), nodes.to_vec())).collect())
+        let label = |name: &str| (NODE_NAME_LABELS[0].to_owned(), name.to_owned());
+        lost_reason(&nodes.iter().map(|(name, nodes)| (label(name), nodes.to_vec())).collect())
     }
 
     #[test]

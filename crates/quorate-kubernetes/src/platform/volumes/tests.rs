@@ -34,15 +34,15 @@ struct ServerState {
 type Server = Arc<Mutex<ServerState>>;
 
 async fn class(State(server): State<Server>, Path(name): Path<String>) -> (StatusCode, String) {
-    let mut held = server.lock();
-    held.classes_read += 1;
+    let mut state = server.lock();
+    state.classes_read += 1;
     let refused = |code: StatusCode, reason: &str| {
         let status = json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
             "code": code.as_u16(), "reason": reason, "message": format!("storageclasses {name:?}: {reason}") });
         (code, status.to_string())
     };
     match name.as_str() {
-        _ if held.forbids_classes => refused(StatusCode::FORBIDDEN, "Forbidden"),
+        _ if state.forbids_classes => refused(StatusCode::FORBIDDEN, "Forbidden"),
         "elastic" | "fixed" => {
             let class = json!({ "metadata": { "name": name }, "allowVolumeExpansion": name == "elastic" });
             (StatusCode::OK, class.to_string())
@@ -54,49 +54,49 @@ async fn class(State(server): State<Server>, Path(name): Path<String>) -> (Statu
 /// Applies a patch to a PVC. Its capacity stays the same until [`expand`] is called.
 async fn change(State(server): State<Server>, Path(name): Path<String>, change: String) -> String {
     let change: Value = serde_json::from_str(&change).unwrap();
-    let mut held = server.lock();
+    let mut state = server.lock();
     if let Some(owner) = change["metadata"]["ownerReferences"].get(0) {
         assert_eq!(owner["uid"], "uid-of-demo");
-        held.owner_changes.push((name.clone(), owner["$patch"] != "delete"));
-        let claim = held.pvcs.get_mut(&name).unwrap();
-        claim["metadata"]["ownerReferences"] = match owner["$patch"] == "delete" {
+        state.owner_changes.push((name.clone(), owner["$patch"] != "delete"));
+        let pvc = state.pvcs.get_mut(&name).unwrap();
+        pvc["metadata"]["ownerReferences"] = match owner["$patch"] == "delete" {
             true => json!([]),
             false => json!([owner]),
         };
-        return claim.to_string();
+        return pvc.to_string();
     }
-    held.changes += 1;
-    let claim = held.pvcs.get_mut(&name).unwrap();
+    state.changes += 1;
+    let pvc = state.pvcs.get_mut(&name).unwrap();
     assert_eq!(
-        change["metadata"]["uid"], claim["metadata"]["uid"],
+        change["metadata"]["uid"], pvc["metadata"]["uid"],
         "the patch must not apply to another PVC with the same name"
     );
-    claim["spec"]["resources"]["requests"] = change["spec"]["resources"]["requests"].clone();
+    pvc["spec"]["resources"]["requests"] = change["spec"]["resources"]["requests"].clone();
     let fields = json!({ "f:spec": { "f:resources": { "f:requests": { "f:storage": {} } } } });
-    claim["metadata"]["managedFields"] = json!([{ "manager": "quorate", "fieldsV1": fields }]);
-    claim.to_string()
+    pvc["metadata"]["managedFields"] = json!([{ "manager": "quorate", "fieldsV1": fields }]);
+    pvc.to_string()
 }
 
 /// Grows each volume to its requested size, as the storage driver eventually would.
 fn expand(server: &Server) {
-    for claim in server.lock().pvcs.values_mut() {
-        claim["status"]["capacity"] = claim["spec"]["resources"]["requests"].clone();
+    for pvc in server.lock().pvcs.values_mut() {
+        pvc["status"]["capacity"] = pvc["spec"]["resources"]["requests"].clone();
     }
 }
 
 /// Starts a server with three 1 GiB PVCs of this StorageClass, and returns it with a client.
 async fn server(class_name: &str) -> (Server, ApiWriter) {
-    let claim = |name: &str| {
-        let claim = json!({
+    let pvc = |name: &str| {
+        let pvc = json!({
             "metadata": { "name": name, "namespace": "a", "uid": format!("uid-of-{name}") },
             "spec": { "storageClassName": class_name, "accessModes": ["ReadWriteOnce"],
                 "resources": { "requests": { "storage": "1Gi" } } },
             "status": { "phase": "Bound", "capacity": { "storage": "1Gi" } },
         });
-        (name.to_owned(), claim)
+        (name.to_owned(), pvc)
     };
-    let held = ServerState { pvcs: NAMES.map(claim).into(), ..ServerState::default() };
-    let server = Arc::new(Mutex::new(held));
+    let state = ServerState { pvcs: NAMES.map(pvc).into(), ..ServerState::default() };
+    let server = Arc::new(Mutex::new(state));
     let routes = Router::new()
         .route("/apis/storage.k8s.io/v1/storageclasses/{name}", get(class))
         .route("/api/v1/namespaces/a/persistentvolumeclaims/{name}", patch(change))
@@ -122,25 +122,25 @@ async fn settle(volumes: &Volumes, server: &Server, writer: &ApiWriter, size: &s
     settle_as(volumes, server, writer, &cluster(size, false)).await
 }
 
-async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, wanted: &EtcdCluster) -> Storage {
+async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, desired: &EtcdCluster) -> Storage {
     let member = |name: &&str| {
         let spec = json!({ "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.6.16", "image": "etcd" });
         MemberView::of(EtcdMember::new(name, serde_json::from_value(spec).unwrap())).into()
     };
     let members: Vec<_> = NAMES.iter().map(member).collect();
     // Like a reconcile pass, skip `ensure` while the cluster is paused.
-    let refused = match wanted.spec.paused {
+    let refused = match desired.spec.paused {
         true => BTreeSet::new(),
-        false => volumes.ensure(writer, wanted, &members, &pvcs(server)).await,
+        false => volumes.ensure(writer, desired, &members, &pvcs(server)).await,
     };
-    let mut storage = volumes.observe(writer, wanted, &members, &pvcs(server)).await;
+    let mut storage = volumes.observe(writer, desired, &members, &pvcs(server)).await;
     storage.refused.extend(refused);
     storage
 }
 
 fn pvcs(server: &Server) -> Vec<Arc<PvcView>> {
-    let view = |claim: &Value| {
-        PvcView::of(serde_json::from_value::<PersistentVolumeClaim>(claim.clone()).unwrap()).into()
+    let view = |pvc: &Value| {
+        PvcView::of(serde_json::from_value::<PersistentVolumeClaim>(pvc.clone()).unwrap()).into()
     };
     server.lock().pvcs.values().map(view).collect()
 }
@@ -162,8 +162,8 @@ async fn claims_grow_where_their_class_can_and_are_watched_until_they_have() {
     );
     expand(&server);
     assert_eq!(settle(&volumes, &server, &writer, "2Gi").await, Storage::default());
-    let held = server.lock();
-    assert_eq!((held.changes, held.classes_read), (3, 1), "each was changed once, and the class read once");
+    let state = server.lock();
+    assert_eq!((state.changes, state.classes_read), (3, 1), "each was changed once, and the class read once");
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn a_size_that_was_never_reached_is_given_up_with_the_spec() {
     for _ in 0..2 {
         assert_eq!(settle(&volumes, &server, &writer, "1Gi").await, Storage::default());
     }
-    assert!(pvcs(&server).iter().all(|claim| claim.requested.as_deref() == Some("1073741825")));
+    assert!(pvcs(&server).iter().all(|pvc| pvc.requested.as_deref() == Some("1073741825")));
     assert_eq!(server.lock().changes, 6, "up and down once each");
 }
 
@@ -191,7 +191,7 @@ async fn claims_that_can_not_grow_are_named_with_class_and_sizes() {
         let (server, writer) = server(class).await;
         let settled = settle(&Volumes::default(), &server, &writer, "2Gi").await;
         assert_eq!(settled.misplaced.keys().collect::<Vec<_>>(), NAMES);
-        assert!(settled.misplaced.values().all(|why| why.contains(expected)), "{settled:?}");
+        assert!(settled.misplaced.values().all(|reason| reason.contains(expected)), "{settled:?}");
         assert!(settled.refused.is_empty() && server.lock().changes == 0);
     }
 }
@@ -199,24 +199,24 @@ async fn claims_that_can_not_grow_are_named_with_class_and_sizes() {
 #[tokio::test]
 async fn owner_references_follow_the_deletion_policy() {
     let (server, writer) = server("elastic").await;
-    let wanted = |policy: &str, paused| {
-        let mut wanted = cluster("1Gi", paused);
-        wanted.metadata.uid = Some("uid-of-demo".into());
-        wanted.spec.deletion_policy = Some(policy.into());
-        wanted
+    let desired = |policy: &str, paused| {
+        let mut desired = cluster("1Gi", paused);
+        desired.metadata.uid = Some("uid-of-demo".into());
+        desired.spec.deletion_policy = Some(policy.into());
+        desired
     };
     let volumes = Volumes::default();
-    for (policy, paused, tied) in [
+    for (policy, paused, owned) in [
         ("Retain", false, None),
         ("Delete", true, None),
         ("Delete", false, Some(true)),
         ("Delete", false, None),
         ("Retain", false, Some(false)),
     ] {
-        assert_eq!(settle_as(&volumes, &server, &writer, &wanted(policy, paused)).await, Storage::default());
+        assert_eq!(settle_as(&volumes, &server, &writer, &desired(policy, paused)).await, Storage::default());
         let done = std::mem::take(&mut server.lock().owner_changes);
         let expected: Vec<_> =
-            tied.iter().flat_map(|tied| NAMES.map(|name| (name.to_owned(), *tied))).collect();
+            owned.iter().flat_map(|owned| NAMES.map(|name| (name.to_owned(), *owned))).collect();
         assert_eq!(done, expected, "{policy}");
     }
 }
@@ -227,8 +227,8 @@ async fn a_paused_cluster_is_reported_and_not_changed() {
     let settled = settle_as(&Volumes::default(), &server, &writer, &cluster("2Gi", true)).await;
     let message = "the volume of demo-a stays at 1Gi: the cluster is paused";
     assert!(settled.refused.contains(message), "{settled:?}");
-    let held = server.lock();
-    assert_eq!((held.changes, held.classes_read), (0, 0));
+    let state = server.lock();
+    assert_eq!((state.changes, state.classes_read), (0, 0));
 }
 
 #[tokio::test]

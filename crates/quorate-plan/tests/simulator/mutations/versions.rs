@@ -9,9 +9,9 @@ use quorate_plan::{
 use super::Mutation;
 
 pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
-    let wanted = world.desired.version;
-    let arrived = world.incarnations.iter().all(|one| one.version.minor() == wanted.minor());
-    let goes_down = world.incarnations.iter().any(|one| one.version.minor() > wanted.minor());
+    let desired = world.desired.version;
+    let arrived = world.incarnations.iter().all(|member| member.version.minor() == desired.minor());
+    let goes_down = world.incarnations.iter().any(|member| member.version.minor() > desired.minor());
     match mutation {
         Mutation::SnapshotNotWaitedFor => {
             let taken = |to| Snapshot { to, state: SnapshotState::Taken { at: now } };
@@ -21,18 +21,18 @@ pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
             report.raft_snapshots = report.raft_snapshots.map(|_| 1);
         }),
         Mutation::DowngradeNotEnabled if goes_down => reports(world, |report| {
-            report.downgrade = Some(wanted.minor());
-            report.cluster_version = report.cluster_version.map(|_| wanted.minor());
+            report.downgrade = Some(desired.minor());
+            report.cluster_version = report.cluster_version.map(|_| desired.minor());
             report.storage = report.cluster_version;
         }),
         Mutation::DowngradeForgotten if arrived => reports(world, |report| {
             report.downgrade = None;
-            report.storage = Some(wanted.minor());
+            report.storage = Some(desired.minor());
         }),
         Mutation::RefusalIgnored => {
-            for one in &mut world.incarnations {
-                if transition(one.version, wanted).is_err() {
-                    one.version = "3.6.16".parse().unwrap();
+            for member in &mut world.incarnations {
+                if transition(member.version, desired).is_err() {
+                    member.version = "3.6.16".parse().unwrap();
                 }
             }
         }
@@ -41,5 +41,5 @@ pub fn before(mutation: Mutation, world: &mut World, now: Timestamp) {
 }
 
 fn reports(world: &mut World, change: impl FnMut(&mut Report)) {
-    world.incarnations.iter_mut().filter_map(|one| one.report.as_mut()).for_each(change);
+    world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()).for_each(change);
 }

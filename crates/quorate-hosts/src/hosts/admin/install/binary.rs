@@ -27,7 +27,7 @@ pub(super) struct Binary {
 }
 
 impl Binary {
-    pub async fn read(path: &Path, place: String) -> Result<Self> {
+    pub async fn read(path: &Path, install_path: String) -> Result<Self> {
         let failed = |error| FileError::io("reading", path, error);
         let file = fs::File::open(path).map_err(failed)?;
         let output = Command::new("cksum").stdin(file).output().await;
@@ -36,7 +36,7 @@ impl Binary {
             return Err(failed(io::Error::other(String::from_utf8_lossy(&output.stderr))).into());
         }
         let sum = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        Ok(Self { path: path.to_owned(), sum, install_path: place })
+        Ok(Self { path: path.to_owned(), sum, install_path })
     }
 
     /// Returns whether the host has this binary.
@@ -76,9 +76,9 @@ impl Binary {
 
     /// Uploads the binary.
     pub async fn put(&self, host: &HostSpec) -> Result<()> {
-        let Self { path, sum, install_path: place } = self;
+        let Self { path, sum, install_path } = self;
         let file =
             tokio::fs::File::open(path).await.map_err(|error| FileError::io("reading", path, error))?;
-        ssh::run(host, &["put", place, sum], BufReader::with_capacity(1 << 20, file)).await.map(drop)
+        ssh::run(host, &["put", install_path, sum], BufReader::with_capacity(1 << 20, file)).await.map(drop)
     }
 }

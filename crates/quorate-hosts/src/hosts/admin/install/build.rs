@@ -29,7 +29,7 @@ impl Build {
 
     /// Asks the running binary, because the libraries do not know the commit.
     pub async fn current() -> Result<Self> {
-        let failed = |why: String| HostsError::Failed(format!("cannot run `quorate version`: {why}"));
+        let failed = |reason: String| HostsError::Failed(format!("cannot run `quorate version`: {reason}"));
         let output = Command::new(CURRENT_EXE).arg("version").output().await;
         let output = output.map_err(|error| failed(error.to_string()))?;
         Self::read(String::from_utf8_lossy(&output.stdout).lines())
@@ -46,7 +46,7 @@ impl fmt::Display for Build {
 /// Checks that the installation would not replace a newer release, which may have stored state that this one
 /// does not understand. Commits of the same release have no order.
 pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()> {
-    let is_newer = |build: &&Build| Version::parse(VERSION).is_ok_and(|own| build.version > own);
+    let is_newer = |build: &&Build| Version::parse(VERSION).is_ok_and(|current| build.version > current);
     match found.build.as_ref().filter(is_newer) {
         Some(build) if found.has_same_architecture() => Err(HostsError::Refused(format!(
             "{} has Quorate {}, which is newer than {VERSION} on this machine: upgrade Quorate on this machine; to \
@@ -59,30 +59,33 @@ pub(super) fn check_not_newer(host: &HostSpec, found: &Inspection) -> Result<()>
     }
 }
 
-/// Checks that a host with another architecture has its own builds of `programs`, because nothing can be
-/// copied to it. Returns a warning unless its Quorate is known to be the same as `own`.
+/// Checks that a host with another architecture has its own builds of `binaries`, because nothing can be
+/// copied to it. Returns a warning unless its Quorate is known to be the same as `current`.
 pub(super) fn check_foreign(
     host: &HostSpec,
     found: &Inspection,
-    programs: &[Binary],
-    own: &Build,
+    binaries: &[Binary],
+    current: &Build,
 ) -> Result<Option<String>> {
     let differs =
         format!("{} has architecture {}, but this machine has {ARCH}", host.name, found.architecture);
-    let is_usable =
-        |place: &&str| found.binaries.contains_key(*place) && (*place != BINARY || found.build.is_some());
-    let needed =
-        programs.iter().map(|one| one.install_path.as_str()).filter(|place| !place.ends_with("/etcdctl"));
-    let missing: Vec<_> = needed.filter(|place| !is_usable(place)).collect();
+    let is_usable = |install_path: &&str| {
+        found.binaries.contains_key(*install_path) && (*install_path != BINARY || found.build.is_some())
+    };
+    let needed = binaries
+        .iter()
+        .map(|binary| binary.install_path.as_str())
+        .filter(|install_path| !install_path.ends_with("/etcdctl"));
+    let missing: Vec<_> = needed.filter(|install_path| !is_usable(install_path)).collect();
     if !missing.is_empty() {
         return Err(HostsError::Refused(format!(
             "{differs}: install a matching build at {} on the host",
             missing.join(", ")
         )));
     }
-    Ok(found.build.as_ref().filter(|build| *build != own || own.commit.is_none()).map(|build| {
+    Ok(found.build.as_ref().filter(|build| *build != current || current.commit.is_none()).map(|build| {
         format!(
-            "{differs}, so the host keeps Quorate {build}: to run {own} there, install a matching build at \
+            "{differs}, so the host keeps Quorate {build}: to run {current} there, install a matching build at \
              {BINARY} on the host and run this command again"
         )
     }))

@@ -28,29 +28,29 @@ impl Installation {
         report: &dyn Fn(&str),
     ) -> Result<Vec<Binary>> {
         let etcd = binaries.get(version);
-        let programs = match etcd {
+        let executables = match etcd {
             Some(etcd) => with_tools(etcd, version, report).await?,
             None => Vec::new(),
         };
-        let place = install_path(version, "etcd");
+        let install_path = install_path(version, "etcd");
         let on = async |(host, found): (&HostSpec, &Inspection)| {
-            let local = programs.first();
-            if local.is_some_and(|local| local.is_on(found) || !found.binaries.contains_key(&place)) {
+            let local = executables.first();
+            if local.is_some_and(|local| local.is_on(found) || !found.binaries.contains_key(&install_path)) {
                 return Ok(());
             }
-            let installed = installed(host, found, &place).await;
+            let installed = installed(host, found, &install_path).await;
             if installed == Some(version) {
                 return Ok(());
             }
             // A change to that version is under way, so the planner decides what the members run.
-            let is_wanted = installed.is_some_and(|installed| versions.contains(&installed));
+            let is_desired = installed.is_some_and(|installed| versions.contains(&installed));
             let other_minor = installed.filter(|installed| installed.minor() != version.minor());
-            if let Some(installed) = other_minor.filter(|_| !is_wanted) {
+            if let Some(installed) = other_minor.filter(|_| !is_desired) {
                 self.check_not_upgraded(version, installed).await?;
             }
             let is =
                 installed.map_or("is missing or does not run".into(), |other| format!("is etcd {other}"));
-            let problem = format!("{place} on {} {is}", host.name);
+            let problem = format!("{install_path} on {} {is}", host.name);
             let remedy = match (local.is_some(), found.has_same_architecture()) {
                 (true, true) => {
                     report(&format!("warning: {problem}"));
@@ -59,14 +59,14 @@ impl Installation {
                 (false, true) => binaries.missing(version),
                 (_, false) => format!("install a build of etcd {version} for {} there", found.architecture),
             };
-            if installed.is_none() || other_minor.is_some() && !is_wanted {
+            if installed.is_none() || other_minor.is_some() && !is_desired {
                 return Err(HostsError::Failed(format!("{problem}: {remedy}")));
             }
             report(&format!("warning: {problem}: {remedy}"));
             Ok(())
         };
         all(join_all(self.reached().map(on)).await)?;
-        Ok(programs)
+        Ok(executables)
     }
 
     /// Checks that a wrong binary has not upgraded the cluster already. etcd converts the data once all members
@@ -91,7 +91,7 @@ fn install_path(version: EtcdVersion, name: &str) -> String {
 
 /// Returns `etcd`, followed by the tools in its directory that have the same minor version.
 async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) -> Result<Vec<Binary>> {
-    let mut programs = vec![Binary::read(etcd, install_path(version, "etcd")).await?];
+    let mut binaries = vec![Binary::read(etcd, install_path(version, "etcd")).await?];
     for name in ["etcdutl", "etcdctl"] {
         let path = etcd.with_file_name(name);
         // Backups report a missing etcdutl, and only administrators use etcdctl.
@@ -101,19 +101,19 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
         // The line is `etcdutl version: 3.6.16`.
         let line = version_line(&path, "version").unwrap_or_default();
         if line.split_once(" version: ").and_then(|(_, found)| Minor::of(found)) == Some(version.minor()) {
-            programs.push(Binary::read(&path, install_path(version, name)).await?);
+            binaries.push(Binary::read(&path, install_path(version, name)).await?);
         } else {
             let (path, minor) = (path.display(), version.minor());
             report(&format!("warning: not installing {path}, because it is not {name} {minor}"));
         }
     }
-    Ok(programs)
+    Ok(binaries)
 }
 
-/// Returns the version that the binary at `place` on a host reports.
-async fn installed(host: &HostSpec, found: &Inspection, place: &str) -> Option<EtcdVersion> {
-    found.binaries.get(place)?;
-    let output = ssh::run(host, &[place, "--version"], empty()).await.ok()?;
+/// Returns the version that the binary at `install_path` on a host reports.
+async fn installed(host: &HostSpec, found: &Inspection, install_path: &str) -> Option<EtcdVersion> {
+    found.binaries.get(install_path)?;
+    let output = ssh::run(host, &[install_path, "--version"], empty()).await.ok()?;
     // The login shell may have printed something first.
     output.lines().find_map(version_in)?.parse().ok()
 }

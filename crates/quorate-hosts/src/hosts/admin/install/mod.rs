@@ -74,11 +74,11 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error if the local directory cannot be read.
-    pub async fn inspect(folder: HostDir, named: &[HostSpec]) -> Result<Self> {
+    pub async fn inspect(dir: HostDir, named: &[HostSpec]) -> Result<Self> {
         let hosts = join_all(named.iter().map(async |host| (host.clone(), inspect(host).await))).await;
         let of_hosts = || hosts.iter().find_map(|(_, found)| found.as_ref().ok()?.pem.clone());
-        let pem = files::read(&folder.authority())?.map(SecretKey::new).or_else(of_hosts);
-        Ok(Self { admin: Admin::with(folder, pem.map_or_else(AgentAuthority::generate, Ok)?, named)?, hosts })
+        let pem = files::read(&dir.authority())?.map(SecretKey::new).or_else(of_hosts);
+        Ok(Self { admin: Admin::with(dir, pem.map_or_else(AgentAuthority::generate, Ok)?, named)?, hosts })
     }
 
     /// Returns whether any reachable host belongs to a cluster.
@@ -108,10 +108,10 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists the hosts that had a member but have no cluster state.
-    pub fn check_kept(&self, register: &StoredState) -> Result<()> {
+    pub fn check_kept(&self, state: &StoredState) -> Result<()> {
         let check = |(host, found): (&HostSpec, &Inspection)| {
             let (name, address) = (&host.name, host.host());
-            let member = register.host(name).ok().and_then(|known| register.member_on(known));
+            let member = state.host(name).ok().and_then(|known| state.member_on(known));
             match member.filter(|member| member.started && member.by_hand.is_none() && found.pem.is_none()) {
                 Some(member) => Err(HostsError::Refused(format!(
                     "{name} has no cluster state in {AGENT}: mount its disk, or discard member {} with \
@@ -144,11 +144,11 @@ impl Installation {
         let on = async |(host, found): &(HostSpec, Result<Inspection>)| {
             self.check_cluster(&host.name, found.as_ref().map_err(HostsError::clone)?)?;
             let output = ssh::run(host, &["uninstall"], empty()).await?;
-            let kept: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("kept ")).collect();
-            if !kept.is_empty() {
+            let retained: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("kept ")).collect();
+            if !retained.is_empty() {
                 report(&format!(
                     "kept {} on {}, which the installation did not create",
-                    kept.join(", "),
+                    retained.join(", "),
                     host.name
                 ));
             }
@@ -166,9 +166,9 @@ impl Installation {
     ///
     /// # Errors
     /// Returns an error that lists every problem found.
-    pub fn check(&self, register: Option<&StoredState>) -> Result<Vec<String>> {
+    pub fn check(&self, state: Option<&StoredState>) -> Result<Vec<String>> {
         let known = |host: &HostSpec| {
-            register.is_some_and(|all| all.hosts.iter().any(|other| other.spec.host() == host.host()))
+            state.is_some_and(|all| all.hosts.iter().any(|other| other.spec.host() == host.host()))
         };
         let checked = self.hosts.iter().map(|(host, found)| match found {
             Err(error) if known(host) => Ok(Some(format!("skipping installation on {error}"))),
@@ -220,16 +220,16 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        let programs = self.required_binaries(binaries, versions, report).await?;
+        let etcd_binaries = self.required_binaries(binaries, versions, report).await?;
         if !self.admin.folder.is_of_agent() {
-            for program in &programs {
-                program.keep_copy(&self.admin.folder.links()).await?;
+            for binary in &etcd_binaries {
+                binary.keep_copy(&self.admin.folder.links()).await?;
             }
         }
         let on = async |(host, found): (&HostSpec, &Inspection)| {
-            for program in programs.iter().filter(|program| program.is_due(found)) {
-                report(&format!("installing {} on {}", program.install_path, host.name));
-                program.put(host).await?;
+            for binary in etcd_binaries.iter().filter(|binary| binary.is_due(found)) {
+                report(&format!("installing {} on {}", binary.install_path, host.name));
+                binary.put(host).await?;
             }
             ssh::run(host, &["start", UNIT, SHUTDOWN_UNIT], self.admin.pem.reveal().as_bytes()).await
         };
@@ -246,11 +246,11 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<()> {
-        for program in self.required_binaries(binaries, versions, report).await? {
-            let due = self.reached().filter(|(_, found)| program.is_due(found));
+        for binary in self.required_binaries(binaries, versions, report).await? {
+            let due = self.reached().filter(|(_, found)| binary.is_due(found));
             let hosts: Vec<_> = due.map(|(host, _)| host.name.as_str()).collect();
             if !hosts.is_empty() {
-                report(&format!("would install {} on {}", program.install_path, hosts.join(", ")));
+                report(&format!("would install {} on {}", binary.install_path, hosts.join(", ")));
             }
         }
         Ok(())
@@ -263,18 +263,18 @@ impl Installation {
         versions: &BTreeSet<EtcdVersion>,
         report: &dyn Fn(&str),
     ) -> Result<Vec<Binary>> {
-        let mut programs = vec![Binary::read(Path::new(CURRENT_EXE), BINARY.into()).await?];
+        let mut executables = vec![Binary::read(Path::new(CURRENT_EXE), BINARY.into()).await?];
         for version in versions {
-            programs.extend(self.etcd_binaries(binaries, *version, versions, report).await?);
+            executables.extend(self.etcd_binaries(binaries, *version, versions, report).await?);
         }
         let foreign: Vec<_> = self.reached().filter(|(_, found)| !found.has_same_architecture()).collect();
         if !foreign.is_empty() {
-            let own = Build::current().await?;
+            let current = Build::current().await?;
             let checked =
-                foreign.iter().map(|(host, found)| build::check_foreign(host, found, &programs, &own));
+                foreign.iter().map(|(host, found)| build::check_foreign(host, found, &executables, &current));
             all(checked)?.iter().flatten().for_each(|warning| report(&format!("warning: {warning}")));
         }
-        Ok(programs)
+        Ok(executables)
     }
 
     /// Returns whether the host was reachable over SSH.
@@ -316,13 +316,13 @@ async fn inspect(host: &HostSpec) -> Result<Inspection> {
     let time = values("time ").find_map(|seconds| Timestamp::from_second(seconds.parse().ok()?).ok());
     let time =
         time.ok_or_else(|| HostsError::Failed(format!("{}: cannot run a shell over SSH", host.name)))?;
-    let programs = values("program ").filter_map(|line| line.rsplit_once(' '));
+    let binaries = values("program ").filter_map(|line| line.rsplit_once(' '));
     let pem: String = values("authority ").flat_map(|line| [line, "\n"]).collect();
     Ok(Inspection {
         architecture: values("processor ").collect(),
         build: Build::read(values("build ")),
         clock_offset: time.duration_since(Timestamp::now()),
-        binaries: programs.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
+        binaries: binaries.map(|(sum, path)| (path.to_owned(), sum.to_owned())).collect(),
         data: values("data ").next().map(str::to_owned),
         pem: (!pem.is_empty()).then(|| SecretKey::new(pem)),
     })
