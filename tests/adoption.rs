@@ -135,7 +135,7 @@ fn a_deleted_directory_leaves_no_orphans(up: &mut Up) {
 }
 
 #[test]
-fn down_stops_members_with_up_and_without_and_wipes_on_request() {
+fn down_stops_members_whether_or_not_up_runs_and_wipes_on_request() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let text = up.succeed(&["down"]);

@@ -41,7 +41,7 @@ async fn timed_out<T>(call: Call, future: impl Future<Output = Result<T, Failure
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_accepts_and_never_answers() {
+async fn a_server_that_never_responds_times_out() {
     let client = impostor(|stream| async move {
         sleep(SECONDS(60)).await;
         drop(stream);

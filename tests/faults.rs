@@ -177,7 +177,7 @@ fn a_learner_whose_directory_is_deleted_before_it_starts_is_replaced() {
 }
 
 #[test]
-fn a_cluster_that_never_forms_starts_over_under_new_names() {
+fn a_cluster_that_never_forms_is_bootstrapped_again_with_new_names() {
     let up = Up::prepare(&binary(Minor::V3_6), 3);
     runtime().block_on(async {
         let policy = Policy { bootstrap: Duration::from_secs(3), ..fast_policy() };

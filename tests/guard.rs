@@ -114,7 +114,7 @@ fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
 /// Like the previous test, but in local mode, which has no guard. The members keep few raft entries, so they
 /// send a snapshot to each new member.
 #[test]
-fn a_joiner_on_one_machine_serves_clients_immediately() {
+fn a_joining_member_in_local_mode_serves_clients_immediately() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let few = "snapshotCount: 100, extraArgs: {snapshot-catchup-entries: '10'}";
     up.write_manifest(&format!("{{size: 3, version: {}, etcd: {{{few}}}}}", up.binary.version));

@@ -99,7 +99,7 @@ fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
 }
 
 #[test]
-fn a_larger_quota_ends_the_alarm() {
+fn a_larger_quota_clears_the_alarm() {
     let up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, etcd: {{{SMALL}}}"));
     fill(&up, |n| n.to_string());
     up.apply("etcd: {quotaBackendBytes: 67108864}", "");
@@ -172,7 +172,7 @@ fn a_fragmented_database_shrinks_under_load() {
 /// The operator crashes after every step. The leader must never be defragmented, because that would expire
 /// the watcher's lease.
 #[test]
-fn space_is_made_by_an_operator_that_ends_after_each_step() {
+fn space_is_reclaimed_by_an_operator_that_crashes_after_each_step() {
     let retention = "autoCompactionMode: revision, autoCompactionRetention: '10'";
     let fields = format!("tls: {{client: {{mode: Disabled}}}}, etcd: {{{SMALL}, {retention}}}");
     let mut up = start(Minor::V3_6, &format!("maintenance: {{makeSpace: Never}}, {fields}"));

@@ -56,7 +56,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
 }
 
 #[test]
-fn metrics_health_and_json_lines_of_a_cluster() {
+fn a_cluster_serves_metrics_and_health_and_logs_json() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let address = format!("127.0.0.1:{}", free_port());
     up.run_with(&["--http", &address, "--log-format", "json"]);

@@ -67,33 +67,33 @@ fn lose_data(minor: Minor, fault: Fault) {
 }
 
 #[test]
-fn a_followers_folder_deleted_under_its_process() {
+fn a_running_follower_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::FollowerRunning);
 }
 
 #[test]
-fn a_leaders_folder_deleted_under_its_process() {
+fn a_running_leader_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::LeaderRunning);
 }
 
 #[test]
-fn a_followers_folder_deleted_while_it_is_down() {
+fn a_stopped_follower_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::FollowerDown);
 }
 
 #[test]
-fn a_leaders_folder_deleted_while_it_is_down() {
+fn a_stopped_leader_is_replaced_when_its_directory_is_deleted() {
     lose_data(Minor::V3_6, Fault::LeaderDown);
 }
 
 #[test]
-fn folders_deleted_on_3_5() {
+fn members_with_deleted_directories_are_replaced_on_3_5() {
     lose_data(Minor::V3_5, Fault::LeaderRunning);
     lose_data(Minor::V3_5, Fault::FollowerDown);
 }
 
 #[test]
-fn folders_deleted_on_3_7() {
+fn members_with_deleted_directories_are_replaced_on_3_7() {
     lose_data(Minor::V3_7, Fault::LeaderRunning);
     lose_data(Minor::V3_7, Fault::FollowerDown);
 }
@@ -139,17 +139,17 @@ fn majority_lost(kill: bool) {
 }
 
 #[test]
-fn two_of_three_folders_deleted_with_their_processes_killed() {
+fn two_of_three_killed_members_lose_their_directories() {
     majority_lost(true);
 }
 
 #[test]
-fn two_of_three_folders_deleted_under_their_processes() {
+fn two_of_three_running_members_lose_their_directories() {
     majority_lost(false);
 }
 
 #[test]
-fn two_of_three_killed_are_started_again() {
+fn two_of_three_killed_members_are_restarted() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let before = up.status();
@@ -170,7 +170,7 @@ fn two_of_three_killed_are_started_again() {
 }
 
 #[test]
-fn a_member_that_ends_again_and_again_is_reported_and_not_replaced() {
+fn a_crash_looping_member_is_reported_and_not_replaced() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     let victim = up.follower();

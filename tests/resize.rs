@@ -89,7 +89,7 @@ fn from_3_to_5_and_back_within_a_second() {
 }
 
 #[test]
-fn from_3_to_7_and_to_5_in_mid_change() {
+fn from_3_to_7_and_to_5_while_still_scaling() {
     flip(&[(7, 9000), (5, 1000)]);
 }
 

@@ -226,7 +226,7 @@ fn fake_etcd(dir: &tempfile::TempDir, version: &str, script: &str) -> Binary {
 }
 
 #[test]
-fn a_program_that_crashes_affects_one_member_and_can_be_rolled_back() {
+fn a_binary_that_crashes_affects_one_member_and_can_be_rolled_back() {
     let dir = tempfile::tempdir().unwrap();
     let bad = [broken(&dir, "3.6.99"), broken(&dir, "3.7.99")];
     std::thread::scope(|scope| {

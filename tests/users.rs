@@ -143,7 +143,7 @@ fn without_tls_users_have_passwords_and_the_cluster_is_still_managed(minor: Mino
 }
 
 #[test]
-fn an_operator_that_ends_after_each_step_converges_and_then_writes_nothing() {
+fn an_operator_that_crashes_after_each_step_converges_and_then_writes_nothing() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     up.apply("", "");
     up.run();

@@ -63,7 +63,7 @@ fn the_v2_api_and_v2_data_are_detected_on_a_running_member() {
 }
 
 #[test]
-fn v2_data_holds_an_upgrade_and_the_named_remedy_works() {
+fn v2_data_blocks_an_upgrade_and_the_suggested_remedy_works() {
     let (old, new) = (binary(Minor::V3_5), binary(Minor::V3_6));
     let mut up = Up::prepare(&old, 3);
     up.others.push(new.clone());

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_pod_it_listens_on_all_addresses_of_its_family() {
+    fn the_guard_listens_on_all_addresses_of_the_pods_ip_family() {
         for (further, listen, client) in [
             (&["--pod-ip", "10.1.2.3"][..], "0.0.0.0:2382", "http://0.0.0.0:2379"),
             (&["--pod-ip", "fd00::3"], "[::]:2382", "http://[::]:2379"),

@@ -181,16 +181,16 @@ fn back_up_and_restore(minor: Minor) {
 }
 
 #[test]
-fn what_etcd_3_5_held_is_restored() {
+fn the_data_of_etcd_3_5_is_restored() {
     back_up_and_restore(Minor::V3_5);
 }
 
 #[test]
-fn what_etcd_3_6_held_is_restored() {
+fn the_data_of_etcd_3_6_is_restored() {
     back_up_and_restore(Minor::V3_6);
 }
 
 #[test]
-fn what_etcd_3_7_held_is_restored() {
+fn the_data_of_etcd_3_7_is_restored() {
     back_up_and_restore(Minor::V3_7);
 }

@@ -85,7 +85,7 @@ fn a_store_that_loses_data_is_noticed() {
 }
 
 #[test]
-fn a_damaged_backup_is_passed_over_only_if_the_log_makes_up_for_it() {
+fn a_damaged_backup_is_skipped_only_if_the_change_log_covers_it() {
     let store = tempfile::tempdir().unwrap();
     let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
     put(&up, "first");

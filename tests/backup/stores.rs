@@ -105,7 +105,7 @@ fn trickle(mut from: &TcpStream, mut to: &TcpStream) {
 }
 
 #[test]
-fn a_slow_store_and_an_expired_token_leave_the_cluster_alone() {
+fn a_slow_store_and_an_expired_token_do_not_affect_the_cluster() {
     let buckets = tempfile::tempdir().unwrap();
     let cloud = Cloud::versitygw(LOOPBACK, buckets.path());
     let mut up = Up::start(&binary(Minor::V3_6), 3);
@@ -398,7 +398,7 @@ fn an_invalid_store_url_is_rejected() {
 }
 
 #[test]
-fn a_folder_that_is_full_read_only_or_damaged_is_reported() {
+fn a_directory_that_is_full_read_only_or_damaged_is_reported() {
     let up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     with_client(&up, fill);

@@ -38,7 +38,7 @@ fn id(up: &Up) -> String {
 }
 
 #[test]
-fn a_restore_drill_does_not_take_the_place_of_production() {
+fn a_restore_drill_does_not_supersede_the_production_timeline() {
     let store = tempfile::tempdir().unwrap();
     let (mut production, url) = (recorded(Minor::V3_6, store.path()), store.path().display().to_string());
     let branch = put(&production, "/config");

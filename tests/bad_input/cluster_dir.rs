@@ -14,7 +14,7 @@ use crate::common::{
 };
 
 #[test]
-fn files_of_a_running_cluster_that_are_lost_or_damaged() {
+fn a_running_cluster_survives_lost_or_damaged_files() {
     let mut up = Up::start(&binary(Minor::V3_6), 3);
     up.wait_ready(3);
     a_second_up_is_rejected(&up);

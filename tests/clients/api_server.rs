@@ -9,7 +9,7 @@ use crate::common::{etcd::binary, ports::free_port, up::Up};
 
 /// The single restart shows that the API server loads a reissued certificate on its own.
 #[test]
-fn one_restart_takes_it_through_a_ca_rotation() {
+fn kube_apiserver_needs_one_restart_for_a_ca_rotation() {
     let guide = Guide::read("kube-apiserver");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     let binary = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");

@@ -64,7 +64,7 @@ fn use_and_restart(up: &Up) -> Gateway {
 }
 
 #[test]
-fn its_requests_succeed_with_a_password_and_need_a_new_login_after_a_restart() {
+fn apisix_works_with_a_password_and_needs_a_new_login_after_a_restart() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     start(&mut up, AUTHENTICATION, &Guide::read("apisix").users());
     let mut gateway = use_and_restart(&up);

@@ -262,11 +262,11 @@ fn keeps_its_primary(fields: &str) {
 }
 
 #[test]
-fn it_keeps_its_primary_with_a_certificate_and_a_password() {
+fn patroni_keeps_its_primary_with_a_certificate_and_a_password() {
     keeps_its_primary(AUTHENTICATION);
 }
 
 #[test]
-fn it_keeps_its_primary_with_server_only_tls() {
+fn patroni_keeps_its_primary_with_server_only_tls() {
     keeps_its_primary(SERVER_ONLY);
 }

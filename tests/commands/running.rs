@@ -18,7 +18,7 @@ use super::{assert_contains_all, assert_exit_code, etcdctl};
 use crate::common::{etcd::binary, up::Up};
 
 #[test]
-fn commands_beside_a_running_up_and_after_it() {
+fn commands_work_while_up_runs_and_after_it_exits() {
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
     // The spec has no TLS settings, so the new cluster gets managed certificates.
     up.write_spec(&format!("{{size: 3, version: {}}}", up.binary.version));

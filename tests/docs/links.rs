@@ -63,7 +63,7 @@ fn problem(page: &Page, target: &str) -> Option<String> {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_resolves() {
     let mut wrong = Vec::new();
     let mut count = 0;
     for page in all_pages() {
@@ -114,7 +114,7 @@ fn files_that_are_named_exist() {
 }
 
 #[test]
-fn a_link_that_leads_nowhere_is_found() {
+fn a_broken_link_is_detected() {
     let page = Page { path: "docs/x.md".into(), text: String::new() };
     for wrong in [
         "nothing.md",

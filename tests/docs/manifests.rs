@@ -37,7 +37,7 @@ fn clusters(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_manifest_of_the_documentation_fits() {
+fn every_manifest_in_the_documentation_is_valid() {
     let mut count = 0;
     for page in all_pages() {
         for block in page.blocks().iter().filter(|block| block.info == "yaml" || block.info == "sh run") {
@@ -60,7 +60,7 @@ fn every_manifest_of_the_documentation_fits() {
 }
 
 #[test]
-fn every_example_fits() {
+fn every_example_is_valid() {
     let mut count = 0;
     let mut dirs = vec![Path::new(ROOT).join("examples")];
     while let Some(dir) = dirs.pop() {
@@ -86,7 +86,7 @@ fn every_example_fits() {
 }
 
 #[test]
-fn a_manifest_that_does_not_fit_is_found() {
+fn an_invalid_manifest_is_detected() {
     let wrong =
         "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {name: demo}\nspec: {size: 4}\n";
     assert!(!errors(wrong).is_empty());

@@ -43,7 +43,7 @@ fn cell(text: &str) -> String {
 }
 
 #[test]
-fn the_pages_of_the_resources_are_those_of_the_types() {
+fn the_resource_pages_match_the_types() {
     let intro = [
         "An EtcdBackup requests one backup on Kubernetes. See [Back up a cluster](../guides/backup.md).",
         "An EtcdCluster describes an etcd cluster, on every platform. Outside Kubernetes, fields that apply only to Kubernetes \
@@ -134,7 +134,7 @@ fn kind(field: &Value) -> String {
 }
 
 #[test]
-fn the_page_of_the_commands_is_that_of_the_command_lines() {
+fn the_command_page_matches_the_command_lines() {
     let mut page =
         "# Commands\n\n<!-- Written by `make docs` from src/cli and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
                     This page has the same content as `quorate help COMMAND` and `quorate-registrator -h`.\n\n\
@@ -231,7 +231,7 @@ fn row(arg: &Arg) -> String {
 }
 
 #[test]
-fn the_page_of_the_architecture_has_the_rules() {
+fn the_architecture_page_lists_the_rules() {
     let mut table = "| Phase | Rule | Applies | Reason |\n| --- | --- | --- | --- |\n".to_owned();
     for rule in RULES.iter() {
         writeln!(table, "| {} | `{}` | {} | {} |", rule.phase.name(), rule.name, rule.when(), cell(rule.why))
@@ -241,7 +241,7 @@ fn the_page_of_the_architecture_has_the_rules() {
 }
 
 #[test]
-fn the_page_of_the_security_model_lists_the_advisories() {
+fn the_security_page_lists_the_advisories() {
     let mut table = "| Advisory | Effect | Fixed in |\n| --- | --- | --- |\n".to_owned();
     for advisory in ADVISORIES {
         let fixed = Vec::from_iter(advisory.fixed.iter().map(ToString::to_string)).join(", ");
@@ -251,7 +251,7 @@ fn the_page_of_the_security_model_lists_the_advisories() {
 }
 
 #[test]
-fn the_page_of_the_metrics_is_that_of_the_registries() {
+fn the_metrics_page_matches_the_registries() {
     let mut page = "# Metrics\n\n<!-- Written by `make docs` from crates/quorate-telemetry and crates/quorate-registrator/src/metrics.rs. Edit those files. -->\n\n\
                     This page lists Quorate's own metrics. Each member also serves etcd's metrics. See \
                     [Set up monitoring](../guides/monitoring.md).\n"

@@ -95,7 +95,7 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
 }
 
 #[test]
-fn one_volume_that_is_left_is_enough() {
+fn one_volume_is_enough_to_adopt_the_data() {
     let namespace = TestNamespace::with_cluster("quorate-one", 3);
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
     let names = namespace.names();
@@ -139,7 +139,7 @@ fn manual_edits_are_reverted() {
 }
 
 #[test]
-fn volumes_go_or_stay_according_to_the_last_deletion_policy() {
+fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
     let namespace = TestNamespace::with_cluster("quorate-policy", 3);
     let owned = || {
         let list = namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list(&ListParams::default()));
@@ -176,7 +176,7 @@ fn a_service_of_another_owner_is_not_modified() {
 }
 
 #[test]
-fn a_namespace_goes_without_hanging_even_when_etcd_is_dead() {
+fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
     let namespace = TestNamespace::with_cluster("quorate-namespace", 3);
     namespace.delete_all_with_data(&namespace.names()[..2]);
     namespace.wait("demo", "QuorumLost", SECONDS(20), |status| status.is("QuorumLost"));

@@ -51,7 +51,7 @@ spec: {cluster: demo, store: {claimName: backups}, podTemplate: {spec: {nodeSele
 ";
 
 #[test]
-fn a_backup_is_proven_and_another_cluster_begins_with_it() {
+fn a_backup_is_verified_and_bootstraps_another_cluster() {
     let namespace = TestNamespace::new("quorate-backup");
     let kubectl = &namespace.kubectl;
     kubectl.must(&["apply", "--filename", "-"], PVC);

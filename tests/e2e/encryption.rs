@@ -20,7 +20,7 @@ fn quorate(arguments: &[&str], settings: &[(String, String)]) -> Output {
 }
 
 #[test]
-fn an_encrypted_backup_brings_back_the_data_and_the_cas() {
+fn an_encrypted_backup_restores_the_data_and_the_cas() {
     let (home, other) = (TestNamespace::new("quorate-encrypted"), TestNamespace::new("quorate-decrypted"));
     let (dir, buckets) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (keygen, key) = (tree::tool("age").with_file_name("age-keygen"), dir.path().join("key.txt"));

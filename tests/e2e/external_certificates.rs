@@ -274,7 +274,7 @@ fn an_issuer_of_cert_manager_signs() {
 /// With authentication enabled and no client certificate, etcd rejects most of the operator's requests and
 /// returns the member list only to peers.
 #[test]
-fn authentication_beside_external_peer_certificates_keeps_all_members_in_service() {
+fn authentication_with_external_peer_certificates_keeps_all_members_in_service() {
     let namespace = TestNamespace::new("quorate-tls-users");
     let authority = authority("ours");
     apply_secret(&namespace, "my-peer", authority.certificate(), &leaf(&namespace, &authority, "peer"));

@@ -80,7 +80,7 @@ fn finish(namespace: &TestNamespace) {
 
 /// etcd-io/etcd-operator also creates clusters like this one.
 #[test]
-fn one_in_plain_text_is_migrated_and_exported() {
+fn a_plaintext_cluster_is_migrated_and_exported() {
     let namespace = TestNamespace::new("quorate-join");
     let url = format!("http://NAME.old.{}.svc.cluster.local", namespace.kubectl.name());
     start_old(&namespace, &url, &[]);
@@ -157,7 +157,7 @@ fn one_in_plain_text_is_migrated_and_exported() {
 
 /// Mirrors Bitnami's chart: a root password, JWT tokens, and the Service among each member's client URLs.
 #[test]
-fn one_with_a_password_is_migrated_upgraded_and_backed_up() {
+fn a_password_protected_cluster_is_migrated_upgraded_and_backed_up() {
     let (namespace, keys) = (TestNamespace::new("quorate-join-login"), certificates("DNS:none"));
     let key = format!("--from-file=jwt-token.pem={}", keys.path().join("ca.key").display());
     namespace
@@ -205,7 +205,7 @@ podTemplate:
 
 /// Mirrors cozystack's operator, whose DNS names lack the cluster domain, with TLS enabled.
 #[test]
-fn one_with_tls_is_migrated_with_its_ca() {
+fn a_tls_cluster_is_migrated_with_its_ca() {
     let namespace = TestNamespace::new("quorate-join-tls");
     let service = format!("old.{}.svc", namespace.kubectl.name());
     let keys = certificates(&format!("DNS:*.{service},DNS:*.{service}.cluster.local"));

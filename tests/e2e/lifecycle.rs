@@ -13,7 +13,7 @@ use crate::{
 };
 
 #[test]
-fn a_cluster_is_made_scaled_and_deleted() {
+fn a_cluster_is_created_scaled_and_deleted() {
     let namespace = TestNamespace::new("quorate-life");
     let served = EndpointWatch::watch(&namespace);
     let start = Instant::now();

@@ -165,7 +165,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
 }
 
 #[test]
-fn a_lost_majority_and_an_operator_that_is_cut_off_are_told_apart() {
+fn a_lost_majority_is_distinguished_from_a_partitioned_operator() {
     let namespace = cluster("quorate-majority", 3, LOCAL);
     let names = namespace.names();
     for node in &NODES[..3] {

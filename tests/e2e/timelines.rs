@@ -50,7 +50,7 @@ fn has_range(status: &ClusterStatus) -> bool {
 }
 
 #[test]
-fn one_manifest_starts_empty_and_brings_the_last_write_back_after_a_disaster() {
+fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     let namespace = TestNamespace::new("quorate-gitops");
     namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
     let store = "store: {claimName: backups}";

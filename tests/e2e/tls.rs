@@ -260,7 +260,7 @@ fn a_cluster_uses_tls_by_default_and_member_secrets_are_repaired() {
 }
 
 #[test]
-fn a_secret_of_somebody_else_is_left_alone() {
+fn a_secret_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-tls-foreign");
     // The client Secret comes last, because only clients depend on it.
     let foreign = ["demo-peer-ca", "demo-client-ca", "demo-client"];

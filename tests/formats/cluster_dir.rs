@@ -16,7 +16,7 @@ use crate::common::{
 const PORT_LOCK: u16 = 29_099;
 
 #[test]
-fn a_folder_of_38b947e_opens_with_every_key_and_the_same_members() {
+fn a_directory_of_38b947e_opens_with_every_key_and_the_same_members() {
     let _turn = lock_fixture_ports(PORT_LOCK);
     let fixture = fixture("38b947e");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);

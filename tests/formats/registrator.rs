@@ -81,7 +81,7 @@ fn path() -> std::path::PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_of_38b947e_stay_untouched_and_go_with_their_containers() {
+async fn keys_of_38b947e_stay_untouched_and_are_removed_with_their_containers() {
     let (lease, written) = fixture();
     let host = Host::new().await;
     let granted = LeaseGrantOptions::new().with_id(lease);

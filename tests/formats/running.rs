@@ -23,7 +23,7 @@ impl Drop for EarlierBuild {
 }
 
 #[test]
-fn members_under_38b947e_run_on_under_the_next_up() {
+fn members_started_by_38b947e_keep_running_under_the_next_up() {
     assert_members_keep_running(&released().join("quorate"));
 }
 

@@ -128,7 +128,7 @@ fn clients_with_only_a_password_keep_working_until_certificates_are_required() {
 }
 
 #[test]
-fn a_client_url_that_new_members_cannot_serve_is_refused_until_it_is_given_up() {
+fn a_client_url_that_new_members_cannot_serve_blocks_the_adoption() {
     let old = SourceCluster::with_loopback("http", 2379, |_| true);
     let (hosts, manifest) = (&old.hosts, old.manifest(&["tls", "login"], ""));
     for flags in [&["--dry-run"][..], &[]] {

@@ -4,7 +4,7 @@ use super::{RATE, finish_planned_load};
 use crate::common::hosts::{Hosts, MEMBERS, assert_refused};
 
 #[test]
-fn a_fourth_joins_a_member_moves_and_an_address_changes() {
+fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     let hosts = Hosts::prepare(4);
     hosts.up("size: 3", 3);
     hosts.begin_load(RATE);

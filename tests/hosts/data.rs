@@ -44,7 +44,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
 }
 
 #[test]
-fn an_encrypted_backup_brings_back_the_cas_and_the_login() {
+fn an_encrypted_backup_restores_the_cas_and_the_login() {
     let hosts = Hosts::prepare(3);
     let (dir, own) = (hosts.temp_dir.path(), "/var/lib/quorate/store");
     let (key, store) = (Key::generate(&dir.join("key.txt"), &[]), dir.join("store").display().to_string());

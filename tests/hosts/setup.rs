@@ -59,7 +59,7 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
 }
 
 #[test]
-fn what_stands_in_the_way_is_reported_before_the_cluster_forms() {
+fn host_problems_are_reported_before_the_cluster_forms() {
     let hosts = Hosts::prepare(3);
     let refused = |code, causes: &[&str]| {
         let output = hosts.try_up("size: 3", 3, 60);

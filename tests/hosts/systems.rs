@@ -61,7 +61,7 @@ fn any_login_shell_works_with_and_without_sudo() {
 }
 
 #[test]
-fn other_builds_are_noticed_and_uninstalling_keeps_what_the_user_made() {
+fn other_builds_are_detected_and_uninstalling_keeps_the_users_files() {
     let hosts = Hosts::bare(3);
     // host2 has its own program, boot script and data disk.
     hosts.sh(

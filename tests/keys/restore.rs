@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[test]
-fn a_deleted_prefix_comes_back_without_a_backup() {
+fn a_deleted_prefix_is_restored_without_a_backup() {
     let limits = "etcd: {maxRequestBytes: 65536, extraArgs: {max-txn-ops: '16'}}";
     let up = start(Minor::V3_6, &format!("auth: {{mode: Enabled}}, {limits}"));
     let processes = || up.names().iter().map(|name| up.member_pid(name)).collect::<Vec<_>>();

@@ -121,7 +121,7 @@ fn change_version(up: &mut Up, to: Binary) {
 }
 
 #[test]
-fn v3_5_16_is_not_opened_by_a_new_cluster_or_a_downgrade() {
+fn v3_5_16_is_not_exposed_by_a_new_cluster_or_a_downgrade() {
     let mut up = refused();
     assert_eq!(access(&up), [(false, false); 3]);
     assert_contains_all(
@@ -148,7 +148,7 @@ fn v3_5_16_is_not_opened_by_a_new_cluster_or_a_downgrade() {
 }
 
 #[test]
-fn v3_5_16_that_is_open_already_keeps_its_clients_through_a_restore_and_an_upgrade() {
+fn v3_5_16_that_is_already_exposed_keeps_its_clients_through_a_restore_and_an_upgrade() {
     let mut up = refused();
     up.interrupt();
     // These are the members that an earlier release left.

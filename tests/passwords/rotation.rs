@@ -28,7 +28,7 @@ fn can_write(hosts: &Hosts, user: &str, password: &str) -> bool {
 }
 
 #[test]
-fn nobody_is_locked_out_except_a_removed_host() {
+fn a_password_rotation_locks_out_only_a_removed_host() {
     let hosts = Hosts::prepare(4);
     let dir = hosts.temp_dir.path();
     let (key, secret) = (Key::generate(&dir.join("key.txt"), &[]), dir.join("secret.txt"));

@@ -75,7 +75,7 @@ async fn a_stale_docker_socket_makes_the_registrator_exit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_address_of_a_container_is_not_taken_for_the_hosts() {
+async fn the_address_of_a_container_is_not_mistaken_for_the_host_address() {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     // Connecting a UDP socket selects a route and sends nothing.
     socket.connect("192.0.2.1:9").expect("this test needs a default route");

@@ -122,7 +122,7 @@ fn the_client_service_targets_a_port_that_every_member_listens_on() {
 }
 
 #[test]
-fn the_client_service_takes_a_template() {
+fn the_client_service_accepts_a_template() {
     let spec = "{size: 3, services: {client: {metadata: {annotations: {lb: internal}, labels: {quorate.dev/cluster: x}}, spec: {\
                 type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8], selector: {a: b}, \
                 ports: [{port: 2379, nodePort: 32379, name: x}, {port: 2381, name: metrics}]}}}}";

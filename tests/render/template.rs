@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::render::{cluster, member, named, pod, render_context, with_template};
 
 #[test]
-fn a_template_adds_and_changes() {
+fn a_template_adds_and_overrides_fields() {
     let rendered = with_template(&json!({
         "metadata": {"labels": {"team": "a"}, "annotations": {"scrape": "yes"}},
         "spec": {

@@ -17,7 +17,7 @@ use crate::common::{clock::Clock, up::Up};
 const HOUR: i64 = 3600;
 
 #[test]
-fn an_hour_ahead_does_no_harm_four_are_reported_and_no_key_is_logged() {
+fn one_hour_of_clock_skew_is_tolerated_four_are_reported_and_no_key_is_logged() {
     let clock = Clock::find();
     let up = run_with_skew(&clock, HOUR, Some("trace"));
     four_hours_ahead_is_reported_and_restarts_no_member(up, &clock);

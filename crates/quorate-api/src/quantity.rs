@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_whole_number_is_above() {
+    fn above_returns_the_next_integer() {
         for (text, above) in [("1Gi", "1073741825"), ("1.5", "2"), ("0", "1"), ("1500m", "2")] {
             assert_eq!(quantity(text).above().unwrap().0, above, "{text}");
         }

@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     #[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
-    fn data_round_trips_and_damage_is_told_from_a_wrong_key() {
+    fn data_round_trips_and_damage_is_distinguished_from_a_wrong_key() {
         let data: Vec<u8> = (0..50_000_u32).flat_map(u32::to_le_bytes).collect();
         let classic = [age::x25519::Identity::generate().to_public().to_string()];
         let quantum = [age::pq::Identity::generate().to_public().to_string()];

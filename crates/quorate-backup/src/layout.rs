@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_round_trips_through_its_key() {
+    fn a_location_round_trips_through_its_key() {
         let backup = location("prod", "demo", "2026-12-20T06:18:18.123Z");
         assert_eq!(backup.manifest(), "a/b/prod/demo/cdf8/2026-12-20T06-18-18.123Z/manifest.json");
         let long = "x".repeat(300);

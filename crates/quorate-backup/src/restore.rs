@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn revisions_go_beyond_all_that_were_seen() {
+    fn the_restored_revision_exceeds_every_observed_revision() {
         assert_eq!(first_revision(5_000, None), 1_000_005_000);
         // Restored a second time from the same file.
         assert_eq!(first_revision(5_000, Some(1_000_005_000)), 2_000_005_000);

@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_accepted_as_people_type_it() {
+    fn common_spellings_of_a_target_are_accepted() {
         for text in [
             "2026-12-26T10:00:00Z",
             "2026-12-26T11:00:00+01:00",

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timeline_has_one_spelling() {
+    fn a_timeline_id_has_one_canonical_form() {
         for text in ["cdf8", "cdf8-2", "ffffffffffffffff-10"] {
             assert_eq!(text.parse::<TimelineId>().unwrap().to_string(), text);
         }

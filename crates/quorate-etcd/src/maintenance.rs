@@ -97,7 +97,7 @@ fn prefix(key: &[u8]) -> String {
 }
 
 #[test]
-fn a_prefix_is_no_whole_key() {
+fn a_reported_prefix_never_reveals_a_full_key() {
     let keys = ["/registry/pods/default/a", "tokens/secret", "a/b/c/d", "/secret", "secret"];
     assert_eq!(keys.map(|key| prefix(key.as_bytes())), ["/registry/pods/", "tokens/", "a/b/", "/", ""]);
 }

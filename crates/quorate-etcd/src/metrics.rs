@@ -88,7 +88,7 @@ impl<'a> Metrics<'a> {
 }
 
 #[test]
-fn a_value_is_found_by_its_whole_name() {
+fn a_metric_is_matched_by_its_full_name() {
     let text = b"# TYPE etcd_a gauge\netcd_a_total 7\netcd_a{id=\"9\"} 1\netcd_a 2.1266432e+07\n";
     assert_eq!(Metrics::read(text).value("etcd_a"), Some(21_266_432.0));
     assert_eq!(Metrics::read(text).value("etcd"), None);

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn both_the_log_and_the_database_have_to_be_there() {
+    fn data_is_present_only_with_both_the_wal_and_the_database() {
         let dir = tempfile::tempdir().unwrap();
         let member = dir.path().join("member");
         assert!(!data_present(dir.path()));

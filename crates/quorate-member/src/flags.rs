@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_command_line_of_a_member() {
+    fn a_member_gets_the_expected_command_line() {
         let extra = [("max-txn-ops", "256"), ("bcrypt-cost", "9")];
         let flags = rendered("3.5.35", ClusterState::Existing, true, &extra);
         let expected = [

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn two_authorities_of_one_name_are_told_apart() {
+    fn two_cas_with_the_same_name_are_distinguished() {
         let (one, two) = (authority(), authority());
         assert_ne!(one.id(), two.id());
         let request = Request { common_name: "demo-a".into(), names: Vec::new() };
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_outlives_its_authority() {
+    fn no_certificate_outlives_its_ca() {
         let short = Authority::generate("demo", now(), YEAR / 2).unwrap();
         let request = Request { common_name: "client".into(), names: Vec::new() };
         let facts = Certificate::read(&short.issue(&request, now(), YEAR).unwrap().certificate).unwrap();

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_taken_as_it_is() {
+    fn an_external_certificate_is_used_unchanged() {
         let [old, new] = ["old", "new"].map(authority);
         let issued = leaf(&new);
         let both = format!("{}{}", old.certificate(), new.certificate());
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_signs_and_is_trusted() {
+    fn an_external_ca_signs_and_is_trusted() {
         let [root, own] = ["root", "own"].map(authority);
         let external =
             ExternalCertificate::of(&entries(root.certificate(), own.certificate(), own.key()), now());

@@ -45,7 +45,7 @@ fn derive(shared: &str, parts: &[&str]) -> hmac::Tag {
 
 #[cfg(test)]
 #[test]
-fn only_the_same_secret_and_purpose_open_an_unchanged_text() {
+fn unsealing_needs_the_same_secret_and_purpose_and_an_unmodified_text() {
     let sealed = seal("shared", "billing", "pässword").unwrap();
     assert_eq!(unseal("shared", "billing", &sealed).as_deref(), Some("pässword"));
     assert_eq!(seal("shared", "billing", "pässword").unwrap(), sealed);

@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leaf_is_due_for_a_reason() {
+    fn a_certificate_that_is_due_for_renewal_has_a_reason() {
         let leaf = LeafFacts {
             issuer: id("1a2b"),
             names: names(&["localhost", "127.0.0.1", "a.b"]),
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn volumes_of_a_cluster_under_tls_come_back_under_tls() {
+    fn adopted_volumes_of_a_tls_cluster_keep_tls() {
         use Listen::{Plain, Tls};
         for (requested, first, then) in [
             (None, Source::Managed, Source::Managed),

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_hashes_agree_and_others_name_the_members() {
+    fn equal_hashes_match_and_a_mismatch_names_the_members() {
         assert_eq!(compare(&[hash("a", 1, 5), hash("b", 1, 5), hash("c", 1, 5)], 3), Outcome::Agree);
         let Outcome::Differ(differ) = compare(&[hash("a", 1, 5), hash("b", 2, 5), hash("c", 1, 5)], 3) else {
             panic!("they differ");

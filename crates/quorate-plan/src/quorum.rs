@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quorum_of_each_count() {
+    fn quorum_is_a_majority_of_the_voters() {
         let table = [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4), (8, 5), (9, 5)];
         for (voters, votes) in table {
             assert_eq!(quorum(voters), votes, "{voters} voters");
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn only_odd_sizes_from_three_to_nine() {
+    fn only_odd_sizes_from_three_to_nine_are_valid() {
         for specified in -5..20 {
             let accepted = ClusterSize::new(specified).is_ok();
             assert_eq!(accepted, [3, 5, 7, 9].contains(&specified), "{specified}");

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn known_versions_read_and_print_the_same() {
+    fn known_versions_round_trip() {
         for text in ["3.5.0", "3.5.35", "3.6.16", "3.7.3", DEFAULT_VERSION] {
             assert_eq!(version(text).to_string(), text);
         }
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn one_minor_at_a_time_and_from_a_late_release() {
+    fn an_upgrade_moves_one_minor_version_from_a_recent_patch_release() {
         let table = [
             ("3.5.35", "3.5.36", None),
             ("3.6.16", "3.6.1", None),

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn everywhere_is_both_families() {
+    async fn the_wildcard_addresses_cover_both_ip_families() {
         let listener = TcpListener::bind(&wildcard_addresses(0)[..]).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         for address in [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)] {

@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bollard_is_silent_whatever_is_asked_for() {
+    fn bollard_is_silenced_with_any_filter() {
         assert_eq!(directives("trace,bollard::docker=debug"), "trace,bollard=off");
     }
 

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn the_operator_counts_what_it_does() {
+    fn operator_activity_is_counted() {
         let metrics = Metrics::of_operator();
         let operator = metrics.operator();
         operator.leader(true);

@@ -56,7 +56,7 @@ fn same_location(one: &BackupStore, other: &BackupStore) -> bool {
 
 #[cfg(test)]
 #[test]
-fn a_place_in_the_same_bucket_keeps_the_secret() {
+fn a_location_in_the_same_bucket_keeps_the_secret() {
     let policy = r#"{"store": {"url": "s3://a/etcd", "secretName": "keys"}, "schedule": ""}"#;
     let policy: BackupPolicy = serde_json::from_str(policy).unwrap();
     let secret =

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_listens_where_its_pod_says() {
+    fn the_listen_urls_are_read_from_the_pod() {
         let pod = |command: Value| json!({"spec": {"containers": [{"name": "etcd", "command": command}]}});
         let own = "https://0.0.0.0:2384,https://127.0.0.1:2379";
         for (pod, expected) in [

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn all_clusters_have_a_line_each() {
+    fn each_cluster_has_one_row() {
         let status = json!({
             "ready": "2/3", "version": "3.6.16", "leader": "demo-x4k2p", "db": "20Ki",
             "conditions": [{"type": "Ready", "status": "False", "reason": "Recover", "message": "", "lastTransitionTime": ""}],
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_are_as_kubectl_writes_them() {
+    fn ages_are_formatted_as_in_kubectl() {
         let written: Vec<_> = [-1, 59, 119, 120, 7_199, 7_200, 172_799, 172_800].map(age).into();
         assert_eq!(written, ["0s", "59s", "119s", "2m", "119m", "2h", "47h", "2d"]);
     }

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_files_as_allowed_may_be_open() {
+    fn the_open_file_limit_is_raised_to_the_maximum() {
         let allowed = raise_open_file_limit();
         assert_eq!(getrlimit(Resource::Nofile).current, allowed);
     }

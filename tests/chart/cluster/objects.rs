@@ -82,7 +82,7 @@ fn fields_that_the_chart_does_not_know_are_passed_through() {
 }
 
 #[test]
-fn text_stays_text() {
+fn string_values_are_not_converted() {
     let texts = [
         "{{ fail \"evaluated\" }}",
         "a\n---\napiVersion: v1\nkind: Secret\nmetadata: {name: injected}\n",

@@ -44,7 +44,7 @@ fn invalid_values_are_rejected_by_name() {
 }
 
 #[test]
-fn a_release_name_that_is_no_cluster_name_needs_an_override() {
+fn a_release_name_that_is_not_a_valid_cluster_name_needs_an_override() {
     for release in ["1st", "a.b", &"a".repeat(41)] {
         let error = helm(&["template", release, CHART], &json!({})).unwrap_err();
         assert!(error.contains("set fullnameOverride"), "{release}: {error}");

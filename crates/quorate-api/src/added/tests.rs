@@ -60,7 +60,7 @@ fn a_field_that_neither_struct_has_is_unknown_and_an_added_field_is_checked() {
 }
 
 #[test]
-fn the_crds_have_the_added_fields_beside_the_released_ones() {
+fn the_crds_have_both_the_added_and_the_released_fields() {
     let property = |crd: &Value, path: &str| {
         let path: String = path.split('.').map(|name| format!("/properties/{name}")).collect();
         crd.pointer(&format!("/spec/versions/0/schema/openAPIV3Schema{path}")).cloned()

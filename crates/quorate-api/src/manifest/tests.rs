@@ -10,7 +10,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn the_examples_are_manifests() {
+fn the_examples_parse_as_manifests() {
     let demo = read(include_str!("../../../../examples/demo.yaml")).unwrap();
     assert_eq!((demo.name.as_str(), demo.namespace, demo.spec.size), ("demo", None, 3));
     assert_eq!(demo.spec.version, None);
@@ -19,7 +19,7 @@ fn the_examples_are_manifests() {
 }
 
 #[test]
-fn json_and_further_documents_are_fine() {
+fn json_and_multiple_documents_are_accepted() {
     let json = "{\n\t\"apiVersion\": \"quorate.dev/v1alpha1\", \"kind\": \"EtcdCluster\",\n\t\"metadata\": {\"name\": \
                 \"a\", \"namespace\": \"n\"},\n\t\"spec\": {\"size\": 5}\n}\n";
     let manifest = read(json).unwrap();
@@ -211,7 +211,7 @@ fn a_refused_value_is_named_as_it_was_written() {
 }
 
 #[test]
-fn the_size_changes_and_nothing_else() {
+fn editing_the_size_changes_nothing_else() {
     let header = "# a cluster\r\napiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster # é\nmetadata: {name: demo, annotations: {size: \"3\"}}\n";
     let table = [
         "spec: {size: 3}\n",

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_line_is_what_went_wrong() {
+    fn the_reported_log_line_is_the_cause_of_the_exit() {
         let flag =
             "flag provided but not defined: -foo\nUsage:\n\n  etcd [flags]\n    Start an etcd server.\n";
         assert_eq!(without_boilerplate(flag), "flag provided but not defined: -foo");

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_another_pod_or_another_container() {
+    fn a_new_pod_or_container_counts_as_a_restart() {
         let before = ContainerRun::of(&pod("a", 1, "True"));
         assert_eq!(before, ContainerRun::of(&pod("a", 1, "False")));
         assert_ne!(before, ContainerRun::of(&pod("a", 2, "True")));

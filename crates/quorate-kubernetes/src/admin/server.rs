@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_never_an_address() {
+    fn a_cluster_name_cannot_alter_the_request_path() {
         for (text, fits) in [
             ("demo", true),
             ("demo-x4k2p", true),

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_namespace_is_left_alone_for_a_while() {
+    fn a_terminating_namespace_is_skipped_temporarily() {
         let namespaces = TerminatingNamespaces::default();
         assert_eq!(namespaces.backoff("a"), None);
         namespaces.refused("a");

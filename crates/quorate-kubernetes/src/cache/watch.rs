@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_namespace_that_cannot_be_listed_holds_up_no_other() {
+    async fn a_namespace_that_cannot_be_listed_does_not_block_others() {
         let allowed = Arc::new(AtomicBool::new(false));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());

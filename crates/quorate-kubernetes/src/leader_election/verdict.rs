@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_of_verdicts() {
+    fn the_verdict_follows_the_holder_and_expiry_of_the_lease() {
         let start = Instant::now();
         let after = |seconds: u64| start + Duration::from_secs(seconds);
         let held_by = |holder: &str, seconds: Option<i32>| {

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_shows_even_when_the_clock_stands_still() {
+    fn a_renewal_changes_the_lease_even_if_the_clock_has_not_advanced() {
         let first = record(claim(None, "a", at(1)));
         let second = record(claim(Some(&first), "a", at(1)));
         assert_ne!(first, second);

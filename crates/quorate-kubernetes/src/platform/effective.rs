@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_member_template_gives_way_to_the_settings_of_the_members() {
+    fn an_invalid_member_template_falls_back_to_the_settings_of_the_members() {
         let applied = json!({
             "size": 5, "version": "3.5.35", "image": "etcd", "podTemplate": { "spec": { "priorityClassName": "high" } },
         });
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_stands_in_for_invalid_security_settings() {
+    fn invalid_security_settings_have_no_fallback() {
         for section in
             [json!({ "tls": { "peer": { "mode": "Secret" } } }), json!({ "auth": { "mode": "On" } })]
         {

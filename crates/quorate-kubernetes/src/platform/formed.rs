@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_can_not_be_read_may_have_formed() {
+    fn an_unreadable_cluster_may_have_formed() {
         let spec = json!({
             "cluster": "demo", "clusterUid": "new", "serial": 1, "version": "3.6.16", "image": "etcd",
         });

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_not_ready_is_named_with_the_command_that_gives_it_up() {
+    fn an_unready_node_is_reported_with_the_command_that_declares_it_lost() {
         assert_eq!(
             host(&node("True", &[])),
             Host { name: "node2".into(), zone: "a".into(), ..Host::default() }

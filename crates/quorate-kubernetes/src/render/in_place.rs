@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_takes_over_what_can_be_changed_in_place() {
+    fn in_place_changes_are_copied_to_the_member() {
         let old = template("{metadata: {labels: {a: b}}, spec: {priorityClassName: x}}");
         let new = template("{metadata: {labels: {a: c}}, spec: {priorityClassName: x}}");
         assert!(differ_in_place(Some(&old), Some(&new)));

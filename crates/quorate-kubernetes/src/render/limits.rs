@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_below_what_the_quota_needs_is_named_with_the_figure() {
+    fn a_limit_too_low_for_the_quota_is_reported_with_the_required_value() {
         let etcd = |limits: &str| {
             format!(
                 "podTemplate: {{spec: {{containers: [{{name: etcd, resources: {{limits: {{{limits}}}}}}}]}}}}"

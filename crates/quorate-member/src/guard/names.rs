@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_host_of_a_url() {
+    fn the_host_is_extracted_from_a_url() {
         for (url, expected) in [
             ("http://demo-a.demo.ns.svc:2380", Some(("demo-a.demo.ns.svc", 2380))),
             ("http://10.1.2.3:2380/", Some(("10.1.2.3", 2380))),

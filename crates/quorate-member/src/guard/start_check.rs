@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_start() {
+    fn the_first_start_depends_on_the_admission_and_the_peers() {
         use ClusterState::{Existing, New};
         let first = Verdict::Start { first: true };
         let wait = |reason| Verdict::Wait(reason);

@@ -62,7 +62,7 @@ fn every_hint_names_the_bounds() {
 }
 
 #[test]
-fn a_value_is_allowed_from_bound_to_bound() {
+fn the_bounds_of_an_option_are_inclusive() {
     let quota = Numbers(16, 20, &[-1]);
     for (number, allowed) in
         [(-2, false), (-1, true), (0, false), (15, false), (16, true), (20, true), (21, false)]

@@ -23,7 +23,7 @@ fn server_only_on(version: &str, members: [&str; 3]) -> World {
 }
 
 #[test]
-fn each_version_is_told_its_advisories_and_the_release_without_any() {
+fn each_version_reports_its_advisories_and_the_fixed_release() {
     for (version, count, safe) in [
         ("3.5.16", 3, "3.5.33"),
         ("3.5.27", 3, "3.5.33"),

@@ -26,7 +26,7 @@ fn running(ready: &[u64], seconds: i64) -> World {
 }
 
 #[test]
-fn step_by_step() {
+fn a_cluster_bootstraps_step_by_step() {
     check([
         ("nothing", none(3), "Reserve 1, Reserve 2, Reserve 3"),
         ("a crash after the first place", reserved_members(1, 0), "Reserve 2, Reserve 3"),
@@ -90,7 +90,7 @@ fn the_bootstrap_timeout_grows_with_the_election_timeout() {
 }
 
 #[test]
-fn members_of_two_clusters_are_no_cluster() {
+fn members_with_different_cluster_ids_do_not_count_as_formed() {
     let world = running(&[1, 2, 3], 5).change(3, |member| {
         member.report = Some(Report { cluster_id: crate::ClusterId(9), ..report(3, Some(3)) });
     });
@@ -125,7 +125,7 @@ fn a_lost_record_stops_everything() {
 }
 
 #[test]
-fn each_attempt_has_its_own_token_and_one_list() {
+fn each_attempt_has_its_own_token_and_one_initial_cluster() {
     let steps = reserved_members(3, 0).decide();
     let admissions: Vec<_> = steps
         .steps()

@@ -36,7 +36,7 @@ fn the_interval_between_comparisons_grows_with_their_duration() {
 }
 
 #[test]
-fn all_voters_are_asked_at_a_revision_that_each_has_and_the_leader_last() {
+fn all_voters_are_hashed_at_a_common_revision_and_the_leader_last() {
     let world = || {
         cluster(3, 3).learner(4, true).with(|world| {
             world.divergence = None;

@@ -27,7 +27,7 @@ fn a_member_that_exited_is_restarted_with_its_data() {
 }
 
 #[test]
-fn one_that_cannot_start_does_not_hold_up_the_others() {
+fn a_member_that_cannot_start_does_not_block_the_others() {
     // Execution stops at the first failed step, so the start that is likely to fail comes last.
     let blocked = |seconds| Process::Blocked { why: "its port is taken".into(), at: ago(seconds) };
     let world = cluster(5, 5).dead(4).change(1, |member| member.process = blocked(5));
@@ -98,7 +98,7 @@ fn intact_members_are_started_even_after_a_majority_lost_its_data() {
 }
 
 #[test]
-fn a_removed_member_is_not_counted_among_those_left() {
+fn a_removed_member_is_not_counted_as_a_survivor() {
     let world = cluster(3, 3).dead(2).emptied(2).unlisted(3).no_quorum();
     world.waits_for("the data of 1 of 2 voters is lost");
 }
@@ -127,7 +127,7 @@ fn a_report_with_the_wrong_member_id_counts_as_unhealthy() {
 }
 
 #[test]
-fn the_seat_is_found_by_id_before_name_and_by_url_before_it_started() {
+fn a_listed_member_is_matched_by_id_before_name_and_by_url_until_it_starts() {
     let admission = |member: &mut Incarnation| {
         member.admission = Some(Admission { id: Some(MemberId(3)), ..member.admission.clone().unwrap() });
     };

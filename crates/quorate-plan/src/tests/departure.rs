@@ -38,7 +38,7 @@ fn four_drained() -> World {
 }
 
 #[test]
-fn the_victim_of_a_shrink() {
+fn scaling_in_selects_the_member_to_remove() {
     check([
         ("the youngest, and all that go are told at once", cluster(5, 3), "Drain 5, Drain 4"),
         ("told already", cluster(5, 3).drained(2), "Remove 2"),
@@ -98,7 +98,7 @@ fn no_planned_removal_happens_before_the_first_comparison() {
 }
 
 #[test]
-fn leadership_moves_first_to_the_oldest_healthy() {
+fn leadership_moves_to_the_oldest_healthy_member_first() {
     check([
         ("the leader", cluster(5, 3).led_by(5).drained(5), "MoveLeader 1"),
         (
@@ -115,7 +115,7 @@ fn leadership_moves_first_to_the_oldest_healthy() {
 }
 
 #[test]
-fn an_unknown_leader_may_be_the_one_that_goes() {
+fn an_unknown_leader_may_be_the_departing_member() {
     let nobody = cluster(5, 3).drained(5).with(|world| {
         for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
             report.leader = None;
@@ -144,7 +144,7 @@ fn a_restart_is_a_stop_and_a_start() {
 }
 
 #[test]
-fn the_pause_counts_for_every_other_member() {
+fn the_pause_after_a_restart_applies_to_every_other_member() {
     // The member to take down may have restarted together with the others.
     let all = |seconds| {
         (1..=3)
@@ -171,7 +171,7 @@ fn a_replacement_on_request_is_a_remove_and_an_add() {
 }
 
 #[test]
-fn a_missing_voter_comes_before_a_healthy_one_goes() {
+fn a_missing_voter_is_added_before_a_healthy_voter_is_removed() {
     let two = |change: fn(&mut Incarnation)| {
         cluster(3, 3).change(3, change).with(|world| drop(world.incarnations.remove(0))).unlisted(1).led_by(2)
     };
@@ -182,7 +182,7 @@ fn a_missing_voter_comes_before_a_healthy_one_goes() {
 }
 
 #[test]
-fn sizes_edited_in_mid_change() {
+fn the_size_can_be_edited_during_scaling() {
     check([
         ("3, 5, 3: the learner goes", cluster(3, 3).learner(4, true), "Remove 4"),
         ("3, 5, 3: the fourth voter goes", cluster(4, 3), "Drain 4"),
@@ -195,7 +195,7 @@ fn sizes_edited_in_mid_change() {
 }
 
 #[test]
-fn paused_touches_nothing() {
+fn a_paused_cluster_is_not_changed() {
     let paused = |world: &mut World| world.desired.paused = true;
     for world in [none(3), cluster(3, 5), cluster(3, 3).dead(2), cluster(5, 3), cluster(3, 3).drained(1)] {
         world.with(paused).waits_for("paused");

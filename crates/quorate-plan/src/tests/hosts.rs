@@ -53,7 +53,7 @@ fn adding_or_moving_a_member_needs_a_spare_host() {
 }
 
 #[test]
-fn zones_are_filled_evenly_and_two_are_warned_of() {
+fn zones_are_filled_evenly_and_two_zones_cause_a_warning() {
     let hosts = |zones| on_hosts(cluster(3, 3), zones).hosts;
     assert_eq!(choose(&hosts("aababc")).unwrap().name, "host6");
     assert_eq!(choose(&hosts("aababb")).unwrap().name, "host5");

@@ -18,7 +18,7 @@ fn reserved(seconds: i64) -> World {
 }
 
 #[test]
-fn step_by_step() {
+fn a_member_joins_step_by_step() {
     check([
         ("two are missing: one at a time", cluster(3, 5), "Reserve 4"),
         ("the place is there", reserved(1), "AddLearner 4"),
@@ -117,7 +117,7 @@ fn a_stale_reservation_is_discarded() {
 }
 
 #[test]
-fn one_name_per_attempt() {
+fn each_join_attempt_uses_a_new_name() {
     let world = cluster(3, 5).with(|world| world.record.serial = 9);
     assert_eq!(world.decision_summary(), "Reserve 10", "serials 4 to 9 were given out before");
 }

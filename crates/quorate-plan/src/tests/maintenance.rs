@@ -89,7 +89,7 @@ fn a_cluster_that_rejects_writes_is_not_ready() {
 }
 
 #[test]
-fn space_is_made_within_the_retention() {
+fn space_is_reclaimed_within_the_retention() {
     let later = |failure: Option<&'static str>| {
         move |world: &mut World| {
             _ = world.findings.defragmented.insert(name(2), (ago(700), failure.map(Into::into)))
@@ -147,7 +147,7 @@ fn joined(world: World, serial: u64, agreed: Option<i64>) -> World {
 }
 
 #[test]
-fn a_copy_of_the_leader_makes_no_majority() {
+fn a_copy_of_the_leader_does_not_count_toward_a_majority() {
     check([
         ("they differed when it joined", joined(hashed(&[7, 8, 7]), 3, Some(200)), "wait"),
         ("nobody knows", joined(hashed(&[7, 8, 7]), 3, None), "wait"),
@@ -221,7 +221,7 @@ fn upcoming_problems_are_reported() {
 }
 
 #[test]
-fn a_cluster_that_sleeps_is_not_repaired() {
+fn a_hibernating_cluster_is_not_repaired() {
     let asleep = |size| cluster(3, size).with(|world| world.desired.asleep = true);
     let stopped = asleep(3).dead(1).dead(2).dead(3).no_quorum();
     let status = stopped.status();

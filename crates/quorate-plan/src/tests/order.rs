@@ -213,7 +213,7 @@ fn every_rule_wins_in_its_own_situation() {
 }
 
 #[test]
-fn of_two_competing_rules_the_earlier_wins() {
+fn the_earlier_of_two_competing_rules_wins() {
     let mut competed = BTreeSet::new();
     for (a, one) in PRECEDENCE {
         for ((b, other), serial) in PRECEDENCE.iter().flat_map(|row| [(row, 2), (row, 3)]) {

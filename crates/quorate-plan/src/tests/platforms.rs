@@ -100,7 +100,7 @@ fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
 }
 
 #[test]
-fn the_first_start_waits_for_the_places() {
+fn the_first_start_waits_until_all_members_are_provisioned() {
     check([
         ("no Pod has an address", initial_members(&[]), "wait"),
         ("one has", initial_members(&[2]), "Start 2"),
@@ -122,7 +122,7 @@ fn the_first_start_waits_for_the_places() {
 }
 
 #[test]
-fn a_member_that_its_platform_starts_is_left_to_it() {
+fn a_supervised_member_is_started_by_its_platform() {
     let crashing = |world: World| {
         world.change(2, |member| {
             member.process = Process::Exited { at: ago(60), failures: 3, last_words: "flag".into() };
@@ -277,7 +277,7 @@ fn an_interrupted_adoption_of_a_single_volume_is_resumed() {
 }
 
 #[test]
-fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
+fn a_corrected_spec_is_applied_to_members_that_stay_down() {
     let blocked = |seconds| Process::Blocked { why: "ErrImagePull".into(), at: ago(seconds) };
     let stuck = |change: fn(&mut World)| {
         let world = adopted(&[11, 12, 13], &[11]);
@@ -311,7 +311,7 @@ fn a_spec_that_is_corrected_reaches_members_that_do_not_come_back() {
 }
 
 #[test]
-fn clients_are_sent_to_voters_that_stay() {
+fn clients_are_routed_to_the_remaining_voters() {
     let names = crate::status::in_service;
     assert_eq!(names(&cluster(3, 3).drained(2)), Some(vec![name(1), name(3)]));
     assert_eq!(names(&cluster(3, 5).learner(4, true)), Some(vec![name(1), name(2), name(3)]));

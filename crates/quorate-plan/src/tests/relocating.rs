@@ -23,7 +23,7 @@ fn applied(world: &World) -> (String, String) {
 }
 
 #[test]
-fn followers_first_the_leader_last_and_one_at_a_time() {
+fn members_are_replaced_one_at_a_time_and_the_leader_last() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
     let gone = || misplaced(3, 3, &[1, 3]).unlisted(2);
     let removed = || gone().with(|world| world.incarnations.retain(|member| member.name != name(2)));
@@ -99,7 +99,7 @@ fn repairs_and_other_changes_come_first() {
 }
 
 #[test]
-fn a_member_that_a_bad_spec_reached_keeps_its_data() {
+fn a_member_that_fails_on_a_bad_spec_keeps_its_data() {
     // A single edit requests more storage and a flag that etcd rejects. The rolling update comes first.
     let edited = |changed: &[u64], expected: &str| {
         let bad = EtcdOptions { snapshot_count: Some(5), ..EtcdOptions::default() };
@@ -116,7 +116,7 @@ fn a_member_that_a_bad_spec_reached_keeps_its_data() {
 }
 
 #[test]
-fn shrinking_takes_those_that_would_be_replaced_anyway() {
+fn scaling_in_prefers_members_that_are_due_for_replacement() {
     check([
         ("not the youngest", misplaced(5, 3, &[2]), "Drain 2, Drain 5"),
         ("which go nowhere otherwise", without_replacement(misplaced(5, 3, &[2])), "Drain 5, Drain 4"),
@@ -136,7 +136,7 @@ fn a_reservation_with_outdated_storage_is_discarded() {
 }
 
 #[test]
-fn the_status_says_what_is_left_and_what_to_do() {
+fn the_status_reports_pending_replacements_and_the_remedy() {
     let (reason, message) = applied(&misplaced(3, 3, &[2, 3]));
     assert_eq!(reason, "Replacing");
     assert!(

@@ -82,7 +82,7 @@ fn a_restore_runs_while_the_cluster_is_asleep() {
 }
 
 #[test]
-fn the_status_names_the_way_back_once_the_previous_members_are_gone() {
+fn the_status_explains_the_rollback_once_the_previous_members_are_gone() {
     let failing =
         with_data_request(cluster(3, 3), next(false)).no_quorum().with(remove_all_members).with(|world| {
             world.orphaned_volumes = vec![MemberName("demo-old".into())];
@@ -99,7 +99,7 @@ fn the_status_names_the_way_back_once_the_previous_members_are_gone() {
 }
 
 #[test]
-fn a_new_member_gets_the_data_and_takes_the_place_of_all_others() {
+fn a_new_member_gets_the_data_and_replaces_all_others() {
     let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
     let emptied = next(true).map(|item| Incarnation { data: Data { started: true, present: false }, ..item });
     check([
@@ -160,7 +160,7 @@ fn the_message_of_a_restoring_guard_is_reported_in_full() {
 }
 
 #[test]
-fn a_deleted_claim_is_not_called_an_empty_directory() {
+fn a_deleted_pvc_is_not_reported_as_an_empty_directory() {
     let deleted = |member: &mut Incarnation| {
         wiped(member);
         member.process = Process::Blocked { why: "its PVC no longer exists".into(), at: ago(5) };

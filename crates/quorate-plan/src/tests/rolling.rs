@@ -35,7 +35,7 @@ fn back(member: &mut Incarnation, seconds: i64) {
 }
 
 #[test]
-fn followers_first_and_the_leader_last() {
+fn followers_are_updated_before_the_leader() {
     check([
         ("the oldest follower", edited(), "Drain 2"),
         ("told", edited().drained(2), "Renew 2"),
@@ -82,7 +82,7 @@ fn five(world: &World) -> World {
 }
 
 #[test]
-fn a_roll_stops_at_the_first_that_does_not_come_back() {
+fn a_rolling_update_stops_at_the_first_member_that_stays_down() {
     let words = "it begins\nit reads its flags\nflag provided but not defined: -x";
     let failed = || edited().change(2, changed).exited(2, 3, 1, words);
     check([
@@ -121,7 +121,7 @@ fn a_roll_stops_at_the_first_that_does_not_come_back() {
 }
 
 #[test]
-fn a_roll_waits_for_as_long_as_elections_last() {
+fn a_rolling_update_waits_for_the_election_timeout() {
     let changed = |seconds, election| {
         let world = edited().change(2, changed).change(2, unready).change(2, |member| back(member, seconds));
         world.with(|world| {
@@ -136,7 +136,7 @@ fn a_roll_waits_for_as_long_as_elections_last() {
 }
 
 #[test]
-fn a_roll_stops_at_its_last_member_too() {
+fn a_rolling_update_also_waits_for_its_last_member() {
     let last = edited().change(2, changed).change(3, changed).change(1, changed).drained(1).led_by(2);
     let stopped = last.exited(1, 3, 1, "no such image").status();
     for kind in ["Progressing", "SpecApplied"] {
@@ -156,7 +156,7 @@ fn a_roll_stops_at_its_last_member_too() {
 }
 
 #[test]
-fn a_roll_stops_at_a_member_that_clients_are_not_sent_to() {
+fn a_rolling_update_stops_at_a_member_that_is_out_of_service() {
     let first = || edited().change(2, changed).change(2, closed);
     check([
         ("the next one waits", first(), "wait"),
@@ -222,7 +222,7 @@ fn restart(member: &mut Incarnation) {
 }
 
 #[test]
-fn restarts_of_all_go_one_by_one_and_no_request_lasts_for_ever() {
+fn a_rolling_restart_takes_one_member_at_a_time_and_terminates() {
     let all = || (1..=3).fold(cluster(3, 3), |world, n| world.change(n, restart));
     let done =
         |world: World, n| world.change(n, |member| member.process = Process::Running { since: ago(0) });
@@ -241,7 +241,7 @@ fn restarts_of_all_go_one_by_one_and_no_request_lasts_for_ever() {
 }
 
 #[test]
-fn without_a_quorum_members_come_back_as_they_were() {
+fn without_a_quorum_members_restart_with_their_current_template() {
     let down = || edited().dead(1).dead(2).no_quorum();
     check([
         ("both are started on what they have", down(), "Start 1, Start 2"),
@@ -295,7 +295,7 @@ fn with_snapshots(newer: SnapshotState) -> impl FnOnce(&mut World) {
 }
 
 #[test]
-fn a_snapshot_comes_before_a_minor_version() {
+fn a_snapshot_is_taken_before_a_minor_version_change() {
     let up = || versions("3.5.35", "3.6.16");
     let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
     check([
@@ -331,7 +331,7 @@ fn a_snapshot_comes_before_a_minor_version() {
 }
 
 #[test]
-fn a_snapshot_that_lacks_room_waits_for_volumes_that_are_replaced() {
+fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
     let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
     // The volumes cannot be expanded, so their members are due for replacement.
     let small = |serials: &[u64], seconds| {
@@ -419,7 +419,7 @@ fn a_failing_member_is_fixed_without_changing_its_minor_version() {
 }
 
 #[test]
-fn down_by_etcds_own_downgrade() {
+fn a_downgrade_uses_the_downgrade_api_of_etcd() {
     let down = || versions("3.6.16", "3.5.35").with(with_saved_snapshot(V3_5, 9));
     let enabled = |world: World| reports(world, |report| report.downgrade = Some(V3_5));
     let lowered = |world: World| {

@@ -46,7 +46,7 @@ fn dropped() -> World {
 }
 
 #[test]
-fn step_by_step() {
+fn a_ca_is_rotated_step_by_step() {
     let moment = std::time::Duration::from_millis(900);
     check([
         ("nothing is asked for", peers(), "settled"),
@@ -150,7 +150,7 @@ fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
 }
 
 #[test]
-fn the_status_says_which_step_it_is_and_how_far() {
+fn the_status_reports_the_step_and_progress_of_a_rotation() {
     for (world, step, expected) in [
         (with_second_ca(1).change(2, trusting), "Trust", "1 of 3 members trust the new peer CA 9f3c"),
         (
@@ -288,7 +288,7 @@ fn an_adopted_cluster_listens_on_both_peer_schemes() {
 }
 
 #[test]
-fn both_sides_are_rotated_without_a_stop() {
+fn peer_and_client_cas_are_rotated_without_an_outage() {
     let mut world = cluster(3, 3).secured().with(request_rotation);
     world.policy.settle = std::time::Duration::ZERO;
     world.policy.drain = std::time::Duration::ZERO;

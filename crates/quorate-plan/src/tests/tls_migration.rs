@@ -16,7 +16,7 @@ fn tls_requested() -> World {
 }
 
 #[test]
-fn plain_text_to_tls_in_three_rounds() {
+fn enabling_tls_takes_three_rolling_updates() {
     let both = || tls_requested().all(Both);
     check([
         (
@@ -66,7 +66,7 @@ fn reverting_the_spec_reverses_the_switch_from_any_stage() {
 }
 
 #[test]
-fn the_client_side_alone_needs_no_url_of_peers() {
+fn enabling_only_client_tls_changes_no_peer_url() {
     let only = |world: World| world.with(|w| w.desired.tls.peer = Source::None);
     let client = |world: World, serial: u64, listen: Listen| {
         world.change(serial, |member| {
@@ -160,7 +160,7 @@ fn the_cluster_converges_whenever_the_spec_changes() {
 }
 
 #[test]
-fn a_member_that_joins_in_the_middle_talks_to_all() {
+fn a_member_that_joins_during_the_switch_reaches_all_peers() {
     let five = |world: World| world.with(|w| w.desired.size = crate::ClusterSize::new(5).unwrap());
     let table = [
         ("plain text", five(cluster(3, 3)), Plain, Scheme::Http),
@@ -220,7 +220,7 @@ fn a_learner_gets_the_peer_urls_of_the_member_list() {
 }
 
 #[test]
-fn the_status_says_what_is_left_between_two_rounds() {
+fn the_status_reports_the_remaining_work_between_two_rounds() {
     let applied = |world: World| world.condition("SpecApplied");
     let rolling = applied(tls_requested().one(2, Both));
     assert!(rolling.message.contains("1 of 3 members updated"), "{}", rolling.message);

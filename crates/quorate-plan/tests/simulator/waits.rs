@@ -159,12 +159,12 @@ fn assert_covered(cover: &Coverage, events: &[&str]) {
 }
 
 #[test]
-fn a_wait_for_a_lasting_fault_names_its_end() {
+fn a_wait_for_a_permanent_fault_names_its_remedy() {
     assert_covered(&seeds("a_wait_for", with_lasting_faults), &["end: a wait names its end"]);
 }
 
 #[test]
-fn the_named_commands_end_the_loss_of_machines() {
+fn the_suggested_commands_recover_from_lost_machines() {
     let cover = seeds("the_named_commands", |model| with_lost_machines(model, None));
     let events = [
         "fault: machine silent",

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn documents_keep_their_place_in_the_file() {
+    fn documents_keep_their_position_in_the_file() {
         let text = "# é\na: 1\n---\n\n# only a comment\n---\nb: |\n  ---x\n  --- y\n...\n--- {c: 1}\n";
         let found = documents(text);
         assert_eq!(found.len(), 3, "{found:?}");

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_read_as_editors_save_it() {
+    fn common_editor_encodings_are_decoded() {
         let text = "name: é\nsize: 3 # 三\n";
         let wide = |order: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(order).collect::<Vec<_>>();
         let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn aliases_and_odd_keys_do_not_confuse_it() {
+    fn aliases_and_unusual_keys_are_handled() {
         let text = "a: &x {n: 1}\nb: *x\n? [k, l]\n: v\nc: 'q'\n";
         let nodes = outline(text).unwrap();
         let shape = |path: &str| nodes.iter().find(|node| node.dotted() == path).unwrap().shape.clone();

@@ -44,7 +44,7 @@ fn a_new_leader_supersedes_a_term_that_is_ahead_of_the_revision() {
 }
 
 #[test]
-fn a_cluster_without_a_leading_agent_is_never_green() {
+fn a_cluster_without_a_leading_agent_is_never_reported_healthy() {
     let condition = |kind, status| json!({"type": kind, "status": status, "reason": "AsExpected", "message": "", "lastTransitionTime": ""});
     let conditions =
         [condition("Ready", "True"), condition("Available", "True"), condition("Degraded", "False")];
@@ -79,7 +79,7 @@ fn a_change_to_a_host_makes_the_status_outdated() {
 }
 
 #[test]
-fn a_drain_never_costs_the_quorum() {
+fn a_drain_never_breaks_quorum() {
     let status = |down: &str| {
         let member = |name: &str| MemberStatus {
             name: name.into(),

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_of_calls() {
+    fn requests_are_classified_by_verb_and_resource() {
         for (method, address, verb, kind) in [
             ("GET", "/api/v1/namespaces/a/pods", "list", "pods"),
             ("GET", "/api/v1/namespaces/a/pods/b", "get", "pods"),

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn where_openshift_has_users_for_a_namespace_a_pod_names_none() {
+    async fn a_pod_omits_its_user_where_openshift_assigns_one() {
         // Rejects a Pod as OpenShift's restricted-v2 constraint does.
         let admit = async |body: String| match serde_json::from_str::<Value>(&body).unwrap() {
             pod if pod["spec"]["securityContext"]["runAsUser"].is_null() => (StatusCode::CREATED, body),

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_without_a_result_leaves_no_range() {
+    fn a_check_without_a_result_reports_no_restorable_range() {
         for (pod, progress, reason) in [
             (Err("no quota"), None, "no quota"),
             (Ok("pod"), None, "was deleted"),

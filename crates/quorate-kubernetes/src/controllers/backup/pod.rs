@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_has_an_event_when_it_waits_runs_and_ends() {
+    fn a_backup_emits_an_event_when_it_waits_runs_and_finishes() {
         let waits = |reason: &str| Stage::Waiting(reason.into());
         let stages = [
             waits("a"),

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_that_never_get_ready_follow_each_other_more_and_more_slowly() {
+    fn pods_that_never_become_ready_are_recreated_with_backoff() {
         let (attempts, member) = (Attempts::default(), Key::new("ns", "demo-a"));
         let start = Instant::now();
         assert_eq!(attempts.pause(&member, start), None, "the first Pod is created immediately");

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn no_empty_volume_takes_the_place_of_a_lost_one() {
+    fn a_lost_volume_is_not_replaced_by_an_empty_volume() {
         assert_eq!(actions(None, None, true), []);
         assert_eq!(actions(None, Some(pvc("c-1", true)), true), []);
         assert_eq!(

@@ -98,7 +98,7 @@ const INTACT: Data = Data { started: true, present: true };
 const LOST: Data = Data { started: true, present: false };
 
 #[test]
-fn a_member_that_runs() {
+fn a_running_member_is_observed_as_running() {
     let member = observed(|_| {});
     assert_eq!(member.process, Process::Running { since: at("2026-01-01T00:00:00Z") });
     assert_eq!(member.data, INTACT);
@@ -106,7 +106,7 @@ fn a_member_that_runs() {
 }
 
 #[test]
-fn data_count_as_lost_only_when_that_is_certain() {
+fn data_counts_as_lost_only_when_that_is_certain() {
     let gone = |fixture: &mut Fixture| (fixture.pod, fixture.guard) = (None, None);
     assert_eq!(observed(gone).data, INTACT, "a Pod that is deleted leaves its volume");
     let silent = |fixture: &mut Fixture| fixture.guard = None;
@@ -310,7 +310,7 @@ fn a_terminating_or_foreign_pod_does_not_count_as_running() {
 }
 
 #[test]
-fn a_guard_that_waits_has_not_started_once_its_peers_are_placed() {
+fn a_waiting_guard_counts_as_not_started_once_its_peers_are_scheduled() {
     let waiting = |fixture: &mut Fixture| {
         let guard = fixture.guard.as_mut().unwrap();
         (guard.phase, guard.started, guard.present) = (Phase::Waiting, false, false);

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_is_smaller_than_its_claim_is_still_growing() {
+    fn a_volume_that_is_smaller_than_its_pvc_is_still_expanding() {
         let sized = |requested: &str, has: Option<&str>| {
             let pvc = PvcView {
                 requested: Some(requested.into()),

@@ -146,7 +146,7 @@ fn pvcs(server: &Server) -> Vec<Arc<PvcView>> {
 }
 
 #[tokio::test]
-async fn claims_grow_where_their_class_can_and_are_watched_until_they_have() {
+async fn pvcs_are_expanded_if_their_class_allows_it_and_watched_until_done() {
     let (server, writer) = server("elastic").await;
     let volumes = Volumes::default();
     assert_eq!(settle(&volumes, &server, &writer, "1Gi").await, Storage::default());
@@ -167,7 +167,7 @@ async fn claims_grow_where_their_class_can_and_are_watched_until_they_have() {
 }
 
 #[tokio::test]
-async fn a_size_that_was_never_reached_is_given_up_with_the_spec() {
+async fn an_unfinished_expansion_is_reverted_with_the_spec() {
     let (server, writer) = server("elastic").await;
     let volumes = Volumes::default();
     settle(&volumes, &server, &writer, "100Gi").await;
@@ -179,7 +179,7 @@ async fn a_size_that_was_never_reached_is_given_up_with_the_spec() {
 }
 
 #[tokio::test]
-async fn claims_that_can_not_grow_are_named_with_class_and_sizes() {
+async fn pvcs_that_cannot_expand_are_reported_with_class_and_sizes() {
     for (class, expected) in [
         (
             "fixed",
