@@ -27,8 +27,6 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-// The name `cli` belongs to the released module, which `library` lists.
-#[path = "cli/mod.rs"]
 mod commands;
 mod compat;
 mod library;

@@ -136,7 +136,7 @@ fn kind(field: &Value) -> String {
 #[test]
 fn the_command_page_matches_the_command_lines() {
     let mut page =
-        "# Commands\n\n<!-- Written by `make docs` from src/cli and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
+        "# Commands\n\n<!-- Written by `make docs` from src/commands and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
                     This page has the same content as `quorate help COMMAND` and `quorate-registrator -h`.\n\n\
          A command acts on the cluster in the cluster directory, unless you pass `-n`, `--context` or `--kubeconfig`, which \
          select a cluster on Kubernetes. The `kubectl quorate` plugin uses Kubernetes by default.\n"
