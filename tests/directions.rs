@@ -11,7 +11,7 @@ use crate::common::{source, tree};
 /// The layers of `quorate-kubernetes`, from the top down. A module may use those of any lower layer.
 const KUBERNETES: &[&[&str]] = &[
     &["compat"],
-    &["controllers"],
+    &["admin", "controllers"],
     &["events", "leader_election", "platform"],
     &["resources"],
     &["certificates"],
@@ -40,7 +40,7 @@ fn dependencies(root: &Path, dir: &str) -> BTreeMap<String, BTreeSet<String>> {
     for file in source::files(&root.join(dir)) {
         let location = file.strip_prefix(root).unwrap().with_extension("");
         let mut module: Vec<_> = location.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
-        if module.iter().any(|part| ["tests", "bin", "deprecated"].contains(&part.as_str())) {
+        if module.iter().any(|part| ["tests", "bin"].contains(&part.as_str())) {
             continue;
         }
         module.retain(|part| part != "mod" && part != "lib");

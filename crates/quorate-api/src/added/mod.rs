@@ -81,7 +81,7 @@ sections! {
     /// The source of a restore. The EtcdMember that restores it gets a copy.
     pub struct BackupSource {}
 
-    /// `status` of an EtcdCluster.
+    /// `status` of an EtcdCluster. The reconciler does not publish these fields, so prefer a condition.
     pub struct ClusterStatus {}
 
     /// `spec` of an EtcdMember.

@@ -325,7 +325,6 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(message) = pending {
         return Fact::new(SpecApplied, false, Reason::Replacing, message);
     }
-    // The CLI detects warnings by the semicolon, so the message must not contain one otherwise.
     let warnings = world.desired.warnings.iter().map(|warning| format!("; {warning}"));
     Fact::new(
         SpecApplied,
