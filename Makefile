@@ -106,7 +106,7 @@ deploy: ## generate deploy/*.yaml, the chart's README and the golden files from 
 	@scripts/chart
 
 docs: setup ## generate the reference pages from the source code
-	@QUORATE_WRITE_DOCS=1 cargo test --locked --workspace --test integration -- docs::reference::(the_architecture|the_command|the_metrics|the_resource|the_security)
+	@QUORATE_WRITE_DOCS=1 cargo test --locked --workspace --test integration -- docs::reference::
 
 site: ## build the manual as a website with search, in target/site
 	@scripts/site

@@ -11,7 +11,8 @@ use crate::common::{source, tree};
 /// The layers of `quorate-kubernetes`, from the top down. A module may use those of any lower layer.
 const KUBERNETES: &[&[&str]] = &[
     &["compat"],
-    &["admin", "controllers"],
+    &["admin"],
+    &["controllers"],
     &["events", "leader_election", "platform"],
     &["resources"],
     &["certificates"],

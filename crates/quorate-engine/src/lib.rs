@@ -1,12 +1,12 @@
 //! The reconciler. [`Engine::pass`] observes a cluster, gets steps from the planner, runs them and publishes
 //! the status.
 //!
-//! A [`Platform`] reports its members, and [`look`] adds the status that each member reports. The reconciler
+//! A [`Platform`] reports its members, and [`observe_world`] adds the status that each member reports. The reconciler
 //! makes no decisions, and keeps no state that the safety of a step depends on.
 //!
 //! ```
 //! use quorate_api::{EtcdClusterSpec, validate};
-//! use quorate_engine::{Clients, Observed, look};
+//! use quorate_engine::{Clients, Observed, observe_world};
 //! use quorate_plan::{PlatformKind, Policy, decide};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -23,7 +23,7 @@
 //! #   domain: None, hosts: Vec::new(), credentials: Default::default(), endpoints: Default::default(),
 //! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(), user_cas: Default::default(),
 //! };
-//! let world = look(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
+//! let world = observe_world(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
 //! assert!(!decide(&world, jiff::Timestamp::now()).steps().is_empty());
 //! # Ok(())
 //! # }

@@ -4,10 +4,10 @@
 //! because a change whose response was lost may already have been applied.
 //!
 //! ```
-//! use quorate_etcd::{Answer, Call, Class, classify};
+//! use quorate_etcd::{Call, Class, RawError, classify};
 //!
 //! // A removal that was never sent can safely be tried again.
-//! assert!(matches!(classify(Call::Remove, Answer::NotSent).class, Class::RetryAfter(_)));
+//! assert!(matches!(classify(Call::Remove, RawError::NotSent).class, Class::RetryAfter(_)));
 //! ```
 
 mod auth;

@@ -7,10 +7,10 @@
 //! ```
 //! use std::path::Path;
 //!
-//! use quorate_hosts::process::folder::Folder;
+//! use quorate_hosts::process::cluster_dir::ClusterDir;
 //!
 //! // All state of a local cluster is in one directory.
-//! let cluster = Folder::new("/srv/demo");
+//! let cluster = ClusterDir::new("/srv/demo");
 //! assert_eq!(cluster.manifest(), Path::new("/srv/demo/cluster.yaml"));
 //! ```
 

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use crate::{
-    changes::start,
+    changes::{stall, start},
     decision::Decision,
-    rules::rollout,
     view::View,
     world::{Blocker, Incarnation, PlatformKind, Process, World, elapsed},
 };
@@ -59,7 +58,7 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
 /// during a restore. If the members' data differs, an administrator has to choose the member.
 fn replacement_helps(view: &View<'_>) -> bool {
     let world = view.world;
-    rollout::stopped(view).is_none()
+    stall::stopped(view).is_none()
         && world.missing_role.is_none()
         && world.successor.is_none()
         && !view.data_differs()

@@ -76,7 +76,7 @@ impl Server {
         let mut found =
             self.clusters().list(&ListParams::default()).await.map_err(self.failed(&description))?.items;
         match (name, found.len()) {
-            (None, 1) => found.pop().ok_or_else(|| AdminError::Failed(description)),
+            (None, 1) => found.pop().ok_or(AdminError::Failed(description)),
             (_, 0) => Err(self.no_cluster_error(name).await),
             (name, _) => Err(AdminError::NotFound(choice(namespace, name, &found))),
         }

@@ -5,6 +5,7 @@ pub mod departure;
 pub mod initial_members;
 pub mod recreate;
 pub mod roll;
+pub mod stall;
 pub mod start;
 pub mod storage_replacement;
 pub mod surplus;

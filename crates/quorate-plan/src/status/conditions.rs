@@ -18,7 +18,7 @@ use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{
-        roll, storage_replacement, template,
+        roll, stall, storage_replacement, template,
         trust::{self, Obstacle},
         upgrade,
     },
@@ -28,7 +28,7 @@ use crate::{
     rules::{
         adopt, authorities,
         outage::{self, Outage},
-        peer_urls, resize, rollout,
+        peer_urls, resize,
     },
     version::EtcdVersion,
     view::{ListedMember, View},
@@ -186,8 +186,8 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
 }
 
 fn progressing(view: &View<'_>, decision: &Decision) -> Fact {
-    if let Some(reason) = rollout::stopped(view) {
-        let log = rollout::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
+    if let Some(reason) = stall::stopped(view) {
+        let log = stall::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
         return Fact::new(Progressing, false, Reason::RolloutStopped, reason + &log);
     }
     match decision.operation() {
@@ -309,7 +309,7 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(obstacle) = blocked {
         return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
     }
-    if let Some(reason) = rollout::stopped(view) {
+    if let Some(reason) = stall::stopped(view) {
         return Fact::new(SpecApplied, false, Reason::RolloutStopped, reason);
     }
     let differing =
