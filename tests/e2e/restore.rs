@@ -22,7 +22,7 @@ fn a_members_volume_is_never_taken_while_a_quorum_has_its_data() {
     let (members, pods) = (namespace.names(), namespace.pod_uids());
     let mistyped = format!("{}/snapshots/missing.db", members[2]);
     let output = refused(&namespace, &["restore", "demo", "--claim", &mistyped, "--yes"]);
-    assert!(output.contains("changed nothing") && output.contains("it still has a quorum"), "{output}");
+    assert!(output.contains("was not changed") && output.contains("it still has a quorum"), "{output}");
     assert!(refused(&namespace, &["recover", "demo", "--yes"]).contains("it still has a quorum"));
     assert_eq!((namespace.names(), namespace.pod_uids()), (members.clone(), pods));
 

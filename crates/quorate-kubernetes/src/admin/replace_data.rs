@@ -102,8 +102,7 @@ pub enum Stage {
 pub fn stage(before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
     let (name, annotations) = (now.name_any(), now.annotations());
     if let Some(reason) = annotations.get(labels::REPLACE_DATA_REFUSED) {
-        let message =
-            format!("{reason}\nthe operator withdrew the request, and did not change EtcdCluster {name}");
+        let message = format!("{reason}\nthe request was withdrawn, and EtcdCluster {name} was not changed");
         return Err(AdminError::Refused(message));
     }
     let status = now.status.clone().unwrap_or_default();
