@@ -1,7 +1,7 @@
 //! Copies the Quorate binary into a member's Pod from an init container, because the etcd image lacks it.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     io,
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
@@ -25,6 +25,9 @@ pub struct InstallError {
 /// Atomically copies the running binary to `quorate` in `dir` and returns its path. Also creates the symlink
 /// `etcdctl`, for use inside the Pod.
 ///
+/// The copy is not synced, which would stall other members on the same disk. After a power loss, the kubelet runs
+/// the init container again.
+///
 /// # Errors
 /// Fails if a file cannot be written.
 pub fn install(dir: &Path) -> Result<PathBuf, InstallError> {
@@ -33,7 +36,6 @@ pub fn install(dir: &Path) -> Result<PathBuf, InstallError> {
     let copy = || -> io::Result<()> {
         fs::copy(SELF, &temporary)?;
         fs::set_permissions(&temporary, Permissions::from_mode(0o755))?;
-        File::open(&temporary)?.sync_all()?;
         fs::rename(&temporary, &path)?;
         match symlink("quorate", dir.join("etcdctl")) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),

@@ -27,8 +27,9 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         _ => None,
     });
     let first = due.first()?;
+    let are_new = due.iter().all(|member| member.process == Process::NotStarted);
     let reason = match &first.process {
-        _ if due.iter().all(|member| member.process == Process::NotStarted) => {
+        _ if are_new => {
             format!("starting {} for the first time", names(&due))
         }
         _ if due.len() > 1 => {
@@ -45,12 +46,13 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         }
         _ => format!("starting {}", first.name),
     };
+    let kind = if are_new { OperationKind::ScaleOut } else { OperationKind::Recover };
     Some(Decision::Act {
         steps: due
             .iter()
             .map(|member| Step::Start { name: member.name.clone(), check: can_check(world, member) })
             .collect(),
-        operation: Operation { kind: OperationKind::Recover, member: Some(first.name.clone()), since: None },
+        operation: Operation { kind, member: Some(first.name.clone()), since: None },
         reason,
     })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::{
     changes::{
         departure::{self, Purpose},
+        initial_members::names,
         surplus::surplus,
         timing, tls_migration,
     },
@@ -15,7 +16,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
-    world::{Incarnation, MemberTemplate, Process, World, elapsed},
+    world::{Incarnation, MemberTemplate, PlatformKind, Process, World, elapsed},
 };
 
 /// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
@@ -82,7 +83,7 @@ pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
 
 /// Returns what keeps the next member from being added, if that is more than the usual delay.
 fn obstacle(view: &View<'_>) -> Option<String> {
-    match reserved_member(view) {
+    match reserved_members(view).first() {
         _ if !view.learners.is_empty() => None,
         Some(member) if elapsed(member.created, view.now) < PROVISIONING_TIMEOUT => None,
         Some(member) => {
@@ -98,7 +99,7 @@ fn is_below_minimum(view: &View<'_>) -> bool {
     view.managed_voters().count() < ClusterSize::MIN as usize
 }
 
-/// Adds one learner if voters are missing. The member is reserved first, which fixes its name and address.
+/// Adds one learner if voters are missing. New members are reserved first, which fixes their names and addresses.
 fn grow(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
     let desired = world.desired_size();
@@ -113,48 +114,68 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message()),
         ));
     }
-    let reserved = reserved_member(view);
-    if let Some((member, cause)) = reserved.and_then(|member| Some((member, provisioning_delay(member)?))) {
-        let name = Some(member.name.clone());
-        return Some(Decision::wait(
-            Operation { kind: OperationKind::ScaleOut, member: name, since: Some(member.created) },
-            format!("{reason}; waiting for {} to be provisioned: {cause}", member.name),
-        ));
-    }
-    let step = match reserved {
-        Some(member) => {
-            let peer_url = tls_migration::joining_url(world, member).to_owned();
-            Step::AddLearner { name: member.name.clone(), peer_url }
-        }
-        None => {
-            if let Some(cause) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
-                return Some(Decision::wait(None, format!("{reason}, but {cause}")));
-            }
-            let serial = world.record.serial + 1;
-            let name = MemberName::nth(&world.cluster, &world.uid, serial);
-            Step::Reserve { name, serial, recipe: Box::new(member_template(world)), admission: None }
-        }
+    let operation = |name: &MemberName, since| Operation {
+        kind: OperationKind::ScaleOut,
+        member: Some(name.clone()),
+        since,
     };
-    let since = reserved.map(|member| member.created);
-    let member = Some(MemberName(step.member().to_owned()));
-    let operation = Operation { kind: OperationKind::ScaleOut, member, since };
-    Some(Decision::act(operation, vec![step], reason))
+    let reserved = reserved_members(view);
+    let unreserved: Vec<_> = names(world).take(reservations(view) - reserved.len()).collect();
+    if let Some(member) = reserved.first() {
+        let (name, operation) = (member.name.clone(), operation(&member.name, Some(member.created)));
+        let Some(cause) = provisioning_delay(member) else {
+            let peer_url = tls_migration::joining_url(world, member).to_owned();
+            return Some(Decision::act(operation, vec![Step::AddLearner { name, peer_url }], reason));
+        };
+        if unreserved.is_empty() {
+            return Some(Decision::wait(
+                operation,
+                format!("{reason}; waiting for {name} to be provisioned: {cause}"),
+            ));
+        }
+    }
+    if let Some(cause) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
+        return Some(Decision::wait(None, format!("{reason}, but {cause}")));
+    }
+    let operation = operation(&unreserved.first()?.1, None);
+    let reserve = |(serial, name)| Step::Reserve {
+        name,
+        serial,
+        recipe: Box::new(member_template(world)),
+        admission: None,
+    };
+    Some(Decision::act(operation, unreserved.into_iter().map(reserve).collect(), reason))
 }
 
-/// Returns the reserved member to add next, if it is still usable.
-fn reserved_member<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+/// Returns how many members should be reserved. A Pod and its volume can take minutes, so on Kubernetes all missing
+/// members are provisioned at once. They still join one at a time.
+fn reservations(view: &View<'_>) -> usize {
+    let missing = view.world.desired_size().saturating_sub(view.managed_voters().count());
+    let at_once = if view.world.platform == PlatformKind::Kubernetes { missing } else { missing.min(1) };
+    at_once.saturating_sub(view.learners.iter().filter(|entry| !entry.unmanaged).count())
+}
+
+/// Returns the reserved members that are still needed and usable, in the order in which they join.
+fn reserved_members<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
+    let mut members: Vec<_> =
+        view.unlisted().filter(|member| member.admission.is_none() && may_join(view, member)).collect();
+    members.sort_by_key(|member| provisioning_delay(member).is_some());
+    members.truncate(reservations(view));
+    members
+}
+
+/// Returns whether a reserved member is still usable.
+fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
     // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
-    let up_to_date = |member: &Incarnation| member.drift.is_none() && member.misplaced.is_none();
+    let up_to_date = member.drift.is_none() && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
-    let desired = |member: &Incarnation| !member.replace_requested && view.world.silence(member).is_none();
-    let member =
-        view.unlisted().find(|member| member.admission.is_none() && up_to_date(member) && desired(member))?;
+    let desired = !member.replace_requested && view.world.silence(member).is_none();
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
     let fresh = member.supervised || elapsed(member.created, view.now) < view.world.policy.learner / 2;
     // With an outdated transport, the member might be unable to connect to its peers.
-    let reached = member.transport == tls_migration::joining(view.world);
-    (fresh && reached).then_some(member)
+    let reachable = member.transport == tls_migration::joining(view.world);
+    up_to_date && desired && fresh && reachable
 }
 
 /// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
@@ -186,13 +207,9 @@ fn member_template(world: &World) -> MemberTemplate {
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
 pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
-    let learns = view.learners.iter().any(|entry| !entry.unmanaged);
-    let grows = view.managed_voters().count() < view.world.desired_size() && !learns;
-    let next = reserved_member(view).map(|member| &member.name);
-    let gone: Vec<&Incarnation> = view
-        .unlisted()
-        .filter(|member| member.admission.is_some() || !grows || next != Some(&member.name))
-        .collect();
+    let reserved = reserved_members(view);
+    let gone: Vec<_> =
+        view.unlisted().filter(|member| reserved.iter().all(|kept| kept.name != member.name)).collect();
     let first = gone.first()?;
     let reason = match first.admission {
         Some(_) => {

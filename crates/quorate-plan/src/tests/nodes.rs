@@ -94,7 +94,15 @@ fn an_operator_that_reaches_no_member_does_not_claim_an_outage() {
 
 #[test]
 fn a_new_member_is_not_waited_for_if_it_cannot_start() {
-    let reserved = || on_nodes(cluster(3, 3).unplaced(), "abca");
+    let reserved = || {
+        let both = cluster(3, 3).unplaced().with(|world| {
+            let mut second = reserved_member(5);
+            second.process = world.incarnations[3].process.clone();
+            world.incarnations.push(second);
+            world.record.serial = 5;
+        });
+        on_nodes(both, "abcab")
+    };
     let learner = || on_nodes(cluster(3, 5).learner(4, true), "abca");
     let volume_gone = |world: World| {
         world.change(4, |member| {

@@ -5,7 +5,7 @@ use crate::{
     Admission, ClusterState, Data, Decision, Incarnation, Policy, ProbeError, Process, Record, Step, World,
 };
 
-fn supervised(mut world: World) -> World {
+pub(super) fn supervised(mut world: World) -> World {
     world.on_kubernetes("demo-peers.ns.svc");
     world.incarnations.iter_mut().for_each(|member| member.supervised = true);
     world
@@ -158,20 +158,20 @@ fn a_supervised_member_is_started_by_its_platform() {
 #[test]
 fn a_member_is_added_to_etcd_once_it_is_provisioned() {
     let place_of = |ready: bool, age: i64| {
-        supervised(cluster(3, 5).with(|world| {
-            world.incarnations.push(Incarnation { created: ago(age), ..reserved_member(4) });
-            world.record.serial = 4;
+        supervised(cluster(4, 5).with(|world| {
+            world.incarnations.push(Incarnation { created: ago(age), ..reserved_member(5) });
+            world.record.serial = 5;
             if !ready {
                 blocked(world.incarnations.last_mut().unwrap());
             }
         }))
     };
     check([
-        ("none", supervised(cluster(3, 5)), "Reserve 4"),
+        ("none", supervised(cluster(4, 5)), "Reserve 5"),
         ("its Pod is not there yet", place_of(false, 5), "wait"),
         ("its Pod can't be scheduled for long", place_of(false, 900), "wait"),
-        ("its guard waits", place_of(true, 5), "AddLearner 4"),
-        ("its guard waits after a long time", place_of(true, 900), "AddLearner 4"),
+        ("its guard waits", place_of(true, 5), "AddLearner 5"),
+        ("its guard waits after a long time", place_of(true, 900), "AddLearner 5"),
         (
             "etcd heard of it, and it did not",
             supervised(cluster(3, 5).learner(4, false)).change(4, |member| member.created = ago(900)),
@@ -350,4 +350,25 @@ fn unreachable_initial_members_are_not_discarded() {
     unreached().waits_for("http://10.0.0.1:2379: no answer");
     let Decision::Wait { again, .. } = unreached().decide() else { panic!("{:?}", unreached().decide()) };
     assert!(again >= std::time::Duration::from_secs(10), "{again:?}");
+}
+
+#[test]
+fn new_members_are_provisioned_at_once_and_join_one_at_a_time() {
+    let growing = || cluster(3, 5);
+    let reserved = |world: World, serial| {
+        supervised(world.with(|world| {
+            world.incarnations.push(reserved_member(serial));
+            world.record.serial = serial;
+        }))
+    };
+    let both = || reserved(reserved(growing(), 4), 5);
+    check([
+        ("local mode has nothing to provision", growing(), "Reserve 4"),
+        ("both at once", supervised(growing()), "Reserve 4, Reserve 5"),
+        ("after a crash in between", reserved(growing(), 4).change(4, blocked), "Reserve 5"),
+        ("one learner", both(), "AddLearner 4"),
+        ("the first to be provisioned", both().change(4, blocked), "AddLearner 5"),
+        ("the second waits for the learner", reserved(growing().learner(4, false), 5), "Admit 4"),
+        ("canceled", both().with(|world| world.desired.size = none(3).desired.size), "Discard 4, Discard 5"),
+    ]);
 }
