@@ -4,16 +4,21 @@
 //! The annotation is written only when it changes, and a cluster that matches its spec has none. The operator never
 //! acts on it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
+use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
-use quorate_plan::{Decision, MemberName, Ruling, World, restore};
+use quorate_plan::{Decision, MemberName, OperationKind, Ruling, World, elapsed, restore};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{cluster::KubernetesPlatform, observe::refusal};
 use crate::{cache::store::Identity, error::KubernetesError, labels};
+
+/// For this long, the decisions that create a cluster are not published. They change several times a second, and each
+/// would cost a write.
+const CREATION: Duration = Duration::from_secs(60);
 
 /// A decision of the planner. Its reason is in the status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +92,14 @@ impl KubernetesPlatform {
         ruling: &Ruling,
     ) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;
-        let desired = PublishedDecision::new(world, ruling).map(|decision| json!(decision).to_string());
+        let kind = ruling.decision.operation().map(|operation| operation.kind);
+        let creates = matches!(kind, Some(OperationKind::Bootstrap | OperationKind::Auth))
+            && cluster
+                .creation_timestamp()
+                .is_some_and(|created| elapsed(created.0, Timestamp::now()) < CREATION);
+        let desired = PublishedDecision::new(world, ruling)
+            .filter(|_| !creates)
+            .map(|decision| json!(decision).to_string());
         if cluster.annotations().get(labels::DECISION) == desired.as_ref() {
             return Ok(());
         }
