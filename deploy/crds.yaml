@@ -1614,7 +1614,8 @@ spec:
                 description: >-
                   The conditions Ready, Available, Progressing, Degraded, SpecApplied,
                   CertificatesReady, QuorumLost and Paused. BackedUp, Recording, Restored, AuthReady, AtRisk,
-                  Asleep, Joined, HooksReady and MetricsReady are present only when they apply.
+                  Asleep, Joined, HooksReady, MetricsReady, MemoryPressure, CPUPressure and
+                  Evicted are present only when they apply.
                 items:
                   description: A condition in the standard Kubernetes format.
                   properties:

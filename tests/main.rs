@@ -37,6 +37,7 @@ mod leader_election;
 mod maintenance;
 mod observability;
 mod old_kernel;
+mod out_of_memory;
 mod passwords;
 mod purity;
 mod registrator;

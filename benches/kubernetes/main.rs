@@ -1,5 +1,6 @@
 //! Measures the operator that is installed in the Kubernetes cluster of `KUBECONFIG`: memory, idle CPU,
-//! startup, write gaps and many users. The cluster's node must be this machine. Install the image from `make
+//! startup, write gaps, a busy node, memory limits and many users.
+//! The cluster's node must be this machine. Install the image from `make
 //! image`, because the image from `make e2e` is not optimized. The section `nodes` needs the added nodes that
 //! CONTRIBUTING.md describes, with the image loaded.
 //!
@@ -16,6 +17,9 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
+#[path = "../../tests/e2e/clients.rs"]
+#[allow(dead_code, reason = "the end-to-end tests use more of this module")]
+mod clients;
 #[path = "../../tests/common/mod.rs"]
 mod common;
 #[path = "../../tests/e2e/machines.rs"]
@@ -26,9 +30,12 @@ mod members;
 #[allow(dead_code, reason = "the end-to-end tests use more of this module")]
 mod namespace;
 mod nodes;
+#[path = "../../tests/e2e/pressure.rs"]
+mod pressure;
 mod process;
 #[path = "../report/mod.rs"]
 mod report;
+mod resources;
 mod users;
 
 use std::thread::sleep;
@@ -39,11 +46,14 @@ use report::{Report, process::mib};
 
 type Section = fn(&mut Report);
 
-const SECTIONS: [(&str, Section); 6] = [
+const SECTIONS: [(&str, Section); 9] = [
     ("footprint", footprint),
     ("start", members::start),
     ("pods", members::deleted_pods),
     ("drain", members::drain),
+    ("busy", resources::busy_node),
+    ("limit", resources::memory_limit),
+    ("sizing", resources::sizing),
     ("nodes", nodes::measure),
     ("users", users::measure),
 ];

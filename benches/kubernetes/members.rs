@@ -1,21 +1,25 @@
 //! Measures cluster startup and recovery from a deleted Pod, compared with a plain etcd StatefulSet.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    thread::sleep,
+    time::{Duration, Instant},
+};
 
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
-use kube::runtime::watcher;
+use kube::runtime::{WatchStreamExt, watcher};
 
 use crate::{
-    common::SECONDS,
-    namespace::{IN_PLAIN_TEXT, TestNamespace},
-    report::{Report, format_durations, ms, quantile},
+    common::{HANG_TIMEOUT, SECONDS, load::Load},
+    namespace::{IN_PLAIN_TEXT, TestNamespace, until_all_gone},
+    pressure::metric,
+    report::{Report, ms, quantile},
 };
 
-/// The number of times that each kind of cluster is created.
-const RUNS: usize = 3;
-/// The number of Pod deletions for a follower, and again for the leader.
-const PODS: usize = 2;
+/// The number of runs for each median.
+const RUNS: usize = 5;
 
 pub const STATEFUL_SET: &str = r#"
 apiVersion: v1
@@ -51,112 +55,108 @@ spec:
         - --initial-cluster=plain-0=http://plain-0.plain:2380,plain-1=http://plain-1.plain:2380,plain-2=http://plain-2.plain:2380
         - --listen-metrics-urls=http://0.0.0.0:2381
         readinessProbe: {httpGet: {path: /readyz, port: 2381}, periodSeconds: 1}
+        resources: {requests: {cpu: 200m, memory: 128Mi}}
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
   - metadata: {name: data}
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 "#;
 
-fn plain() -> Duration {
-    let namespace = TestNamespace::new("quorate-plain");
+/// Returns a namespace once those of earlier runs have stopped using the CPUs.
+pub fn quiet_namespace() -> TestNamespace {
+    until_all_gone();
+    TestNamespace::with_default_requests("quorate-figures")
+}
+
+/// Returns the time from `change` until the namespace has `count` ready Pods.
+fn until_ready(namespace: &TestNamespace, count: usize, change: impl FnOnce()) -> Duration {
     let start = Instant::now();
-    namespace.kubectl.must(&["apply", "--filename", "-"], STATEFUL_SET);
-    let ready = "--for=jsonpath={.status.readyReplicas}=3";
-    namespace.kubectl.must(&["wait", ready, "--timeout=120s", "statefulset/plain"], "");
+    change();
+    namespace.wait_for(async {
+        let mut pods = watcher(namespace.api::<Pod>(), watcher::Config::default()).applied_objects().boxed();
+        let mut ready = BTreeSet::new();
+        while ready.len() < count {
+            let pod = tokio::time::timeout(HANG_TIMEOUT, pods.try_next()).await.unwrap().unwrap().unwrap();
+            let conditions = pod.status.and_then(|status| status.conditions).unwrap_or_default();
+            if conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True") {
+                ready.insert(pod.metadata.name);
+            }
+        }
+    });
     start.elapsed()
 }
 
-fn managed(spec: &str) -> Duration {
-    let namespace = TestNamespace::new("quorate-figures");
-    let start = Instant::now();
-    namespace.apply_spec("demo", spec);
-    namespace.kubectl.must(&["wait", "--for=condition=Ready", "--timeout=120s", "etcd/demo"], "");
-    start.elapsed()
+fn create_stateful_set(namespace: &TestNamespace) -> Duration {
+    until_ready(namespace, 3, || _ = namespace.kubectl.must(&["apply", "--filename", "-"], STATEFUL_SET))
+}
+
+fn create_cluster(namespace: &TestNamespace, tls: &str) -> Duration {
+    until_ready(namespace, 3, || namespace.apply_spec("demo", &format!("size: 3\n{tls}")))
 }
 
 fn row(description: &str, times: &[Duration], stateful_set: &[Duration]) -> Vec<String> {
     let ratio = quantile(times, 0.5).as_secs_f64() / quantile(stateful_set, 0.5).as_secs_f64();
-    vec![
-        description.to_owned(),
-        format_durations(times),
-        format_durations(stateful_set),
-        format!("{ratio:.2}"),
-    ]
+    let range = |times| {
+        format!("{} ({} – {})", ms(quantile(times, 0.5)), ms(quantile(times, 0.0)), ms(quantile(times, 1.0)))
+    };
+    vec![description.to_owned(), range(times), range(stateful_set), format!("{ratio:.2}")]
 }
 
 pub fn start(report: &mut Report) {
-    let (mut other, mut tls, mut plain_text) = (Vec::new(), Vec::new(), Vec::new());
+    let [mut other, mut tls, mut plain_text, mut scale_out] = [const { Vec::new() }; 4];
     for _ in 0..RUNS {
-        other.push(plain());
-        tls.push(managed("size: 3"));
-        plain_text.push(managed(&format!("size: 3\n{IN_PLAIN_TEXT}")));
+        other.push(create_stateful_set(&quiet_namespace()));
+        tls.push(create_cluster(&quiet_namespace(), ""));
+        let namespace = quiet_namespace();
+        plain_text.push(create_cluster(&namespace, IN_PLAIN_TEXT));
+        // etcd refuses a new member until its peers have been connected for five seconds.
+        sleep(SECONDS(5));
+        scale_out.push(until_ready(&namespace, 5, || namespace.scale(5)));
     }
-    let rows = [row("TLS", &tls, &other), row("plain text", &plain_text, &other)];
-    report.table(&["from apply to 3 ready members", "Quorate", "StatefulSet", "ratio of medians"], &rows);
+    let rows = [
+        row("create, TLS", &tls, &other),
+        row("create, plain text", &plain_text, &other),
+        row("3 to 5", &scale_out, &other),
+    ];
+    report
+        .table(&["until all Pods are ready", "Quorate", "creating a StatefulSet", "ratio of medians"], &rows);
 }
 
-/// Deletes a Pod of the StatefulSet, and returns the time until its replacement is ready.
-fn time_stateful_set_recovery(namespace: &TestNamespace) -> Duration {
-    let before = namespace.pod_uid("plain-0");
-    let start = Instant::now();
-    namespace.delete_pod("plain-0");
-    while namespace.pod_uid("plain-0").is_none_or(|uid| Some(&uid) == before.as_ref())
-        || !namespace.pod_ready("plain-0")
-    {
-        assert!(start.elapsed() < SECONDS(60), "the StatefulSet's Pod was not recreated or is not ready");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    start.elapsed()
-}
-
-/// Waits until a deleted Pod is recreated, and returns the time during which it did not exist.
-fn time_absent(namespace: &TestNamespace, name: &str) -> Duration {
-    let config = watcher::Config::default().fields(&format!("metadata.name={name}"));
-    namespace.wait_for(async {
-        let mut events = watcher(namespace.api::<Pod>(), config).boxed();
-        let mut gone = None;
-        loop {
-            match events.try_next().await.expect("the Pod watch failed") {
-                Some(watcher::Event::Delete(_)) => gone = Some(Instant::now()),
-                Some(watcher::Event::Apply(_)) => {
-                    if let Some(gone) = gone {
-                        return gone.elapsed();
-                    }
-                }
-                _ => {}
-            }
+/// Deletes the Pod of the leader or a follower while writing to the other members. Returns the time until its
+/// replacement is ready, and the longest write gap.
+fn delete_pod(namespace: &TestNamespace, leader: bool) -> (Duration, Duration) {
+    let mut pods = namespace.pods();
+    let chosen =
+        pods.iter().position(|name| (metric(namespace, name, "etcd_server_is_leader") == 1.0) == leader);
+    let name = pods.remove(chosen.unwrap());
+    let urls: Vec<_> = pods.iter().map(|other| format!("http://{}:2379", namespace.address(other))).collect();
+    let (load, before) = (Load::at(Arc::new(move || urls.clone()), 200), namespace.pod_uid(&name));
+    sleep(SECONDS(2));
+    let elapsed = until_ready(namespace, 3, || {
+        namespace.delete_pod(&name);
+        while namespace.pod_uid(&name).is_none_or(|uid| Some(uid) == before) {
+            sleep(Duration::from_millis(200));
         }
-    })
+    });
+    let outcome = load.finish();
+    assert_eq!(outcome.lost, 0);
+    (elapsed, outcome.longest_gap())
 }
 
 pub fn deleted_pods(report: &mut Report) {
-    let namespace = TestNamespace::with_cluster("quorate-pods", 3);
-    namespace.kubectl.must(&["apply", "--filename", "-"], STATEFUL_SET);
-    let ready = "--for=jsonpath={.status.readyReplicas}=3";
-    namespace.kubectl.must(&["wait", ready, "--timeout=120s", "statefulset/plain"], "");
-    let (mut own, mut other, mut absent) = ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
-    let load = namespace.load(200);
-    for deletion in 0..2 * PODS {
-        other.push(time_stateful_set_recovery(&namespace));
-        let leads = deletion % 2 == 1;
-        let name = if leads { namespace.leader() } else { namespace.follower() };
-        let before = namespace.pod_uid(&name);
-        let start = Instant::now();
-        namespace.delete_pod(&name);
-        absent.push(time_absent(&namespace, &name));
-        namespace.wait("demo", "the new Pod is ready", SECONDS(60), |status| {
-            let uid = namespace.pod_uid(&name);
-            uid.is_some() && uid != before && status.is("Ready") && namespace.pod_ready(&name)
-        });
-        own[usize::from(leads)].push(start.elapsed());
+    let (managed, plain) = (quiet_namespace(), quiet_namespace());
+    create_cluster(&managed, IN_PLAIN_TEXT);
+    create_stateful_set(&plain);
+    let mut rows = Vec::new();
+    for (role, leader) in [("a follower", false), ("the leader", true)] {
+        let runs: Vec<_> =
+            (0..RUNS).map(|_| [&managed, &plain].map(|namespace| delete_pod(namespace, leader))).collect();
+        let [own, other]: [(Vec<_>, Vec<_>); 2] =
+            [0, 1].map(|system| runs.iter().map(|run| run[system]).unzip());
+        rows.push(row(&format!("{role}: until it is ready"), &own.0, &other.0));
+        rows.push(row(&format!("{role}: write gap"), &own.1, &other.1));
     }
-    let outcome = load.finish();
-    let rows = [row("a follower", &own[0], &other), row("the leader", &own[1], &other)];
-    report.table(
-        &["from deleting a Pod until it is ready", "Quorate", "StatefulSet", "ratio of medians"],
-        &rows,
-    );
-    report.paragraph(&format!("Median time without a Pod: {}. Load: {outcome}.", ms(quantile(&absent, 0.5))));
+    report.table(&["a deleted Pod", "Quorate", "StatefulSet", "ratio of medians"], &rows);
 }
 
 /// Measures the longest gap between acknowledged writes while every Pod is evicted, as by `kubectl drain`.

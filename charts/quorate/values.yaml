@@ -82,7 +82,7 @@ extraEnv: []
 
 # -- The operator's resource requests and limits. It uses about 20 MiB for one cluster and 46 MiB for 300 clusters.
 resources:
-  requests: {cpu: 10m, memory: 32Mi}
+  requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 128Mi}
 
 # -- Labels for all objects except the CRDs and the test Pod.

@@ -18,6 +18,6 @@ spec:
       containers:
         - name: etcd
           resources:
-            # Allow about twice the database size for memory, and more if there are many watchers.
+            # docs/guides/resources.md explains how much memory etcd needs.
             requests: { cpu: 500m, memory: 2Gi }
             limits: { memory: 2Gi }

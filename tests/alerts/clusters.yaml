@@ -195,6 +195,48 @@ tests:
         summary: 'A certificate of etcd cluster demo in prod expires in 2d 23h 0m 0s'
         description: 'A peer or client certificate has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
         runbook_url: docs/runbooks/EtcdCertificateNearExpiry.md
+- name: a cluster is short of memory
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="MemoryPressure"}', values: '1x10 stale'}
+  alert_rule_test:
+  - {eval_time: 12m, alertname: EtcdMemoryPressure}
+  - eval_time: 8m
+    alertname: EtcdMemoryPressure
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'etcd cluster demo in prod is short of memory'
+        description: 'A member ran out of memory or is close to its memory limit. The MemoryPressure condition names the member and the setting to raise.'
+        runbook_url: docs/runbooks/EtcdMemoryPressure.md
+- name: a cluster is short of CPU
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="CPUPressure"}', values: '1x10 stale'}
+  alert_rule_test:
+  - {eval_time: 12m, alertname: EtcdCPUPressure}
+  - eval_time: 8m
+    alertname: EtcdCPUPressure
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'etcd cluster demo in prod is short of CPU'
+        description: 'A member has been starved of CPU or throttled for 5 minutes. The CPUPressure condition names the member and the field to change.'
+        runbook_url: docs/runbooks/EtcdCPUPressure.md
+- name: a cluster had a member evicted
+  interval: 1m
+  input_series:
+  - {series: 'quorate_cluster_condition{etcd_namespace="prod", etcd_cluster="demo", condition="Evicted"}', values: '1x10 stale'}
+  alert_rule_test:
+  - {eval_time: 12m, alertname: EtcdMemberEvicted}
+  - eval_time: 8m
+    alertname: EtcdMemberEvicted
+    exp_alerts:
+    - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
+      exp_annotations:
+        summary: 'etcd cluster demo in prod had a member evicted'
+        description: 'The kubelet evicted a member for lack of memory or disk space. The Evicted condition names the member and the resource.'
+        runbook_url: docs/runbooks/EtcdMemberEvicted.md
 - name: a cluster stays at risk
   interval: 1m
   input_series:

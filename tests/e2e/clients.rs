@@ -2,12 +2,12 @@
 
 use std::{fs, path::Path};
 
+use k8s_openapi::api::core::v1::Secret;
 use tempfile::TempDir;
 
 use crate::{
-    common::load::Load,
+    common::{etcd::wait_until, load::Load},
     namespace::{TestNamespace, addresses, port},
-    tls::{eventually, secret},
 };
 
 /// A member's client ports for plain text and for TLS.
@@ -23,14 +23,15 @@ pub enum Direction {
 
 /// Waits for the client Secret of the cluster `demo` and writes the TLS client's files to `dir`.
 pub fn fetch(namespace: &TestNamespace, dir: &Path) {
-    eventually("the client Secret exists", || secret(namespace, "demo-client").is_some());
-    let data = secret(namespace, "demo-client").unwrap();
-    let name = format!("demo.{}.svc", namespace.kubectl.name());
+    let read = || namespace.wait_for(namespace.api::<Secret>().get_opt("demo-client")).unwrap()?.data;
+    wait_until("the client Secret exists", || read().is_some());
+    let data = read().unwrap();
+    let name = format!("demo.{}.svc", namespace.kubectl.name()).into_bytes();
     for (file, text) in [
         ("name", &name),
-        ("client.crt", &data["tls.crt"]),
-        ("client.key", &data["tls.key"]),
-        ("ca.crt", &data["ca.crt"]),
+        ("client.crt", &data["tls.crt"].0),
+        ("client.key", &data["tls.key"].0),
+        ("ca.crt", &data["ca.crt"].0),
     ] {
         fs::write(dir.join(file), text).unwrap();
     }

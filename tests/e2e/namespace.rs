@@ -14,6 +14,8 @@ use k8s_openapi::api::{
 use kube::{Api, Client, ResourceExt, api::ListParams, core::PartialObjectMeta, runtime::watcher};
 use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_plan::status::ClusterStatus;
+use quorate_util::yaml;
+use serde_json::{Value, json};
 
 use crate::common::{
     HANG_TIMEOUT,
@@ -39,6 +41,8 @@ pub struct TestNamespace {
     runtime: tokio::runtime::Runtime,
     client: Client,
     started_at: Instant,
+    /// Whether members get a small CPU request, so that the clusters of concurrent tests fit on one node.
+    small_requests: bool,
 }
 
 impl TestNamespace {
@@ -50,7 +54,14 @@ impl TestNamespace {
         kubectl.must(&["label", "namespace", kubectl.name(), label], "");
         let runtime = runtime();
         let client = runtime.block_on(Client::try_default()).expect("KUBECONFIG selects a cluster");
-        Self { kubectl, runtime, client, started_at: Instant::now() }
+        Self { kubectl, runtime, client, started_at: Instant::now(), small_requests: true }
+    }
+
+    /// Like [`Self::new`], for clusters with the operator's default requests.
+    pub fn with_default_requests(prefix: &str) -> Self {
+        let mut namespace = Self::new(prefix);
+        namespace.small_requests = false;
+        namespace
     }
 
     /// Creates a namespace with the cluster `demo`, and waits until all members are ready.
@@ -86,13 +97,14 @@ impl TestNamespace {
         self.apply_spec(name, &format!("{spec}\n{tls}"));
     }
 
-    /// Applies an EtcdCluster with exactly this spec.
+    /// Applies an EtcdCluster without changing its TLS settings or etcd options.
     pub fn apply_spec(&self, name: &str, spec: &str) {
-        let spec = spec.trim().replace('\n', "\n  ");
-        let manifest = format!(
-            "apiVersion: quorate.dev/v1alpha1\nkind: EtcdCluster\nmetadata: {{name: {name}}}\nspec:\n  {spec}\n"
-        );
-        self.kubectl.must(&["apply", "--filename", "-"], &manifest);
+        let mut spec: Value = yaml::from_str(spec.trim()).unwrap();
+        if self.small_requests {
+            request_little_cpu(&mut spec);
+        }
+        let manifest = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": name}, "spec": spec});
+        self.kubectl.must(&["apply", "--filename", "-"], &manifest.to_string());
     }
 
     /// Runs `quorate` for this namespace, asserts that it succeeds, and returns its stdout.
@@ -155,6 +167,14 @@ impl TestNamespace {
     pub fn wait_ready(&self, name: &str, size: i64) -> Duration {
         self.wait(name, &format!("{size} ready"), Duration::from_secs(60), |status| {
             status.is("Ready") && status.ready_members == size && status.size == size
+        })
+    }
+
+    /// Waits until the cluster `demo` is ready with its current spec.
+    pub fn wait_applied(&self) -> Duration {
+        let generation = self.wait_for(self.api::<EtcdCluster>().get("demo")).unwrap().metadata.generation;
+        self.wait("demo", "the spec is applied", Duration::from_secs(90), |status| {
+            status.observed_generation == generation && status.is("Ready")
         })
     }
 
@@ -348,6 +368,21 @@ impl Drop for TestNamespace {
             self.started_at.elapsed().as_secs_f64()
         );
     }
+}
+
+/// Gives the etcd container a small CPU request, unless the spec has a request for it.
+fn request_little_cpu(spec: &mut Value) {
+    let list = &mut spec["podTemplate"]["spec"]["containers"];
+    let mut containers = list.as_array().cloned().unwrap_or_default();
+    if containers.iter().all(|container| container["name"] != "etcd") {
+        containers.push(json!({"name": "etcd"}));
+    }
+    for etcd in containers.iter_mut().filter(|container| container["name"] == "etcd") {
+        if etcd["resources"]["requests"]["cpu"].is_null() {
+            etcd["resources"]["requests"]["cpu"] = json!("30m");
+        }
+    }
+    *list = containers.into();
 }
 
 /// Waits until no namespace is terminating, because the operator makes API calls for the objects in those.

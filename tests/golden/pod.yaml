@@ -44,6 +44,8 @@ spec:
         fieldRef:
           apiVersion: v1
           fieldPath: status.podIP
+    - name: QUORATE_GOMEMLIMIT_PERCENT
+      value: "75"
     image: quay.io/coreos/etcd:v3.6.16
     livenessProbe:
       failureThreshold: 6
@@ -80,8 +82,8 @@ spec:
       timeoutSeconds: 3
     resources:
       requests:
-        cpu: 10m
-        memory: 64Mi
+        cpu: 200m
+        memory: 128Mi
     securityContext:
       allowPrivilegeEscalation: false
       capabilities:

@@ -41,7 +41,7 @@ fn image(etcd: &Path, test: &str) -> String {
     let name = format!("quorate-test:{test}-{}", std::process::id());
     let dir = etcd.parent().unwrap();
     let mut pack = Command::new("tar")
-        .args(["c", "-C", dir.to_str().unwrap(), "etcd"])
+        .args(["c", "--dereference", "-C", dir.to_str().unwrap(), "etcd"])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();

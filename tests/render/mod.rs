@@ -3,6 +3,7 @@
 mod backups;
 mod image_pull;
 mod outdated_pods;
+mod requests;
 mod services_and_pvcs;
 mod template;
 mod transport;
@@ -79,8 +80,8 @@ fn the_pod_passes_the_assignment_to_the_guard() {
     let pod = render::pod(&member(spec), true, &render_context()).unwrap();
     let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
     let names: Vec<_> = env.iter().map(|item| item.name.as_str()).collect();
-    assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "A"]);
-    assert_eq!(env[2].value.as_deref(), Some("$$b"));
+    assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "QUORATE_GOMEMLIMIT_PERCENT", "A"]);
+    assert_eq!(env[3].value.as_deref(), Some("$$b"));
     // Kubernetes unescapes `$$` to `$`.
     let text = env[0].value.as_ref().unwrap().replace("$$", "$");
     let assignment: Assignment = serde_json::from_str(&text).unwrap();

@@ -81,9 +81,9 @@ fn a_template_adds_and_overrides_fields() {
     let etcd = named(&spec["containers"], "etcd");
     assert_eq!(
         etcd["resources"],
-        json!({"requests": {"cpu": "2", "memory": "64Mi"}, "limits": {"memory": "8Gi"}})
+        json!({"requests": {"cpu": "2", "memory": "128Mi"}, "limits": {"memory": "8Gi"}})
     );
-    assert_eq!(names(&etcd["env"]), ["QUORATE_MEMBER", "POD_IP", "GOGC"]);
+    assert_eq!(names(&etcd["env"]), ["QUORATE_MEMBER", "POD_IP", "QUORATE_GOMEMLIMIT_PERCENT", "GOGC"]);
     assert_eq!(named(&etcd["ports"], "client")["hostPort"], 32379);
     assert_eq!(etcd["volumeMounts"].as_array().unwrap().len(), 3);
     assert_eq!(
@@ -264,7 +264,7 @@ fn reserved_variables_are_kept_and_reported() {
         .iter()
         .map(|container| &container["name"])
         .collect();
-    assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "GOGC"]);
+    assert_eq!(names, ["QUORATE_MEMBER", "POD_IP", "QUORATE_GOMEMLIMIT_PERCENT", "GOGC"]);
 }
 
 #[test]

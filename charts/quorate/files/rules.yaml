@@ -85,6 +85,30 @@ groups:
       summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is at risk'
       description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a vulnerable etcd version, a database that is filling up, a slow disk, clock skew, an expiring CA, a failed defragmentation, or a quorum on one node or in one zone.'
       runbook_url: docs/runbooks/EtcdAtRisk.md
+  - alert: EtcdMemoryPressure
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="MemoryPressure"}) == 1
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is short of memory'
+      description: 'A member ran out of memory or is close to its memory limit. The MemoryPressure condition names the member and the setting to raise.'
+      runbook_url: docs/runbooks/EtcdMemoryPressure.md
+  - alert: EtcdCPUPressure
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="CPUPressure"}) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is short of CPU'
+      description: 'A member has been starved of CPU or throttled for 5 minutes. The CPUPressure condition names the member and the field to change.'
+      runbook_url: docs/runbooks/EtcdCPUPressure.md
+  - alert: EtcdMemberEvicted
+    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Evicted"}) == 1
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} had a member evicted'
+      description: 'The kubelet evicted a member for lack of memory or disk space. The Evicted condition names the member and the resource.'
+      runbook_url: docs/runbooks/EtcdMemberEvicted.md
   - alert: EtcdSpecNotApplied
     expr: >-
       max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="SpecApplied"}) == 0 unless max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Paused"}) == 1

@@ -62,6 +62,12 @@ pub const CHECK_BACKUPS: &str = "quorate.dev/check-backups";
 pub const OPERATOR_IMAGE: &str = "quorate.dev/operator-image";
 /// Annotation on an EtcdMember: the operator's registry mirror and pull Secrets, as JSON. Absent if it has neither.
 pub const IMAGE_PULL: &str = "quorate.dev/image-pull";
+/// Annotation on an EtcdMember: the version of the default resources that its cluster was created with.
+pub const RESOURCE_DEFAULTS: &str = "quorate.dev/resource-defaults";
+/// Annotation on an EtcdMember: the last eviction of its Pod by the kubelet, as JSON.
+pub const EVICTION: &str = "quorate.dev/eviction";
+/// Annotation on a Pod whose CPU or memory the operator has resized in place.
+pub const RESIZED: &str = "quorate.dev/resized";
 /// Annotation on a finished EtcdBackup: its name, a slash, and its status as JSON. Tools such as Velero restore an
 /// object without its status.
 pub const RESULT: &str = "quorate.dev/result";

@@ -71,9 +71,9 @@ pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, Blocker, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Drift, DriftCause, Incarnation,
-    Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report, Snapshot,
-    SnapshotState, Successor, World, elapsed,
+    Admission, Blocker, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Drift, DriftCause, Eviction,
+    Incarnation, Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report,
+    Resources, Shortage, Snapshot, SnapshotState, Successor, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

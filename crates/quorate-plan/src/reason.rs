@@ -33,6 +33,8 @@ named_enum! {
         Failing,
         // Joined
         Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
+        // MemoryPressure, CPUPressure and Evicted
+        OutOfMemory, NearMemoryLimit, CpuStarved = "CPUStarved", CpuThrottled = "CPUThrottled", Evicted,
         ;
         /// The operation that is in progress.
         Operation(OperationKind),

@@ -1,5 +1,5 @@
-//! Utilities that know nothing about etcd clusters: YAML, atomic file writes, child processes and stop
-//! signals.
+//! Utilities that know nothing about etcd clusters: YAML, atomic file writes, child processes, cgroups and
+//! stop signals.
 //!
 //! ```
 //! use std::collections::BTreeMap;
@@ -14,6 +14,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+pub mod cgroup;
 pub mod files;
 pub mod shutdown;
 pub mod subprocess;

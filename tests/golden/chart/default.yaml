@@ -282,8 +282,8 @@ spec:
           limits:
             memory: 128Mi
           requests:
-            cpu: 10m
-            memory: 32Mi
+            cpu: 50m
+            memory: 64Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -324,8 +324,8 @@ spec:
       limits:
         memory: 128Mi
       requests:
-        cpu: 10m
-        memory: 32Mi
+        cpu: 50m
+        memory: 64Mi
     securityContext:
       allowPrivilegeEscalation: false
       capabilities:

@@ -7,7 +7,7 @@ use quorate_engine::Observed;
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_plan::{
     Blocker, Data, Desired, Draining, Drift, DriftCause, EtcdVersion, Incarnation, PlatformKind, Policy,
-    Process, Side, Sides, Snapshot, SnapshotState,
+    Process, Resources, Side, Sides, Snapshot, SnapshotState,
     backups::Backups,
     certificates::{Leaf, Source},
     hosts::{Host, zone_warning},
@@ -279,6 +279,9 @@ fn incarnation(
         }
     });
     let template = created.map_or_else(|| member.recipe.clone(), |(template, _)| template);
+    let oom_killed = reported
+        .and(response.as_ref().ok())
+        .and_then(|(report, ahead)| Some(to_local_time(report.oom_killed?, *ahead)));
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
     Incarnation {
         peer_url: peer_urls.next().unwrap_or_default(),
@@ -288,6 +291,7 @@ fn incarnation(
         supervised: true,
         supervisor_responded: response.is_ok(),
         blocker: is_unusable.then_some(Blocker::Manual),
+        resources: Resources { oom_killed, ..Resources::default() },
         drift,
         clock_offset: ahead,
         misplaced: host.leaving.then(|| format!("its host {name} is being removed")).or(unusable),

@@ -136,6 +136,9 @@ pub(super) struct Report {
     /// Whether the agent knows [`Request::RotatePassword`].
     #[serde(default)]
     pub rotates_password: bool,
+    /// When the member's etcd last exited, if the kernel killed it for lack of memory.
+    #[serde(default)]
+    pub oom_killed: Option<Timestamp>,
     /// The failures of the agent's optional parts.
     #[serde(default)]
     pub failures: Vec<(OptionalPart, String)>,

@@ -177,7 +177,13 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
         &stored_state().into(),
         &[
             Ok((
-                Report { host: report, network: None, rotates_password: false, failures: Vec::new() },
+                Report {
+                    host: report,
+                    network: None,
+                    rotates_password: false,
+                    oom_killed: None,
+                    failures: Vec::new(),
+                },
                 ahead,
             )),
             silent(),

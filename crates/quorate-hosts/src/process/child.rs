@@ -70,6 +70,15 @@ impl ProcessId {
         self.boot == boot_id() && start_ticks(self.pid) == Some(self.start_ticks)
     }
 
+    /// Returns whether the process has received SIGKILL and has not finished exiting.
+    pub(super) fn is_killed(&self) -> bool {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
+        let pending = status
+            .lines()
+            .find_map(|line| u128::from_str_radix(line.strip_prefix("ShdPnd:")?.trim(), 16).ok());
+        pending.is_some_and(|mask| mask & (1 << (Signal::KILL.as_raw() - 1)) != 0)
+    }
+
     /// Sends a signal to exactly this process. Succeeds if the process has already exited.
     ///
     /// # Errors

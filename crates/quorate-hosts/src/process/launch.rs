@@ -177,6 +177,7 @@ impl Members {
         let mut process_states = self.process_states.lock();
         let process_state = process_states.entry(file.name.clone()).or_default();
         process_state.process = Some(process.unwrap_or_else(|| ProcessId::exited(pid, Timestamp::now())));
+        process_state.count_oom_kills();
         process_state.blocked = None;
         process_state.stopping = false;
         let exit_requested = Arc::clone(process_state.exit_requested.insert(Arc::default()));

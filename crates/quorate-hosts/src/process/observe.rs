@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, fs, time::SystemTime};
 
 use jiff::Timestamp;
 use quorate_etcd::Endpoint;
-use quorate_plan::{Blocker, Data, Desired, Draining, Incarnation, MemberName, Process, Side, Transport};
+use quorate_plan::{
+    Blocker, Data, Desired, Draining, Incarnation, MemberName, Process, Resources, Side, Transport,
+};
 use quorate_util::files::{self, FileError};
 
 use super::{
@@ -62,8 +64,9 @@ impl Members {
                 }
             };
             let (process, data) = self.state(&mut file, now)?;
+            let resources = Resources { oom_killed: self.oom_killed(&name), ..Resources::default() };
             endpoints.insert(name, file.ports.endpoint(&file.transport));
-            incarnations.push(incarnation(&member_dir, file, process, data));
+            incarnations.push(Incarnation { resources, ..incarnation(&member_dir, file, process, data) });
         }
         Ok((incarnations, endpoints))
     }
@@ -90,6 +93,11 @@ impl Members {
             process_state.state(&member_dir, file, now),
             Data { started: file.started && !process_state.unproven, present },
         ))
+    }
+
+    /// Returns when a member's process last exited, if the kernel killed it for lack of memory.
+    pub(crate) fn oom_killed(&self, name: &MemberName) -> Option<Timestamp> {
+        self.process_states.lock().get(name)?.oom_killed
     }
 
     /// Returns the start time of a member's running process, even if its directory is gone.

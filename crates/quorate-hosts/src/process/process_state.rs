@@ -2,6 +2,7 @@
 //! when `up` exits, and counting then starts over.
 
 pub(super) mod crash;
+mod oom;
 
 use std::{
     path::Path,
@@ -15,6 +16,7 @@ use std::{
 use jiff::Timestamp;
 use quorate_plan::{MemberName, Process, elapsed};
 
+use self::oom::OomCounter;
 use super::{child::ProcessId, cluster_dir::MemberDir, state::MemberFile};
 
 /// A process that ran this long before it exited is not in a crash loop.
@@ -31,6 +33,9 @@ pub(super) struct ProcessState {
     failures: u32,
     /// When the last exit was noticed.
     exited_at: Option<Timestamp>,
+    oom_counter: Option<OomCounter>,
+    /// When the process last exited, if the kernel killed it for lack of memory.
+    pub(super) oom_killed: Option<Timestamp>,
     /// Whether the process was asked to stop.
     pub(super) stopping: bool,
     /// Tells the task that waits for the process that it was asked to stop. An adopted process has no such task.
@@ -57,6 +62,11 @@ impl ProcessState {
         }
     }
 
+    /// Reads the number of out-of-memory kills that the running process has survived.
+    pub(super) fn count_oom_kills(&mut self) {
+        self.oom_counter = self.process.as_ref().and_then(OomCounter::of).or(self.oom_counter.take());
+    }
+
     /// Records the exit of the process, once. Returns whether the member's first start failed before it wrote
     /// any data. Such a member has never voted or acknowledged a write, so it may start on an empty directory
     /// again.
@@ -69,6 +79,7 @@ impl ProcessState {
     ) -> bool {
         let Some(process) = self.process.as_ref().filter(|process| !process.is_alive()) else {
             self.unproven &= !data_present;
+            self.count_oom_kills();
             return false;
         };
         if self.exit_requested.take().is_none() && !self.stopping {
@@ -79,6 +90,11 @@ impl ProcessState {
             (_, true) => 1,
             _ => self.failures + 1,
         };
+        self.oom_killed =
+            self.oom_counter.take().filter(|counter| !self.stopping && counter.has_risen()).map(|_| now);
+        if self.oom_killed.is_some() {
+            tracing::error!(member = %name, "the kernel killed etcd for lack of memory");
+        }
         self.exited_at = Some(now);
         self.process = None;
         self.stopping = false;

@@ -10,9 +10,11 @@ use super::writes::ApiWriter;
 use crate::{
     cache::{
         cached::{ClusterView, MemberView, PodView, PvcView},
+        pod_resources::PodResources,
         store::Key,
     },
     error::KubernetesError,
+    render::ResourceDefaults,
 };
 
 /// The objects of one EtcdCluster, identified by name and UID.
@@ -97,6 +99,11 @@ impl ClusterObjects {
         members
     }
 
+    /// Returns the default resources that the cluster was created with.
+    pub(crate) fn resource_defaults(&self) -> ResourceDefaults {
+        ResourceDefaults::of(self.members().iter().map(|member| &member.object))
+    }
+
     /// Returns the member with this name.
     pub fn member(&self, name: &MemberName) -> Option<Arc<MemberView>> {
         self.members().into_iter().find(|member| member.identity.name == name.0)
@@ -110,6 +117,11 @@ impl ClusterObjects {
     /// Returns the Pod of a member.
     pub fn pod(&self, member: &str) -> Option<Arc<PodView>> {
         self.writer.stores.pods.get(&self.namespace, member)
+    }
+
+    /// Returns the state of a Pod's CPU and memory.
+    pub(crate) fn pod_resources(&self, pod: &PodView) -> PodResources {
+        self.writer.stores.pods.added(&pod.identity.key())
     }
 
     /// Returns the PVC of a member.

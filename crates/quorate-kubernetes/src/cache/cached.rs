@@ -80,6 +80,13 @@ pub struct ContainerView {
     pub restarts: u32,
 }
 
+impl ContainerView {
+    /// Returns when the container last exited, if the kernel killed it for lack of memory.
+    pub(crate) fn oom_killed(&self) -> Option<Timestamp> {
+        self.ended.as_ref().filter(|termination| termination.reason == "OOMKilled")?.at
+    }
+}
+
 /// The termination of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Termination {

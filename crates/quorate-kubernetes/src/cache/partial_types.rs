@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use k8s_openapi::api;
 use kube::{Resource, core::ObjectMeta};
+use quorate_api::Quantity;
 use serde::Deserialize;
 
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
@@ -26,6 +27,28 @@ pub struct PodSpec {
     pub node_name: Option<String>,
     /// Untyped, so that writing them back loses no field.
     pub tolerations: Vec<serde_json::Value>,
+    pub containers: Vec<Container>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Container {
+    pub name: String,
+    pub resources: Resources,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Resources {
+    pub requests: CpuAndMemory,
+    pub limits: CpuAndMemory,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct CpuAndMemory {
+    pub cpu: Option<Quantity>,
+    pub memory: Option<Quantity>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -64,6 +87,8 @@ pub struct ContainerStatus {
     pub restart_count: u32,
     pub state: ContainerState,
     pub last_state: ContainerState,
+    /// What the kubelet has applied. For a container that is not running, this is only what it intends to apply.
+    pub resources: Option<Resources>,
 }
 
 /// At most one of the fields is set.

@@ -24,6 +24,7 @@ use tracing::{debug, warn};
 
 use super::{
     cached::{ClusterView, MemberEntry, MemberView, ObjectView, PodView, PvcView},
+    pod_resources::PodResources,
     store::{Entry, Identity, Store, View},
 };
 use crate::labels;
@@ -105,7 +106,7 @@ pub fn start(
         };
         let (all, selector) = (None, Some(labels::CLUSTER));
         tasks.spawn(of_member().follow("EtcdMember", all, members, |stores| &stores.members));
-        tasks.spawn(of_member().follow("Pod", selector, PodView::of, |stores| &stores.pods));
+        tasks.spawn(of_member().follow("Pod", selector, PodResources::entry, |stores| &stores.pods));
         tasks.spawn(
             of_member().follow("PersistentVolumeClaim", selector, PvcView::of, |stores| &stores.claims),
         );

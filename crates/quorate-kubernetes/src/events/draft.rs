@@ -11,15 +11,15 @@ use quorate_plan::{
     status::{
         ClusterStatus, Condition,
         ConditionType::{
-            self, Asleep, AtRisk, AuthReady, Available, BackedUp, CertificatesReady, Degraded, Paused,
-            QuorumLost, Ready, Recording, Restored, SpecApplied,
+            self, Asleep, AtRisk, AuthReady, Available, BackedUp, CertificatesReady, CpuPressure, Degraded,
+            Evicted, MemoryPressure, Paused, QuorumLost, Ready, Recording, Restored, SpecApplied,
         },
         Reason,
     },
 };
 
 /// The conditions whose changes produce Events.
-const CONDITIONS: [ConditionType; 12] = [
+const CONDITIONS: [ConditionType; 15] = [
     QuorumLost,
     Available,
     Degraded,
@@ -32,6 +32,9 @@ const CONDITIONS: [ConditionType; 12] = [
     Asleep,
     AtRisk,
     AuthReady,
+    MemoryPressure,
+    CpuPressure,
+    Evicted,
 ];
 
 /// The `type` of an Event.
@@ -182,7 +185,7 @@ impl Reported {
             (Asleep, _) => Kind::Normal,
             _ if now.reason() == Some(Reason::Asleep) => return None,
             (AuthReady, Some(false)) if now.reason() == Some(Reason::NameTaken) => Kind::Warning,
-            (QuorumLost | AtRisk, Some(true)) => Kind::Warning,
+            (QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted, Some(true)) => Kind::Warning,
             (QuorumLost, Some(false)) if previous(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,
             (Available, Some(false) | None) if self.settled => Kind::Warning,

@@ -62,6 +62,7 @@ impl Platform for KubernetesPlatform {
         if let Some(id) = formed::formed(&cluster).filter(|_| member.spec.restores.is_some()) {
             member.annotations_mut().insert(labels::REPLACES.to_owned(), id.to_string());
         }
+        self.objects.resource_defaults().mark(&mut member);
         let member = render::with_added_fields(member, &cluster, &self.objects.added().spec);
         Ok(self.objects.writer.create_member(&member).await?)
     }

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
 use quorate_etcd::OperatorCredentials;
+use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
 use quorate_plan::{MemberName, backups::Backups, status::ClusterStatus};
 use tokio::sync::{Notify, mpsc};
@@ -66,6 +67,9 @@ impl Shared {
     }
 }
 
+/// The UID of a Pod and the start time of its etcd container.
+type ContainerId = (String, Option<Timestamp>);
+
 /// The Kubernetes platform for one cluster.
 pub struct KubernetesPlatform {
     pub(super) shared: Arc<Shared>,
@@ -80,6 +84,8 @@ pub struct KubernetesPlatform {
     pub(super) lost: Mutex<BTreeMap<MemberName, Timestamp>>,
     /// When each Pod was first observed in its current readiness state, keyed by UID and that state.
     pub(super) seen: Mutex<BTreeMap<(String, bool), Timestamp>>,
+    /// The last report of each guard that has measured a problem, by member name.
+    pub(super) resource_reports: Mutex<BTreeMap<String, (ContainerId, ResourceReport)>>,
     pub(super) credentials: OperatorCredentials,
     /// The admin password, if the cluster has one. The outer `None` means that it has not been read yet.
     pub(super) password: Mutex<Option<Option<Password>>>,
@@ -108,6 +114,7 @@ impl KubernetesPlatform {
             examined: Mutex::default(),
             lost: Mutex::default(),
             seen: Mutex::default(),
+            resource_reports: Mutex::default(),
             credentials: OperatorCredentials::default(),
             password: Mutex::default(),
             user_passwords: Mutex::default(),

@@ -46,6 +46,7 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
         desired.not_applied.push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
+    desired.warnings.extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
     if let Some(join) = record.open_join() {
         desired.hold_for(join);

@@ -13,6 +13,7 @@ mod join;
 mod nodes;
 mod observe;
 pub(crate) mod observe_member;
+mod resources;
 mod restored;
 mod snapshot;
 mod tolerations;

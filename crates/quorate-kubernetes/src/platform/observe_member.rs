@@ -7,6 +7,7 @@ use quorate_api::{EtcdCluster, EtcdMember};
 use quorate_etcd::Endpoint;
 use quorate_member::guard::protocol::{
     CLIENT_PORT, CLIENT_TLS_PORT, GuardReport, GuardState, METRICS_PORT, PEER_PORT, PEER_TLS_PORT,
+    ResourceReport,
 };
 use quorate_plan::{
     Admission, ClusterState, Data, Desired, Drift, DriftCause, Incarnation, MemberName, MemberTemplate,
@@ -122,7 +123,8 @@ impl KubernetesPlatform {
         let now = Timestamp::now();
         let (report, date) = response.unzip();
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
-        let guard = report.map(|report| report.state);
+        let (guard, measured) = report.map(|report| (report.state, report.resources)).unzip();
+        let measured = pod.as_ref().map(|pod| self.last_resource_report(pod, measured)).unwrap_or_default();
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
         let creation_error = self.creation_error(member);
         let formed = formed_with(cluster, &member.object);
@@ -138,7 +140,7 @@ impl KubernetesPlatform {
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
             setback: creation_error.as_deref(),
-            drift: self.drift(member, pod.as_deref(), cluster),
+            drift: self.drift(member, pod.as_deref(), cluster, &measured),
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced: match formed {
                 Some(_) => misplaced.get(name).cloned(),
@@ -149,8 +151,11 @@ impl KubernetesPlatform {
             domain,
             now,
         };
-        let mut incarnation =
-            Incarnation { node: node.unwrap_or_default(), ..incarnation::incarnation(&facts) };
+        let mut incarnation = Incarnation {
+            resources: self.resources(member, pod.as_deref(), cluster, measured),
+            node: node.unwrap_or_default(),
+            ..incarnation::incarnation(&facts)
+        };
         // The data goes with the Pod, whose deletion cannot be canceled.
         incarnation.data.present &= !(lingers && incarnation.ephemeral);
         let first_start = is_first_start(member, guard.as_ref());
@@ -167,16 +172,23 @@ impl KubernetesPlatform {
     }
 
     /// Returns how a member differs from the spec, if recreating its Pod would fix that.
-    fn drift(&self, member: &MemberView, pod: Option<&PodView>, cluster: &EtcdCluster) -> Option<Drift> {
+    fn drift(
+        &self,
+        member: &MemberView,
+        pod: Option<&PodView>,
+        cluster: &EtcdCluster,
+        measured: &ResourceReport,
+    ) -> Option<Drift> {
         let template = || DriftCause::Pod(render::pod_fingerprint(&member.object));
         render::difference(&member.object, cluster)
             .map(|message| Drift::new(template(), message))
             .or_else(|| stale(member, pod))
             .or_else(|| {
-                Some(Drift::new(
-                    DriftCause::InPlaceUpdate,
-                    self.in_place.unchangeable(member, pod?, cluster)?,
-                ))
+                let restart = measured
+                    .needs_restart
+                    .then(|| "etcd follows its new memory limit only after a restart".to_owned());
+                let message = self.in_place.unchangeable(&self.objects, member, pod?, cluster).or(restart)?;
+                Some(Drift::new(DriftCause::InPlaceUpdate, message))
             })
     }
 

@@ -16,6 +16,7 @@ use super::{
     names::{BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME},
     peer_domain,
     pod::{binary_volume, container_security_context, etcd_path, guard, literal, pod_security_context},
+    requests::{ResourceDefaults, fit_into_limits},
     restore::{lineage, optional_secret, source_volumes, store_volumes, unmounted},
     secret::client_urls,
     template,
@@ -243,6 +244,7 @@ fn merged(
         |reason| RenderError::Template { template: Template::Backup, object: object.clone(), why: reason };
     if let Some(desired) = desired {
         template::check(desired).map_err(invalid)?;
+        fit_into_limits(&mut pod, desired);
         // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
         // no permissions.
         let part = |pointer| {
@@ -340,7 +342,7 @@ fn base_pod(
                 "image": member.spec.image,
                 "imagePullPolicy": member.spec.image_pull_policy,
                 "command": command,
-                "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
+                "resources": ResourceDefaults::of([member]).of_backup(),
                 "securityContext": container_security_context(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",
                 "volumeMounts": mounts,

@@ -63,8 +63,12 @@ fn ephemeral_storage(template: Option<&Value>) -> Option<Amount> {
 
 /// Returns a limit from the `resources` of a container or a Pod.
 fn limit(of: &Value, kind: &str) -> Option<Amount> {
-    let limit = of.get("resources")?.get("limits")?.get(kind)?;
-    serde_json::from_value::<Quantity>(limit.clone()).ok()?.parse()
+    amount(of.get("resources")?.get("limits")?.get(kind)?)
+}
+
+/// Parses a quantity in a template, where it may be a number such as 0.5.
+pub(super) fn amount(quantity: &Value) -> Option<Amount> {
+    Quantity(quantity.as_str().map_or_else(|| quantity.to_string(), str::to_owned)).parse()
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::{
     in_place::fixed_part,
     meta,
     pull::REPOSITORY,
+    requests::ResourceDefaults,
     restore::{first_data, first_data_fields},
 };
 use crate::labels;
@@ -24,7 +25,7 @@ pub fn image(cluster: &EtcdCluster, version: EtcdVersion) -> String {
     cluster.spec.image.clone().unwrap_or_else(|| format!("{REPOSITORY}:v{version}"))
 }
 
-/// Renders a new EtcdMember.
+/// Renders a new EtcdMember, with the default resources of a new cluster.
 pub fn member_spec(
     cluster: &EtcdCluster,
     name: &MemberName,
@@ -59,7 +60,9 @@ pub fn member_spec(
     metadata.owner_references = Some(vec![meta::waiting_owner(cluster)]);
     let request = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| forms);
     metadata.annotations = request.map(|request| [(labels::REPLACE_DATA.to_owned(), request.clone())].into());
-    EtcdMember { metadata, spec, status: None }
+    let mut member = EtcdMember { metadata, spec, status: None };
+    ResourceDefaults::Current.mark(&mut member);
+    member
 }
 
 /// Completes a new EtcdMember with its copy of the cluster's added fields.

@@ -5,8 +5,8 @@ use kube::ResourceExt;
 use quorate_api::EtcdMember;
 use quorate_backup::{pod::SELECTION, timeline::Selection};
 use quorate_member::guard::protocol::{
-    ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, POD_DIR, VOLUME, authorities_file,
-    certificate_file, key_file,
+    ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, GO_MEMORY_PERCENT, POD_DIR, VOLUME,
+    authorities_file, certificate_file, key_file,
 };
 use quorate_plan::{
     MemberName, PeerDomain, Scheme, Side, Sides,
@@ -22,7 +22,9 @@ use super::{
         BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS,
         POD_IP, PORTS, is_reserved_variable,
     },
-    peer_domain, probes, reserved, restore,
+    peer_domain, probes,
+    requests::{ResourceDefaults, fit_into_limits},
+    reserved, restore,
     secret::client_urls,
     template,
 };
@@ -62,6 +64,7 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
         let invalid =
             |reason| RenderError::Template { template: Template::Pod, object: object.clone(), why: reason };
         template::check(desired).map_err(invalid)?;
+        fit_into_limits(&mut pod, desired);
         merge::merge(&mut pod, &reserved::strip_pod(desired).0);
     }
     let mut pod: Pod = serde_json::from_value(pod).map_err(|error| RenderError::Template {
@@ -210,8 +213,7 @@ fn etcd(
         "command": command(member),
         "env": variables(member, &assignment(member, started, peers), selection)?,
         "ports": ports,
-        // Low enough for many small clusters on one node. Production clusters override this in the template.
-        "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
+        "resources": ResourceDefaults::of([member]).of_member(),
         "securityContext": container_security_context(),
         "livenessProbe": probes::liveness(),
         "readinessProbe": probes::readiness(),
@@ -267,8 +269,10 @@ fn variables(
         all.push(json!({"name": SELECTION, "value": serde_json::to_string(&selection)?}));
     }
     let extra = &member.spec.options.extra_env;
-    let etcdctl = etcdctl(member);
-    let missing = etcdctl.into_iter().filter(|(name, _)| !extra.contains_key(*name));
+    let go_memory = ResourceDefaults::of([member])
+        .go_memory_percent()
+        .map(|percent| (GO_MEMORY_PERCENT, percent.to_owned()));
+    let missing = etcdctl(member).into_iter().chain(go_memory).filter(|(name, _)| !extra.contains_key(*name));
     all.extend(missing.map(|(name, value)| json!({"name": name, "value": value})));
     let others = extra.iter().filter(|(name, _)| !is_reserved_variable(name));
     all.extend(others.map(|(name, value)| json!({"name": name, "value": literal(value)})));

@@ -85,6 +85,7 @@ async fn create_on_pvc(
     let member_template = MemberTemplate { version, options, transport: transport.clone() };
     let mut member =
         render::member_spec(cluster, &name, serial, &member_template, Some(Admission::over_data()));
+    objects.resource_defaults().mark(&mut member);
     if is_sole_volume {
         member
             .metadata

@@ -69,7 +69,10 @@ impl InPlaceUpdates {
                 }
                 continue;
             };
-            if !in_place || self.refusal(member, &pod, &desired).is_some() {
+            if !in_place
+                || resize_needs_new_pod(member, &pod, cluster)
+                || self.refusal(member, &pod, &desired).is_some()
+            {
                 continue;
             }
             let current = InPlaceFields::read(pod.in_place.as_deref());
@@ -100,10 +103,20 @@ impl InPlaceUpdates {
     /// Returns why a member's Pod must be recreated for a change that is normally applied in place.
     pub(crate) fn unchangeable(
         &self,
+        objects: &ClusterObjects,
         member: &MemberView,
         pod: &PodView,
         cluster: &EtcdCluster,
     ) -> Option<String> {
+        // The container may also have been killed between the resize and the kubelet's reaction to it.
+        let missed_resize = objects.pod_resources(pod).resized
+            && is_down_with_volume(member, pod)
+            && pod.container.oom_killed().is_some();
+        if missed_resize || resize_needs_new_pod(member, pod, cluster) {
+            return Some(
+                "podTemplate: the CPU and memory of a container that is down change only in a new Pod".into(),
+            );
+        }
         let infeasible = pod
             .unresized
             .as_ref()
@@ -119,6 +132,26 @@ impl InPlaceUpdates {
         let known = all.get(&member.identity.name)?;
         (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.reason.clone())
     }
+}
+
+/// Returns whether the spec has other CPU or memory settings than the operator has given the Pod.
+pub(crate) fn needs_resize(pod: &PodView, cluster: &EtcdCluster) -> bool {
+    let current = InPlaceFields::read(pod.in_place.as_deref());
+    !InPlaceFields::of(cluster.spec.pod_template.as_ref()).resized(&current).is_empty()
+}
+
+/// Kubernetes accepts the resize of a container that is down, but does not raise the limit of the Pod's cgroup
+/// (kubernetes/kubernetes#138760).
+fn resize_needs_new_pod(member: &MemberView, pod: &PodView, cluster: &EtcdCluster) -> bool {
+    is_down_with_volume(member, pod) && needs_resize(pod, cluster)
+}
+
+/// Returns whether the etcd container is not running, and its data would survive in a new Pod.
+fn is_down_with_volume(member: &MemberView, pod: &PodView) -> bool {
+    let storage = member.object.spec.storage.as_ref();
+    pod.container.running.is_none()
+        && !pod.identity.deleting
+        && storage.is_none_or(|storage| storage.empty_dir.is_none())
 }
 
 async fn update_member_template(
@@ -186,6 +219,9 @@ fn metadata_patch(rendered: &v1::Pod, desired: &InPlaceFields, current: &InPlace
     // The fingerprint records what the Pod was created from, so it must not change.
     annotations.remove(labels::FINGERPRINT);
     annotations.insert(labels::CHANGED_IN_PLACE.to_owned(), json!(desired.written()));
+    if !desired.resized(current).is_empty() {
+        annotations.insert(labels::RESIZED.to_owned(), json!("true"));
+    }
     json!({ "metadata": { "labels": labels, "annotations": annotations } })
 }
 

@@ -8,7 +8,7 @@ use quorate_util::subprocess;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 
-use super::protocol::ASSIGNMENT;
+use super::{protocol::ASSIGNMENT, resources::GO_MEMORY_LIMIT};
 use crate::Closing;
 
 /// How long etcd has to exit before it is killed. The Pod's grace period is 30 s, of which the leadership
@@ -25,10 +25,12 @@ pub(super) fn spawn(
     binary: &Path,
     flags: &[String],
     extra_env: &BTreeMap<String, String>,
+    go_memory_limit: Option<u64>,
 ) -> std::io::Result<Child> {
     let proxies = extra_env.iter().filter(|(name, _)| subprocess::is_proxy(name));
     subprocess::command_in_container(binary, flags)
         .envs(proxies)
+        .envs(go_memory_limit.map(|bytes| (GO_MEMORY_LIMIT, bytes.to_string())))
         .kill_on_drop(true)
         .env_remove(ASSIGNMENT)
         .spawn()
@@ -78,17 +80,20 @@ mod tests {
     async fn exit_statuses_become_shell_exit_codes() {
         for (script, expected) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -15 $$", 143)] {
             let flags = ["-c".to_owned(), script.to_owned()];
-            let status = spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new()).unwrap().wait().await.unwrap();
+            let status =
+                spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None).unwrap().wait().await.unwrap();
             assert_eq!(code(status), expected, "{script}");
         }
-        assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new()).is_err());
+        assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None).is_err());
     }
 
     #[tokio::test]
     async fn a_proxy_in_extra_env_reaches_etcd() {
         let flags = ["-c".to_owned(), r#"[ "$https_proxy" = chosen ]"#.to_owned()];
         let extra_env = [("https_proxy".to_owned(), "chosen".to_owned())].into();
-        assert!(spawn(Path::new("/bin/sh"), &flags, &extra_env).unwrap().wait().await.unwrap().success());
+        assert!(
+            spawn(Path::new("/bin/sh"), &flags, &extra_env, None).unwrap().wait().await.unwrap().success()
+        );
     }
 
     #[tokio::test]
@@ -98,7 +103,8 @@ mod tests {
         std::fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
         let script = format!("trap '' TERM; : > {}; exec sleep 60", unresponsive.display());
-        let mut child = spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new()).unwrap();
+        let mut child =
+            spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None).unwrap();
         while !unresponsive.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }

@@ -9,6 +9,7 @@ use std::process::ExitStatus;
 use super::{
     command, etcd,
     protocol::Phase,
+    resources::Monitor,
     run::{FIRST_START_POLL_INTERVAL, Guard, GuardError, Ready},
     start_check::Owner,
 };
@@ -29,8 +30,7 @@ impl Guard {
         tracing::info!("forcing a single-member cluster, because no other volume of the cluster is left");
         let mut flags = self.flags(ready, &command::loopback_only(&self.addresses));
         flags.push("--force-new-cluster=true".to_owned());
-        let mut child = etcd::spawn(&self.etcd, &flags, &self.state.assignment.options.extra_env)
-            .map_err(|source| self.not_run(source))?;
+        let mut child = self.spawn(&flags, &Monitor::new()).map_err(|source| self.not_run(source))?;
         self.state.set_phase(Phase::Running, None);
         let serves = async {
             while self.readiness.query().await != EtcdReadiness::Serves {

@@ -1,17 +1,21 @@
 //! The protocol between the operator and a member's guard. The two may be from different releases, so fields
 //! can be added but never renamed.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
-    Admission, Blocker, EtcdOptions, EtcdVersion, MemberName, Side, Snapshot, Transport, compat,
+    Admission, Blocker, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Transport, compat,
     version::Minor,
 };
 use serde::{Deserialize, Serialize};
 
 /// The environment variable of the container that holds the [`Assignment`] as JSON.
 pub const ASSIGNMENT: &str = "QUORATE_MEMBER";
+/// The environment variable with the percentage of the container's memory limit that etcd gets as `GOMEMLIMIT`.
+pub const GO_MEMORY_PERCENT: &str = "QUORATE_GOMEMLIMIT_PERCENT";
 /// The guard's HTTP port.
 pub const GUARD_PORT: u16 = 2382;
 /// etcd's plaintext client port.
@@ -175,6 +179,19 @@ pub struct GuardReport {
     pub state: GuardState,
     /// What [`GuardState::why`] is about. A guard up to 08effe3 sends no code.
     pub code: Option<ReasonCode>,
+    /// Empty for a guard up to 08effe3.
+    #[serde(default)]
+    pub resources: ResourceReport,
+}
+
+/// What a guard has measured about etcd's CPU and memory.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ResourceReport {
+    /// The lasting shortages.
+    pub shortages: BTreeSet<Shortage>,
+    /// Whether etcd has to restart to follow a changed memory limit.
+    pub needs_restart: bool,
 }
 
 /// The kind of reason why etcd is not running.

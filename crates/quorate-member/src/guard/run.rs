@@ -5,15 +5,17 @@ use std::{io, net::SocketAddr, path::PathBuf, pin::pin, process::ExitStatus, syn
 use quorate_etcd::http::Http;
 use quorate_plan::{Admission, ClusterState};
 use quorate_util::shutdown::StopSignals;
-use tokio::{net::TcpListener, process::Child};
+use tokio::{net::TcpListener, process::Child, time::MissedTickBehavior};
 
 use super::{
     command, etcd, leadership,
     markers::Markers,
     names,
     peers::{self, PeerReport},
+    pressure::SAMPLE_INTERVAL,
     protocol::{Assignment, Phase},
     readiness::Readiness,
+    resources::Monitor,
     server,
     start_check::{Peers, Verdict},
     state::SharedState,
@@ -142,19 +144,15 @@ impl Guard {
                 Ready { first: !restored, ..ready }
             }
         };
-        let started = etcd::spawn(
-            &self.etcd,
-            &self.flags(&ready, &self.addresses),
-            &self.state.assignment.options.extra_env,
-        );
-        let mut child = started.map_err(|source| {
+        let monitor = Monitor::new();
+        let mut child = self.spawn(&self.flags(&ready, &self.addresses), &monitor).map_err(|source| {
             self.unmark_if(ready.first);
             self.not_run(source)
         })?;
         self.readiness.open();
         self.state.set_phase(Phase::Running, None);
         let mut seen = !ready.first;
-        let finished = self.until_exit(&mut child, &ready, signals, &mut seen).await;
+        let finished = self.until_exit(&mut child, &ready, monitor, signals, &mut seen).await;
         // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
         self.unmark_if(!seen && !has_log(&self.state.markers.data()));
         finished.map_err(GuardError::Lost).map(|status| status.map_or(0, etcd::code))
@@ -286,6 +284,10 @@ impl Guard {
         }
     }
 
+    pub(super) fn spawn(&self, flags: &[String], monitor: &Monitor) -> io::Result<Child> {
+        etcd::spawn(&self.etcd, flags, &self.state.assignment.options.extra_env, monitor.go_memory_limit)
+    }
+
     pub(super) fn flags(&self, ready: &Ready, addresses: &Addresses) -> Vec<String> {
         command::flags(
             &self.state.assignment,
@@ -303,6 +305,7 @@ impl Guard {
         &self,
         child: &mut Child,
         ready: &Ready,
+        mut monitor: Monitor,
         signals: &mut StopSignals,
         seen: &mut bool,
     ) -> io::Result<Option<ExitStatus>> {
@@ -310,6 +313,8 @@ impl Guard {
         let joins = |admission: Admission| admission.state == ClusterState::Existing;
         let mut joins = ready.first && self.state.admission().is_some_and(joins);
         let mut client_port_stalled = pin!(self.client_port_stalled());
+        let mut samples = tokio::time::interval(SAMPLE_INTERVAL);
+        samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = signals.received() => break,
@@ -327,7 +332,11 @@ impl Guard {
                         return Ok(None);
                     }
                     let again = Ready { first: false, ..*ready };
-                    *child = etcd::spawn(&self.etcd, &self.flags(&again, &self.addresses), &self.state.assignment.options.extra_env)?;
+                    *child = self.spawn(&self.flags(&again, &self.addresses), &monitor)?;
+                }
+                _ = samples.tick() => {
+                    let report = child.id().map(|pid| monitor.sample(pid));
+                    *self.state.resources.lock() = report.unwrap_or_default();
                 }
                 () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
                     let now = self.state.markers.present();

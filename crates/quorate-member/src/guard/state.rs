@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::{
     certificates,
     markers::Markers,
-    protocol::{Assignment, GuardReport, GuardState, Phase, ReasonCode, Start},
+    protocol::{Assignment, GuardReport, GuardState, Phase, ReasonCode, ResourceReport, Start},
     start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start},
 };
 use crate::Snapshots;
@@ -34,6 +34,8 @@ pub(super) struct SharedState {
     pub(super) snapshots: Arc<Snapshots>,
     /// The path of the etcd binary, once the guard has found it.
     pub(super) etcd: OnceLock<PathBuf>,
+    /// The result of the last sample of etcd's CPU and memory.
+    pub(super) resources: Mutex<ResourceReport>,
     started_at: Instant,
     current: Mutex<Current>,
     /// Notified when a new start request is accepted.
@@ -86,6 +88,7 @@ impl SharedState {
             certificates,
             etcd: OnceLock::new(),
             snapshots,
+            resources: Mutex::default(),
             started_at: Instant::now(),
             current: Mutex::new(current),
             changed: Notify::new(),
@@ -195,7 +198,7 @@ impl SharedState {
             snapshots: self.snapshots.seen(),
             restored: files::read(&self.markers.restored()).ok().flatten(),
         };
-        GuardReport { state, code: Some(current.code) }
+        GuardReport { state, code: Some(current.code), resources: self.resources.lock().clone() }
     }
 
     /// Accepts a request for the first start. Repeating the same request succeeds.

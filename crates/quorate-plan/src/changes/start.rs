@@ -39,7 +39,11 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
             format!("starting stopped member {} with its existing data", first.name)
         }
         Process::Exited { failures, last_words: log_tail, .. } => {
-            format!("restarting {} with its existing data: {}", first.name, exited(*failures, log_tail))
+            format!(
+                "restarting {} with its existing data: {}",
+                first.name,
+                exited(first, *failures, log_tail)
+            )
         }
         Process::Blocked { why: reason, .. } => {
             format!("retrying the start of {}, which failed: {reason}", first.name)
@@ -98,7 +102,7 @@ pub fn cause(member: &Incarnation) -> Option<String> {
     match &member.process {
         Process::Running { .. } | Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
-        Process::Exited { failures, last_words: log_tail, .. } => Some(exited(*failures, log_tail)),
+        Process::Exited { failures, last_words: log_tail, .. } => Some(exited(member, *failures, log_tail)),
         Process::Blocked { why: reason, .. } if is_restoring(member) => Some(format!("it is {reason}")),
         Process::Blocked { why: reason, .. } => Some(format!("it cannot start: {reason}")),
     }
@@ -108,9 +112,12 @@ fn is_restoring(member: &Incarnation) -> bool {
     member.blocker == Some(Blocker::Restoring)
 }
 
-fn exited(failures: u32, log: &str) -> String {
+fn exited(member: &Incarnation, failures: u32, log: &str) -> String {
     let times = if failures == 1 { String::new() } else { format!(" {failures} times in a row") };
-    format!("etcd exited{times}{}", last_log_line(log))
+    match member.resources.oom_killed {
+        Some(_) => format!("etcd exited{times}; it ran out of memory"),
+        None => format!("etcd exited{times}{}", last_log_line(log)),
+    }
 }
 
 fn names(members: &[&&Incarnation]) -> String {

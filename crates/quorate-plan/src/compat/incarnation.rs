@@ -45,6 +45,8 @@ crate::released! {
         drift: member.behind.as_deref().map(drift),
         supervisor_responded: member.ahead.is_some(),
         clock_offset: member.ahead,
+        resources: crate::Resources::default(),
+        unready_since: None,
         blocker: match &member.process {
             Process::Blocked { why, .. } => blocker(why),
             _ => None,

@@ -115,7 +115,9 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
     if !obstacles.is_empty() {
         message = format!("; restarting the others with their existing data: {}", obstacles.join("; "));
     }
-    if down().any(|member| member.crash_loop_log().is_some()) {
+    if down().any(|member| member.resources.oom_killed.is_some()) {
+        message += "; give the members more memory, as the MemoryPressure condition describes";
+    } else if down().any(|member| member.crash_loop_log().is_some()) {
         message += "; if a change of the spec makes etcd exit, revert it";
     }
     let blocked =

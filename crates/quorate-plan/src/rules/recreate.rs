@@ -12,12 +12,19 @@ use crate::{
         upgrade,
     },
     decision::{Decision, Operation},
+    quorum::quorum,
     view::View,
     world::{Incarnation, MemberTemplate, Process, World, elapsed},
 };
 
 /// How long a process must run before it no longer counts as crash looping.
 const STEADY: Duration = Duration::from_secs(10);
+/// How long running members may take to form a quorum before their template is suspected.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// After this many exits in a row, a member is not expected to recover with its template.
+const LASTING_FAILURES: u32 = 6;
+/// The same for the time during which a member cannot start.
+const LASTING_BLOCK: Duration = Duration::from_secs(300);
 
 /// Recreates a stopped member from the current spec, if the other voters form a quorum without it or if it is
 /// failing with its current template anyway.
@@ -41,39 +48,74 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
     Some(Decision::act(roll::operation(view, entry), vec![step(member, template)], reason))
 }
 
-/// Recreates one failing member while there is no quorum, in case its old template is the cause. No other
-/// member is recreated until that member runs, and the minor version is never changed.
+/// Recreates one member while there is no quorum, in case its old template is the cause. The minor version is never
+/// changed.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
-    let out = |member: &&Incarnation| {
-        let down = match member.process {
-            // Without quorum no member reports its status, so only its uptime shows that it has stopped
-            // crashing.
-            Process::Running { since } => elapsed(since, now) < STEADY,
-            Process::NotStarted => false,
-            Process::Exited { .. } | Process::Blocked { .. } => true,
-        };
-        down && world.silence(member).is_none()
+    let is_safe = |member: &&Incarnation| {
+        world.silence(member).is_none()
             && member.admission.is_some()
             && member.data_loss_evidence().is_none()
             && !loses_data(member)
     };
-    let first = world.incarnations.iter().filter(out).find(|member| touched(world, member));
-    let member = first.or_else(|| world.incarnations.iter().filter(out).find(|member| fails(member)))?;
-    let template = template::next(world, member)?;
-    let stays = template.version.minor() == member.version.minor();
-    let template = if stays { template } else { within_minor(template, member)? };
-    if !fails(member) || !stays_down(member, now) {
-        return None;
-    }
+    let members: Vec<_> = world.incarnations.iter().filter(is_safe).collect();
+    let mut candidates = failing(world, &members, now).chain(stuck(world, &members, now));
+    let (member, template) = candidates.find_map(|member| {
+        let template = template::next(world, member)?;
+        let stays = template.version.minor() == member.version.minor();
+        Some((member, if stays { template } else { within_minor(template, member)? }))
+    })?;
     let reason = format!(
         "recreating {} to apply the spec ({}): {}",
         member.name,
         difference(world, member).unwrap_or_default(),
-        start::cause(member).unwrap_or_default()
+        start::cause(member).unwrap_or_else(|| "it is running, but no quorum forms".into())
     );
     let kind = template::kind(world, Some(member));
     let operation = Operation { kind, member: Some(member.name.clone()), since: None };
     Some(Decision::act(operation, vec![step(member, template)], reason))
+}
+
+/// Returns the failing members that may be recreated. The spec may be bad too, so an updated member has to run before
+/// the next one follows. A member with a lasting failure has nothing to lose, and does not wait for that.
+fn failing<'a>(
+    world: &World,
+    members: &[&'a Incarnation],
+    now: Timestamp,
+) -> impl Iterator<Item = &'a Incarnation> {
+    let down = move || members.iter().copied().filter(move |member| is_down(member, now));
+    let next = down().find(|member| touched(world, member)).or_else(|| down().find(|member| fails(member)));
+    let lasting = down().filter(move |member| match member.process {
+        Process::Exited { failures, .. } => failures >= LASTING_FAILURES,
+        Process::Blocked { .. } => {
+            member.unready_since.is_some_and(|since| elapsed(since, now) >= LASTING_BLOCK)
+        }
+        Process::Running { .. } | Process::NotStarted => false,
+    });
+    next.into_iter().chain(lasting).filter(move |member| fails(member) && stays_down(member, now))
+}
+
+/// Returns the running members if they are enough for a quorum, but none has become ready, for example because of a
+/// CPU limit. No client is routed to them, so a restart interrupts nothing.
+fn stuck<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
+    let has_timed_out = |member: &&Incarnation| match (&member.process, member.unready_since) {
+        (Process::Running { since }, Some(unready)) => elapsed(unready.max(*since), now) >= ELECTION_TIMEOUT,
+        _ => false,
+    };
+    let running: Vec<_> = members.iter().copied().filter(|member| member.running()).collect();
+    let admitted = world.incarnations.iter().filter(|member| member.admission.is_some()).count();
+    let is_stuck = running.len() >= quorum(admitted)
+        && running.iter().all(has_timed_out)
+        && !members.iter().any(|member| is_down(member, now) && touched(world, member));
+    if is_stuck { running } else { Vec::new() }
+}
+
+fn is_down(member: &Incarnation, now: Timestamp) -> bool {
+    match member.process {
+        // Without quorum no member reports its status, so only its uptime shows that it has stopped crashing.
+        Process::Running { since } => elapsed(since, now) < STEADY,
+        Process::NotStarted => false,
+        Process::Exited { .. } | Process::Blocked { .. } => true,
+    }
 }
 
 /// Returns `template` with the member's current version, to fix a failing member whose minor version must not

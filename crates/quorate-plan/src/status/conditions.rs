@@ -13,6 +13,7 @@ use super::{
     fact::Fact,
     format_time, join, maintenance,
     members::problem,
+    resources,
 };
 use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, World,
@@ -92,6 +93,7 @@ pub(super) fn all(
         .into_iter()
         .chain(auth::ready(view.world, now))
         .chain(maintenance::at_risk(view))
+        .chain(resources::all(view))
         .chain(join::joined(view))
         .collect()
 }
@@ -150,7 +152,10 @@ fn ready(
                 "etcd authentication is not confirmed to be enabled",
             )
         }
-        None if complete => Fact::new(Ready, true, Reason::AllMembersReady, members),
+        None if complete => match resources::cpu(view.world).filter(|_| resources::starves_quorum(view)) {
+            Some(starved) => Fact::new(Ready, false, starved.reason, starved.message),
+            None => Fact::new(Ready, true, Reason::AllMembersReady, members),
+        },
         None => Fact::new(Ready, false, Reason::MembersNotReady, members),
     }
 }
@@ -226,6 +231,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
     let unmanaged: Vec<_> =
         view.unmanaged().filter(|entry| entry.old.is_none()).map(ListedMember::unmanaged_message).collect();
     let mut hosts: Vec<_> = view.world.hosts.iter().filter_map(|host| host.trouble.clone()).collect();
+    let cpu = resources::cpu(view.world).map(|fact| (fact.reason, fact.message));
     match &view.world.missing_role {
         _ if !hosts.is_empty() => {
             hosts.retain(|host| !problems.iter().any(|member| member.contains(host)));
@@ -234,7 +240,7 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
         _ if !problems.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, problems.join("; ")),
         Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
         None if !unmanaged.is_empty() => Fact::new(Degraded, true, Reason::AddedByHand, unmanaged.join("; ")),
-        None => match resize::shortage(view).filter(|_| formed) {
+        None => match resize::shortage(view).filter(|_| formed).or(cpu) {
             Some((reason, cause)) => Fact::new(Degraded, true, reason, cause),
             None if lost.status.is_none() => Fact::unknown(Degraded, lost.reason, lost.message.clone()),
             None if formed && view.managed_voters().count() < view.world.desired_size() => {
@@ -319,7 +325,10 @@ fn spec_applied(view: &View<'_>) -> Fact {
         let message = format!("{}; still to be updated: {}", roll::progress(view), differing.join(", "));
         return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
-    if let Some(message) = peer_urls::unfinished(world) {
+    let resize = world.incarnations.iter().find_map(|member| {
+        Some(format!("{} is not resized yet: {}", member.name, member.resources.pending_resize.as_ref()?))
+    });
+    if let Some(message) = resize.or_else(|| peer_urls::unfinished(world)) {
         return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
     if let Some(message) = pending {

@@ -22,6 +22,15 @@ impl Fact {
         Self { kind, status: None, reason, message: message.into() }
     }
 
+    /// Returns a True condition with the first reason and all messages, or `None` if there are no problems.
+    pub(super) fn of_problems(
+        kind: ConditionType,
+        problems: impl IntoIterator<Item = (Reason, String)>,
+    ) -> Option<Self> {
+        let (reasons, messages): (Vec<_>, Vec<_>) = problems.into_iter().unzip();
+        Some(Self::new(kind, true, *reasons.first()?, messages.join("; ")))
+    }
+
     /// Converts this into a condition. The transition time is kept from `previous` unless the status changed.
     pub(super) fn into_condition(
         self,

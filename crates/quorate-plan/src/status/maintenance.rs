@@ -58,8 +58,7 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
         }
     }
     risks.extend(placement::risk(view));
-    let (reasons, messages): (Vec<_>, Vec<_>) = risks.into_iter().unzip();
-    Some(Fact::new(AtRisk, true, *reasons.first()?, messages.join("; ")))
+    Fact::of_problems(AtRisk, risks)
 }
 
 /// Describes the advisories that affect the members, if authentication is enabled.

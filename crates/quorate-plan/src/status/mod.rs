@@ -12,6 +12,7 @@ mod members;
 mod optional;
 mod placement;
 pub mod rate_limit;
+mod resources;
 mod typed;
 mod unobserved;
 
@@ -91,8 +92,8 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
     /// The conditions Ready, Available, Progressing, Degraded, SpecApplied, CertificatesReady, QuorumLost and
-    /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep, Joined, HooksReady and MetricsReady are
-    /// present only when they apply.
+    /// Paused. BackedUp, Recording, Restored, AuthReady, AtRisk, Asleep, Joined, HooksReady, MetricsReady,
+    /// MemoryPressure, CPUPressure and Evicted are present only when they apply.
     pub conditions: Vec<Condition>,
     /// The label selector for the cluster's objects, used by the scale subresource.
     pub selector: String,

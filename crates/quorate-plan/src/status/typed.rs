@@ -46,6 +46,12 @@ named_enum! {
         HooksReady,
         /// Metrics are served at every configured address.
         MetricsReady,
+        /// A member ran out of memory, or is about to.
+        MemoryPressure,
+        /// A member gets too little CPU time.
+        CpuPressure = "CPUPressure",
+        /// The kubelet has recently evicted a member.
+        Evicted,
     }
 }
 
@@ -79,15 +85,16 @@ impl ClusterStatus {
         self.get(kind)?.reason()
     }
 
-    /// Returns whether the cluster is ready, or would be without a NOSPACE alarm that only an administrator can
-    /// clear. A command that waits for a change of the members need not wait for that.
+    /// Returns whether the cluster is ready, or would be without a NOSPACE alarm or a lack of CPU, which only an
+    /// administrator can end. A command that waits for a change of the members need not wait for that.
     pub fn members_are_ready(&self) -> bool {
-        let only_full = self.reason(ConditionType::Ready) == Some(Reason::AlarmActive)
-            && self.reason(ConditionType::Progressing) == Some(Reason::Settled)
-            && self.holds(ConditionType::Available)
-            && self.holds(ConditionType::SpecApplied)
-            && self.ready_members == self.size;
-        self.holds(ConditionType::Ready) || only_full
+        let otherwise_ready =
+            matches!(self.reason(ConditionType::Ready), Some(Reason::AlarmActive | Reason::CpuStarved))
+                && self.reason(ConditionType::Progressing) == Some(Reason::Settled)
+                && self.holds(ConditionType::Available)
+                && self.holds(ConditionType::SpecApplied)
+                && self.ready_members == self.size;
+        self.holds(ConditionType::Ready) || otherwise_ready
     }
 }
 

@@ -17,6 +17,7 @@ mod platforms;
 mod properties;
 mod relocating;
 mod replacing;
+mod resources;
 mod rolling;
 mod rotating;
 mod tls_migration;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     facts::{Blocker, Drift},
     report::Report,
+    resources::Resources,
 };
 use crate::{
     evidence,
@@ -44,6 +45,11 @@ pub struct Incarnation {
     pub process: Process,
     /// Why the process is blocked, if the cause is treated specially.
     pub blocker: Option<Blocker>,
+    /// The state of the member's CPU and memory.
+    pub resources: Resources,
+    /// Since when the kubelet has reported the member's Pod as not ready. Unlike a missing `report`, this cannot be
+    /// due to the reconciler's own network.
+    pub unready_since: Option<Timestamp>,
     /// The state of the data directory.
     pub data: Data,
     /// Whether the platform restarts the member on its own when it exits. If so, the planner requests only
@@ -230,6 +236,8 @@ impl Incarnation {
             supervised: false,
             supervisor_responded: false,
             blocker: None,
+            resources: Resources::default(),
+            unready_since: None,
             drift: None,
             ephemeral: false,
             closed: None,

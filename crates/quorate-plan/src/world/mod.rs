@@ -8,6 +8,7 @@ mod facts;
 mod incarnation;
 mod record;
 mod report;
+mod resources;
 mod time;
 
 use std::{
@@ -26,6 +27,7 @@ pub use self::{
     incarnation::{Admission, ClusterState, Data, Draining, Incarnation, MemberTemplate, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
+    resources::{Eviction, Resources, Shortage},
     time::{CLOCKS_DIFFER, elapsed},
 };
 use super::{

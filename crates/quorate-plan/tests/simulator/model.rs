@@ -276,6 +276,11 @@ impl Model {
             supervisor_responded: false,
             server_only: false,
             blocker: None,
+            resources: Default::default(),
+            unready_since: match member.process {
+                State::Running { since } if self.supervised && !member.served => Some(at(since)),
+                _ => self.unready(member).map(at),
+            },
             drift: self.drift(member),
             ephemeral: false,
             closed: member.pod.closed().then(|| "a container beside it is not ready".into()),

@@ -115,6 +115,7 @@ impl Agent {
             snapshots: self.members.snapshots.seen(),
         };
         Report {
+            oom_killed: host.member.as_ref().and_then(|member| self.members.oom_killed(&member.name)),
             host,
             network: Some(network.unwrap_or_default()),
             rotates_password: true,

@@ -14,6 +14,7 @@ use crate::{
     cache::{
         cached::{ClusterView, MemberEntry, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
+        pod_resources::PodResources,
         store::{AddedFields, Entry, Store, View, erase},
         watch::Stores,
     },
@@ -61,8 +62,8 @@ pub(super) fn entry<K: CachedKind>(response: Response<K>) -> Entry<K::View> {
 }
 
 /// Implements [`CachedKind`]. Each line names a kind, its store, its view, and the function that wraps the
-/// object for the view's constructor: `Ok` if the view can also hold a parse error. A custom resource also names its
-/// added fields.
+/// object for the view's constructor: `Ok` if the view can also hold a parse error. The last type, if any, is cached
+/// beside the view.
 macro_rules! remembered {
     ($($kind:ty => $store:ident: $view:ty, $as:path $(, $added:ty)?;)+) => {
         $(impl CachedKind for $kind {
@@ -87,7 +88,7 @@ remembered! {
     EtcdCluster => clusters: ClusterView, Ok, added::Cluster;
     EtcdMember => members: MemberEntry, Ok, added::Member;
     PersistentVolumeClaim => claims: PvcView, identity;
-    Pod => pods: PodView, identity;
+    Pod => pods: PodView, identity, PodResources;
 }
 
 /// A kind of object that the operator creates and deletes for a member.

@@ -6,9 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::EtcdMember;
+use quorate_plan::Eviction;
 use serde_json::json;
 use tracing::info;
 
@@ -21,6 +23,7 @@ use crate::{
     cache::{
         cached::{ClusterView, MemberView, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
+        pod_resources::PodResources,
         store::{Identity, Key},
         watch::Stores,
     },
@@ -198,12 +201,23 @@ impl MemberController {
                 MemberPlan::DeletePod { why: reason } => {
                     info!(member = name, namespace, reason, "member Pod terminated; recreating it");
                     if let Some(pod) = pod {
+                        let PodResources { evicted, .. } = self.shared.writer.stores.pods.added(&key);
                         self.shared.writer.delete_unused::<Pod>(&pod.identity).await?;
+                        if evicted {
+                            self.record_eviction(member, reason).await?;
+                        }
                     }
                 }
             }
         }
         Ok(delay)
+    }
+
+    /// Records an eviction for the cluster's status, because the evicted Pod is deleted at once.
+    async fn record_eviction(&self, member: &MemberView, message: String) -> Result<(), CallError> {
+        let eviction = json!(Eviction { at: Timestamp::now(), message }).to_string();
+        let change = json!({ "metadata": { "annotations": { labels::EVICTION: eviction } } });
+        self.shared.writer.change::<EtcdMember>(&member.identity, change).await
     }
 
     /// Restores the cluster labels on one of a member's objects.

@@ -89,6 +89,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         drift: facts.drift.clone(),
         ephemeral: ephemeral(facts),
         closed: closed(facts),
+        unready_since: pod.filter(|pod| !pod.ready.is).and_then(|pod| pod.ready.since.or(pod.created)),
         clock_offset: facts.clock_offset,
         // A member that never started has no data to lose, but it needs a new volume all the same.
         misplaced: facts

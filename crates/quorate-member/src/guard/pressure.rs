@@ -1,0 +1,129 @@
+//! Decides from samples of etcd's CPU and memory whether the member has a shortage.
+//!
+//! A shortage begins after several samples above a threshold, and ends after more samples below a lower threshold.
+//! A burst therefore does not change the cluster's status, and a member close to a threshold does not flap.
+
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::{collections::BTreeSet, time::Duration};
+
+use quorate_plan::Shortage;
+use quorate_util::cgroup::Throttling;
+
+/// The time between two samples.
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+const SAMPLES_TO_BEGIN: u32 = 3;
+const SAMPLES_TO_END: u32 = 6;
+
+/// The percentage of the memory limit that is in use.
+const MEMORY: Thresholds = Thresholds { begin: 90, end: 85 };
+/// The percentage of the scheduler's periods in which the CPU limit was reached.
+const THROTTLED: Thresholds = Thresholds { begin: 50, end: 25 };
+/// The milliseconds that a thread waits for a CPU on average. One write needs dozens of turns on a CPU.
+const STARVED: Thresholds = Thresholds { begin: 20, end: 10 };
+
+struct Thresholds {
+    begin: u64,
+    end: u64,
+}
+
+/// The memory in use and the cumulative CPU counters at one time.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Sample {
+    /// The bytes that the kernel cannot reclaim.
+    pub memory: u64,
+    pub memory_limit: Option<u64>,
+    pub throttling: Throttling,
+    /// How long etcd's threads were runnable without running.
+    pub cpu_wait: Duration,
+    /// How often one of those threads got a CPU.
+    pub time_slices: u64,
+}
+
+/// The shortages of one member.
+#[derive(Debug, Default)]
+pub(super) struct Pressure {
+    previous: Sample,
+    memory: Hysteresis,
+    throttled: Hysteresis,
+    starved: Hysteresis,
+}
+
+impl Pressure {
+    /// Takes the next sample into account, and returns the current shortages.
+    pub fn update(&mut self, sample: Sample) -> BTreeSet<Shortage> {
+        let previous = std::mem::replace(&mut self.previous, sample);
+        // The counters decrease when a thread exits.
+        let increase = |counter: fn(&Sample) -> u64| counter(&sample).saturating_sub(counter(&previous));
+        let ratio = |part: u64, whole: u64| part.checked_div(whole).unwrap_or_default();
+        let memory = ratio(100 * sample.memory, sample.memory_limit.unwrap_or_default());
+        let throttled =
+            ratio(100 * increase(|of| of.throttling.throttled), increase(|of| of.throttling.periods));
+        let wait = ratio(increase(|of| of.cpu_wait.as_millis() as u64), increase(|of| of.time_slices));
+        // A throttled thread waits too, but a higher request would not help it.
+        let wait = if throttled < THROTTLED.end { wait } else { 0 };
+        [
+            self.memory.update(memory, MEMORY).then_some(Shortage::NearMemoryLimit),
+            self.throttled.update(throttled, THROTTLED).then_some(Shortage::Throttled),
+            self.starved.update(wait, STARVED).then_some(Shortage::Starved),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
+    }
+}
+
+#[derive(Debug, Default)]
+struct Hysteresis {
+    active: bool,
+    /// The number of consecutive samples that contradict `active`.
+    contradictions: u32,
+}
+
+impl Hysteresis {
+    fn update(&mut self, value: u64, Thresholds { begin, end }: Thresholds) -> bool {
+        let (contradicts, needed) =
+            if self.active { (value < end, SAMPLES_TO_END) } else { (value >= begin, SAMPLES_TO_BEGIN) };
+        self.contradictions = if contradicts { self.contradictions + 1 } else { 0 };
+        if self.contradictions == needed {
+            *self = Self { active: !self.active, contradictions: 0 };
+        }
+        self.active
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_is_ignored_and_a_shortage_ends_only_well_below_its_threshold() {
+        let mut pressure = Pressure::default();
+        let mut short_after = |percent, samples| {
+            let sample = Sample { memory: percent, memory_limit: Some(100), ..Sample::default() };
+            (0..samples).fold(false, |_, _| pressure.update(sample) == [Shortage::NearMemoryLimit].into())
+        };
+        assert!(!short_after(99, 2) && !short_after(87, 20) && !short_after(99, 2));
+        assert!(short_after(99, 1) && short_after(87, 20) && short_after(10, 5));
+        assert!(!short_after(10, 1));
+    }
+
+    #[test]
+    fn waiting_for_a_cpu_is_attributed_to_the_limit_or_to_other_processes() {
+        for (wait_ms, throttled, expected) in
+            [(1, 2, None), (80, 0, Some(Shortage::Starved)), (80, 45, Some(Shortage::Throttled))]
+        {
+            let mut pressure = Pressure::default();
+            let sample = |n: u64| Sample {
+                memory: 1 << 40,
+                memory_limit: None,
+                throttling: Throttling { periods: 50 * n, throttled: throttled * n },
+                cpu_wait: Duration::from_millis(100 * wait_ms * n),
+                time_slices: 100 * n,
+            };
+            let found = (1..=3).fold(BTreeSet::new(), |_, n| pressure.update(sample(n)));
+            assert_eq!(found, expected.into_iter().collect());
+        }
+    }
+}

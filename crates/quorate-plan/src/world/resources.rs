@@ -1,0 +1,42 @@
+//! What a platform observes about a member's CPU and memory.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// The state of a member's CPU and memory.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Resources {
+    /// The lasting shortages that the member's guard measures.
+    pub shortages: BTreeSet<Shortage>,
+    /// When etcd last exited, if the kernel killed it for lack of memory.
+    pub oom_killed: Option<Timestamp>,
+    /// The last time that the kubelet evicted the member's Pod.
+    pub eviction: Option<Eviction>,
+    /// Why the running containers do not have the CPU and memory of the spec yet.
+    pub pending_resize: Option<String>,
+}
+
+/// A resource of which a running member has too little.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Shortage {
+    /// etcd uses almost all of its memory limit.
+    NearMemoryLimit,
+    /// etcd waits for a CPU that other processes use.
+    Starved,
+    /// etcd keeps reaching its CPU limit.
+    Throttled,
+    /// A shortage that only a later release knows.
+    #[serde(other)]
+    Unknown,
+}
+
+/// An eviction for lack of memory or disk space.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Eviction {
+    /// When the eviction was observed.
+    pub at: Timestamp,
+    /// The kubelet's message, which names the resource.
+    pub message: String,
+}

@@ -1,0 +1,226 @@
+//! The status names a lack of CPU or memory, and correcting the spec is the only step that a recovery needs.
+
+use jiff::Timestamp;
+use quorate_plan::status::{ConditionType, Reason};
+use serde_json::{Value, json};
+
+use crate::{
+    adoption::{etcdctl, until},
+    clients::{self, Direction},
+    common::{SECONDS, load::RATE},
+    load_report::planned,
+    namespace::{TestNamespace, until_all_gone},
+    pressure::{BusyPods, metric, with_resources, write_values},
+};
+
+const MIB: f64 = (1 << 20) as f64;
+
+fn apply(namespace: &TestNamespace, resources: &str) {
+    namespace.apply("demo", &format!("size: 3\n{}", with_resources(resources)));
+}
+
+fn cluster(prefix: &str, resources: &str) -> TestNamespace {
+    let namespace = TestNamespace::new(prefix);
+    apply(&namespace, resources);
+    namespace.wait_applied();
+    assert_eq!(etcdctl(&namespace, &["put", "key", "kept"]), "OK");
+    namespace
+}
+
+/// Waits for a condition with this reason, whose message names `field`.
+fn wait_for_reason(namespace: &TestNamespace, kind: ConditionType, reason: Reason, field: &str) {
+    namespace.wait("demo", reason.name(), SECONDS(90), |status| {
+        status.get(kind).is_some_and(|found| found.reason() == Some(reason) && found.message.contains(field))
+    });
+}
+
+fn wait_until_all_are_down(namespace: &TestNamespace) {
+    namespace.wait("demo", "all members are down", SECONDS(60), |status| {
+        !status.holds(ConditionType::Available)
+            && status.members.iter().all(|member| !namespace.pod_ready(&member.name))
+    });
+}
+
+/// Applies a spec with `resources`, and checks that the same members return with their data.
+fn assert_recovers(namespace: &TestNamespace, resources: &str) {
+    let members = namespace.names();
+    apply(namespace, resources);
+    println!("recovered after {:?}", namespace.wait_applied());
+    assert_eq!(namespace.names(), members);
+    assert_eq!(etcdctl(namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+fn go_memory_limits(namespace: &TestNamespace) -> Vec<f64> {
+    let in_mib = |name: &String| (metric(namespace, name, "go_gc_gomemlimit_bytes") / MIB).round();
+    namespace.names().iter().map(in_mib).collect()
+}
+
+#[test]
+fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
+    let namespace = cluster("quorate-oom", "limits: {memory: 200Mi}");
+    assert_eq!(go_memory_limits(&namespace), [150.0; 3]);
+    let written = write_values(&namespace, 400, 1_000_000);
+    assert!(written < 400, "the values must not fit");
+    namespace.wait("demo", "the members keep running out of memory", SECONDS(90), |status| {
+        // After the first kill, the data may still fit.
+        write_values(&namespace, 400, 1_000_000);
+        let lost = status.get(ConditionType::QuorumLost);
+        lost.is_some_and(|lost| {
+            lost.is_true() && lost.message.contains("times in a row; it ran out of memory")
+        })
+    });
+    wait_for_reason(
+        &namespace,
+        ConditionType::MemoryPressure,
+        Reason::OutOfMemory,
+        "resources.limits.memory",
+    );
+    assert_recovers(&namespace, "limits: {memory: 1Gi}");
+    let last = format!("large/{}", written - 1);
+    assert_eq!(etcdctl(&namespace, &["get", &last, "--keys-only"]), last);
+}
+
+#[test]
+fn members_near_their_memory_limit_are_reported_and_follow_a_higher_limit() {
+    let namespace = cluster("quorate-near", "limits: {memory: 400Mi}");
+    // etcd keeps all these raft entries in memory.
+    assert_eq!(write_values(&namespace, 1500, 200_000), 1500);
+    namespace.wait("demo", "memory gets scarce", SECONDS(180), |status| {
+        // At this rate, the last tenth of the limit lasts longer than the guard needs to report it.
+        write_values(&namespace, 3, 200_000);
+        namespace.kubectl.must(
+            &["annotate", "etcd", "demo", "--overwrite", &format!("reconcile={}", Timestamp::now())],
+            "",
+        );
+        std::thread::sleep(SECONDS(1));
+        status.holds(ConditionType::MemoryPressure)
+    });
+    wait_for_reason(
+        &namespace,
+        ConditionType::MemoryPressure,
+        Reason::NearMemoryLimit,
+        "resources.limits.memory",
+    );
+    apply(&namespace, "limits: {memory: 2Gi}");
+    namespace.wait("demo", "etcd has the new limit", SECONDS(90), |status| {
+        status.is("Ready")
+            && !status.holds(ConditionType::MemoryPressure)
+            && go_memory_limits(&namespace) == [1536.0; 3]
+    });
+}
+
+#[test]
+fn a_limit_that_the_containers_do_not_have_is_not_reported_as_applied() {
+    let namespace = cluster("quorate-shrink", "limits: {memory: 512Mi}");
+    assert_eq!(write_values(&namespace, 100, 1_000_000), 100);
+    // The kubelet does not lower a limit below the memory in use.
+    apply(&namespace, "limits: {memory: 64Mi}");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RollingOut, "below current usage");
+    assert_recovers(&namespace, "limits: {memory: 512Mi}");
+}
+
+#[test]
+fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_removed() {
+    let namespace = cluster("quorate-throttled", "limits: {cpu: 1}");
+    let load = namespace.load(200);
+    apply(&namespace, "limits: {cpu: 30m}");
+    wait_for_reason(&namespace, ConditionType::CpuPressure, Reason::CpuThrottled, "resources.limits.cpu");
+    apply(&namespace, "requests: {cpu: 1m}, limits: {cpu: 1m}");
+    wait_until_all_are_down(&namespace);
+    load.abandon();
+    // Kubernetes cannot remove a limit in place.
+    assert_recovers(&namespace, "");
+    assert!(!namespace.status("demo").holds(ConditionType::CpuPressure));
+}
+
+#[test]
+fn an_eviction_is_reported_with_the_resource() {
+    let namespace = cluster("quorate-evicted", "");
+    apply(&namespace, "limits: {ephemeral-storage: 1Mi}");
+    wait_for_reason(&namespace, ConditionType::Evicted, Reason::Evicted, "ephemeral");
+    assert_recovers(&namespace, "");
+}
+
+/// Gives the cluster and all its members a setting with which no Pod works, and then corrects the spec. A rolling
+/// update would stop at one member, but a setting can also break later, as when an image or a node label is deleted.
+fn assert_outage_is_corrected(prefix: &str, spec: &str, of_member: &Value) {
+    let namespace = cluster(prefix, "");
+    namespace.apply("demo", &format!("size: 3\npaused: true\n{spec}"));
+    namespace.wait("demo", "paused", SECONDS(30), |status| status.holds(ConditionType::Paused));
+    for name in namespace.names() {
+        let patch = json!({ "spec": of_member }).to_string();
+        namespace.kubectl.must(&["patch", "etcdmember", &name, "--type=merge", "--patch", &patch], "");
+    }
+    namespace.kubectl.must(&["delete", "pods", "--all"], "");
+    namespace.apply("demo", &format!("size: 3\n{spec}"));
+    until("the Pods are recreated", || namespace.pods(), |pods| pods.len() == 3);
+    wait_until_all_are_down(&namespace);
+    assert_recovers(&namespace, "");
+}
+
+#[test]
+fn a_bad_node_selector_is_corrected_without_quorum() {
+    let template = json!({"spec": {"nodeSelector": {"pool": "deleted"}}});
+    assert_outage_is_corrected(
+        "quorate-selector",
+        &format!("podTemplate: {template}"),
+        &json!({"podTemplate": template}),
+    );
+}
+
+#[test]
+fn a_bad_image_is_corrected_without_quorum() {
+    let image = "localhost:1/etcd:v3.6.16";
+    assert_outage_is_corrected("quorate-no-image", &format!("image: {image}"), &json!({"image": image}));
+}
+
+#[test]
+fn a_bad_flag_is_corrected_without_quorum() {
+    let options = json!({"options": {"extraArgs": {"max-txn-ops": "many"}}});
+    assert_outage_is_corrected("quorate-flag", "etcd: {extraArgs: {max-txn-ops: many}}", &options);
+}
+
+#[test]
+fn a_cluster_of_an_earlier_release_keeps_its_requests_and_is_told_what_to_set() {
+    let namespace = TestNamespace::with_default_requests("quorate-legacy");
+    namespace.apply("demo", "size: 3");
+    namespace.wait_applied();
+    let (members, pods) = (namespace.names(), namespace.pod_uids());
+    namespace.kubectl.must(&["annotate", "etcdmembers", "--all", "quorate.dev/resource-defaults-"], "");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::Applied, "resources.requests");
+    namespace.scale(5);
+    namespace.wait_applied();
+    assert_eq!(members.iter().map(|name| namespace.pod_uid(name)).collect::<Vec<_>>(), pods);
+    for new in namespace.names().iter().filter(|name| !members.contains(name)) {
+        let cpu = "--output=jsonpath={.spec.containers[0].resources.requests.cpu}";
+        assert_eq!(namespace.kubectl.must(&["get", "pod", new, cpu], ""), "10m");
+    }
+}
+
+#[test]
+fn on_a_busy_node_the_default_cluster_serves_and_a_starved_one_says_so() {
+    until_all_gone();
+    let (namespace, dir) =
+        (TestNamespace::with_default_requests("quorate-busy"), tempfile::tempdir().unwrap());
+    for size in ["size: 5", "size: 3"] {
+        namespace.apply_spec("demo", size);
+        namespace.wait_applied();
+    }
+    clients::fetch(&namespace, dir.path());
+    let _neighbors = BusyPods::start();
+    let load = clients::load(&namespace, RATE, Direction::Tls, &dir);
+    std::thread::sleep(SECONDS(25));
+    planned("the default requests", &load.finish());
+
+    let load = clients::load(&namespace, RATE, Direction::Tls, &dir);
+    namespace.apply_spec("demo", &format!("size: 3\n{}", with_resources("requests: {cpu: 10m}")));
+    wait_for_reason(&namespace, ConditionType::CpuPressure, Reason::CpuStarved, "resources.requests.cpu");
+    namespace.wait("demo", "the status is not green", SECONDS(60), |status| {
+        !status.is("Ready") && status.is("Degraded")
+    });
+    namespace.apply_spec("demo", "size: 3");
+    namespace.wait("demo", "the shortage has ended", SECONDS(90), |status| {
+        status.is("Ready") && !status.holds(ConditionType::CpuPressure)
+    });
+    assert_eq!(load.finish().lost, 0);
+}
