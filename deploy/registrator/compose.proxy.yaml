@@ -13,7 +13,7 @@ services:
       POST: 0
     volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
     ports: ["127.0.0.1:2375:2375"]
-    restart: unless-stopped
+    restart: always
   registrator:
     image: quorate-registrator:dev
     command: ["-ip=${HOST_IP:?}", "${ETCD:-etcd://127.0.0.1:2379/registrator}"]
@@ -23,5 +23,5 @@ services:
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    restart: unless-stopped
+    restart: always
     depends_on: [docker-proxy]

@@ -9,10 +9,12 @@ services:
     command: ["-ip=${HOST_IP:?}", "-listen=127.0.0.1:9100", "${ETCD:-etcd://127.0.0.1:2379/registrator}"]
     # With the host network, the container has the host's name, which is the first part of each service ID.
     network_mode: host
-    volumes: ["/var/run/docker.sock:/tmp/docker.sock"]
+    # Docker may recreate its socket when it restarts, so the directory is mounted.
+    volumes: ["/var/run:/host/run:ro"]
+    environment: { DOCKER_HOST: "unix:///host/run/docker.sock" }
     user: "65532:${DOCKER_GID:?}"
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     mem_limit: 32m
-    restart: unless-stopped
+    restart: always

@@ -15,12 +15,14 @@ services:
     command: ["-ip=${HOST_IP:?}", "-format=skydns", "etcd://${ETCD:?}/skydns/local/cluster"]
     # With the host network, the container has the host's name, which is part of every key.
     network_mode: host
-    volumes: ["/var/run/docker.sock:/tmp/docker.sock"]
+    # Docker may recreate its socket when it restarts, so the directory is mounted.
+    volumes: ["/var/run:/host/run:ro"]
+    environment: { DOCKER_HOST: "unix:///host/run/docker.sock" }
     user: "65532:${DOCKER_GID:?}"
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
-    restart: unless-stopped
+    restart: always
   coredns:
     image: coredns/coredns:1.12.0
     command: ["-conf", "/Corefile"]
@@ -28,4 +30,4 @@ services:
     environment: { ETCD: "${ETCD:?}" }
     volumes: ["./Corefile:/Corefile:ro"]
     read_only: true
-    restart: unless-stopped
+    restart: always

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use quorate_registrator::{
-    cli::{self, Invocation, Settings},
+    cli::{self, Invocation, Options, Settings},
     run::run,
 };
 use quorate_telemetry::logs;
@@ -17,7 +17,7 @@ fn main() -> ExitCode {
             println!("quorate-registrator {}", env!("CARGO_PKG_VERSION"));
             ExitCode::SUCCESS
         }
-        Ok(Invocation::Run(settings)) => start(*settings),
+        Ok(Invocation::Run(settings, options)) => start(*settings, options),
         Err(refusal) => {
             eprintln!("{}", refusal.message);
             ExitCode::from(refusal.code)
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn start(settings: Settings) -> ExitCode {
+fn start(settings: Settings, options: Options) -> ExitCode {
     logs::init(settings.log_format, logs::LogWriter::default());
     tracing::info!("Starting registrator {} ...", env!("CARGO_PKG_VERSION"));
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -38,7 +38,9 @@ fn start(settings: Settings) -> ExitCode {
     let result = runtime.block_on(async {
         let mut signals = shutdown::StopSignals::listen()
             .map_err(|error| format!("cannot install signal handlers: {error}"))?;
-        run(settings, async move { signals.received().await }).await.map_err(|error| error.to_string())
+        run(settings, options, async move { signals.received().await })
+            .await
+            .map_err(|error| error.to_string())
     });
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -2,7 +2,10 @@
 
 /// Turns the command line and the environment into `Settings`.
 pub mod cli {
-    pub use quorate_registrator::cli::{Access, DockerAccess, Invocation as Asked, Refusal, Settings, parse};
+    pub use quorate_registrator::{
+        cli::{Access, DockerAccess, Refusal, Settings},
+        compat::{Asked, parse},
+    };
 
     /// Parses flags like Go's `flag` package, so that existing gliderlabs/registrator command lines work.
     pub mod flags {
@@ -34,7 +37,10 @@ pub mod diff {
 
 /// The client of the container engine: Docker, or Podman through its Docker-compatible API.
 pub mod docker {
-    pub use quorate_registrator::docker::{ContainerEvent as Heard, Engine, EngineError, Events, Listed};
+    pub use quorate_registrator::{
+        compat::Heard,
+        docker::{Engine, EngineError, Events, Listed},
+    };
 }
 
 /// Writes this host's keys to etcd, all attached to one lease.
@@ -86,12 +92,15 @@ pub mod rules {
 
 /// The registrator's lifecycle: connects to Docker and etcd, runs the tasks, and shuts them down.
 pub mod run {
-    pub use quorate_registrator::run::{RunError, run};
+    pub use quorate_registrator::{compat::run, run::RunError};
 }
 
 /// Converts a container into services: which ports are registered, and under which name and ID. Does no I/O.
 pub mod service {
-    pub use quorate_registrator::service::{Service, Services, services};
+    pub use quorate_registrator::{
+        compat::services,
+        service::{Service, Services},
+    };
 }
 
 /// Splits tag lists exactly as gliderlabs/registrator does (`bridge/util.go`).

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_registrator::{
+    compat::services,
     container::{Binding, Container, Network, Owner, Port, State},
     rules::{Host, Rules},
-    service::services,
 };
 
 use crate::registrator::cases::settings;

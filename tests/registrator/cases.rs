@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_registrator::{
     cli::{self, Invocation, Settings},
+    compat::services,
     container::{Binding, Container, Network, Owner, Port, State},
     rules::Host,
-    service::{Service, services},
+    service::Service,
     tags,
     template::HttpResponses,
 };
@@ -30,7 +31,7 @@ fn texts(value: &Value) -> Vec<String> {
 pub fn settings<T: ToString>(arguments: &[T]) -> Settings {
     let arguments: Vec<String> = arguments.iter().map(T::to_string).collect();
     match cli::parse(&arguments, &|_| None) {
-        Ok(Invocation::Run(settings)) => *settings,
+        Ok(Invocation::Run(settings, _)) => *settings,
         other => panic!("{arguments:?}: {other:?}"),
     }
 }

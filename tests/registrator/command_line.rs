@@ -18,7 +18,7 @@ fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Invocation,
 
 fn settings(arguments: &[&str], environment: &[(&str, &str)]) -> Settings {
     match parse(arguments, environment) {
-        Ok(Invocation::Run(settings)) => *settings,
+        Ok(Invocation::Run(settings, _)) => *settings,
         other => panic!("{arguments:?}: {other:?}"),
     }
 }
@@ -41,7 +41,7 @@ fn exit_codes_and_errors_match_the_original() {
         // Quorate accepts both deviations: a list of endpoints, and credentials in the URI.
         let exit = case["exit"].as_u64().filter(|_| case["deviation"].is_null());
         match (exit, parsed) {
-            (None, Ok(Invocation::Run(_))) => {}
+            (None, Ok(Invocation::Run(..))) => {}
             (Some(code), Err(refusal)) => {
                 assert_eq!(u64::from(refusal.code), code, "{case}");
                 let message = case["err"].as_str().unwrap().replace("\\n", "\n");

@@ -108,6 +108,24 @@ async fn coredns_answers_with_addresses_and_ports() {
     stage.engine.die(&id_of("web"), 0);
     eventually("the A record is removed", async || lookup("web.cluster.local", A).await.is_empty()).await;
     assert_eq!(stage.keys().await.len(), 1, "{PREFIX}");
+    // The original's name resolves, and so does the name that consists of two plain labels.
+    for (port, (name, id, domains)) in (9000_u16..).zip([
+        ("web", "box/one", ["one.box.web.cluster.local", "box-one.web.cluster.local"]),
+        ("web/_tcp/_http", "a", ["_http._tcp.web.cluster.local", "web-tcp-http.cluster.local"]),
+        ("my_app", "a", ["a.my_app.cluster.local", "a.my-app.cluster.local"]),
+        ("xn--caf-dma", "", ["xn--caf-dma.cluster.local", "xn-caf-dma.cluster.local"]),
+    ]) {
+        stage
+            .engine
+            .run(&Run::new(&format!("c{port}"), port).label("SERVICE_NAME", name).label("SERVICE_ID", id));
+        for domain in domains {
+            let resolves = async || {
+                let records = lookup(domain, SRV).await;
+                records.len() == 1 && records[0].1[4..6] == port.to_be_bytes()
+            };
+            eventually(domain, resolves).await;
+        }
+    }
 }
 
 /// Starts an HTTP server that responds with `name`, and returns a container that publishes its port.

@@ -24,6 +24,7 @@ use crate::{
             eventually,
             registry::Registry,
         },
+        succession::cloned_engine,
     },
 };
 
@@ -212,6 +213,9 @@ async fn a_full_etcd_delays_new_keys_but_not_removals() {
     let filler = "x".repeat(20_000);
     let full = async || stage.registry.client.kv_client().put("filler", filler.as_str(), None).await.is_err();
     eventually("etcd is full", full).await;
+    // A registrator of another engine cannot test whether the host name is free, so it does not start.
+    let other = cloned_engine(&stage, "db").host();
+    assert_eq!(stage.spawn(&[], &[("DOCKER_HOST", &other)]).wait().code(), Some(1));
     stage.engine.run(&Run::new("late", 8081));
     eventually("the error is logged", async || {
         stage.registrator.as_ref().unwrap().log().contains("database space exceeded")

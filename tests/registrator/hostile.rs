@@ -158,7 +158,7 @@ proptest! {
             prop_assert!(!key.chars().any(char::is_control) && key.len() <= 4096, "{key:?}");
             prop_assert!(wanted.value.len() <= 64 * 1024);
             if prefix == Some(&Format::Skydns) {
-                let dns = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+                let dns = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
                 let labels: Vec<&str> = key.split('/').skip(2).collect();
                 prop_assert!(labels.iter().all(|label| label.len() <= 63 && label.chars().all(dns)), "{key:?}");
             }

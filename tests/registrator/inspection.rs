@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use crate::common::{etcd::http_status, ports::free_port};
 use crate::registrator::{
     lifecycle::{Fixture, PREFIX, key},
     stage::{
@@ -130,4 +131,28 @@ async fn a_hung_inspection_delays_other_containers_only_until_it_times_out() {
     stage.expect(&["stuck", "web"]).await;
     let timed_out = async || stage.registrator.as_ref().unwrap().log().contains("no response within 5 s");
     eventually("the inspection times out", timed_out).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_remove_the_keys_when_docker_no_longer_responds() {
+    let listen = format!("127.0.0.1:{}", free_port());
+    let stage = Fixture::new().await.serving(&["dies", "reloads", "stops"], &["-listen", &listen]).await;
+    let is_ready = async |status| http_status(&format!("http://{listen}/readyz")) == Some(status);
+    eventually("the registrator is ready", || is_ready(200)).await;
+    for name in ["dies", "reloads"] {
+        stage.engine.fail_inspect(&id_of(name), Some(InspectFailure::Fails));
+    }
+    stage.engine.emit("update", &id_of("reloads"), &[]);
+    eventually("the registrator is not ready", || is_ready(503)).await;
+    stage.engine.emit("kill", &id_of("reloads"), &[("signal", "1")]);
+    stage.engine.emit("kill", &id_of("stops"), &[("signal", "15")]);
+    stage.engine.die(&id_of("dies"), 0);
+    stage.expect(&["reloads", "stops"]).await;
+    stage.engine.stop();
+    stage.expect(&["reloads"]).await;
+    // The container has survived its stop signal after all.
+    stage.engine.fail_inspect(&id_of("reloads"), None);
+    stage.engine.serve();
+    stage.expect(&["reloads", "stops"]).await;
+    eventually("the registrator is ready again", || is_ready(200)).await;
 }

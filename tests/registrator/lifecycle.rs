@@ -295,13 +295,14 @@ async fn pause_and_health_are_ignored_by_default() {
     stage.engine.put(&Run::new("web", 8080));
     stage.start(&[]).await;
     stage.expect(&["checked", "web"]).await;
-    let revision = stage.registry.revision().await;
+    let watcher = stage.registry.watch(PREFIX).await;
     stage.engine.change(&id_of("web"), |member| member["State"]["Paused"] = json!(true));
     stage.engine.emit("pause", &id_of("web"), &[]);
     stage.engine.emit("kill", &id_of("web"), &[("signal", "1")]);
     flush_events(&stage, "marker").await;
     stage.expect(&["checked", "web"]).await;
-    assert_eq!(stage.registry.revision().await, revision + 2, "only the marker may be written");
+    eventually("the watch catches up", async || watcher.deleted().contains(&key("marker"))).await;
+    assert_eq!(watcher.changes().len(), 2, "only the marker may be written");
 }
 
 // life cycle: docker-stop-grace
@@ -380,6 +381,7 @@ async fn sigterm_removes_the_keys_unless_deregister_on_exit_is_false() {
     assert!(status.success());
     stage.expect(&["web"]).await;
     stage.start(&[]).await;
+    stage.registrator().wait_for_log("found existing keys", 1).await;
     let status = stage.registrator().terminate();
     assert!(status.success());
     assert_eq!(stage.keys().await, Vec::<String>::new());

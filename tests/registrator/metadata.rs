@@ -1,9 +1,9 @@
 //! `SERVICE_*` variables and labels, for cases that `cases.json` does not cover.
 
 use quorate_registrator::{
+    compat::services,
     container::{Binding, Owner, Port},
     rules::{Host, Rules},
-    service::services,
 };
 
 use crate::registrator::address::container;

@@ -328,3 +328,45 @@ async fn tags_can_use_the_fields_that_docker_29_removed() {
         );
     }
 }
+
+/// gliderlabs/registrator#291, and `-ip-from-container` of fayrus/registrator.
+#[tokio::test(flavor = "multi_thread")]
+async fn labels_override_the_address_mode_and_the_network() {
+    let docker = Docker::new();
+    let preview = |mode: &str, network: &str, flags: &[&str]| {
+        let api = run("a", "api", &["80/tcp", "90/tcp"]).label("registrator.address-mode", mode);
+        let networks = json!({"front": endpoint("f", "10.1.0.2", ""), "back": endpoint("b", "10.2.0.2", "")});
+        let settings =
+            json!({"Ports": {"80/tcp": bindings("8080", "8080"), "90/tcp": null}, "Networks": networks});
+        docker.put(&api.label("registrator.network", network), "front", settings);
+        docker.preview(&[&["-ip=10.9.17.201"], flags].concat())
+    };
+    let both = ["api-80/host1:a:80 = 10.1.0.2:80", "api-90/host1:a:90 = 10.1.0.2:90"];
+    preview("", "", &["-ip-from-container"]).has(&both);
+    preview("", "", &["-ip-from-container", "-published-only"]).has(&["api/host1:a:80 = 10.1.0.2:80"]);
+    preview("internal", "", &["-internal", "-published-only"]).has(&both);
+    preview("", "front", &["-network=back"]).has(&both);
+    preview("internal-published", "back", &[]).has(&["api/host1:a:80 = 10.2.0.2:80"]);
+    preview("host", "", &["-internal"]).has(&["api/host1:a:80 = 10.9.17.201:8080"]);
+    preview("", "side", &[]).has(&[]).logs(r#""side", but the container is attached to ["back", "front"]"#);
+    preview("bridge", "", &[]).has(&[]).logs("must be host, internal or internal-published");
+    preview("host", "back", &[]).has(&[]).logs("cannot be combined");
+    preview("", "", &["-published-only"]).logs("-published-only requires -internal");
+}
+
+/// gliderlabs/registrator#608.
+#[tokio::test(flavor = "multi_thread")]
+async fn port_suffixes_on_the_host_network_are_explained() {
+    let docker = Docker::new();
+    let api = run("a", "api", &["3000/tcp", "9000/tcp"]);
+    docker.put(&api, "host", host_network());
+    let both = ["api-3000/host1:a:3000 = 10.9.17.201:3000", "api-9000/host1:a:9000 = 10.9.17.201:9000"];
+    docker.preview(&["-ip=10.9.17.201"]).has(&both).logs("SERVICE_3000_NAME");
+    docker.put(
+        &api.label("SERVICE_3000_NAME", "api").label("SERVICE_9000_IGNORE", "1"),
+        "host",
+        host_network(),
+    );
+    let preview = docker.preview(&["-ip=10.9.17.201"]);
+    assert!(!preview.has(&["api/host1:a:3000 = 10.9.17.201:3000"]).log.contains("--net=host"));
+}

@@ -22,7 +22,7 @@ pub struct Container {
     pub state: State,
     /// The `SERVICE_*` environment variables as `KEY=VALUE`, in their original order.
     pub env: Vec<String>,
-    /// The `SERVICE_*` labels, the Compose service label, and the label that `-useIpFromLabel` names.
+    /// The `SERVICE_*` and `registrator.*` labels, the Compose service label, and that of `-useIpFromLabel`.
     pub labels: BTreeMap<String, String>,
     /// `Config.ExposedPorts`.
     pub exposed: Vec<Port>,

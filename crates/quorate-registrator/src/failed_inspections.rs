@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-/// The containers whose inspection failed. Each stays in the set until an inspection succeeds.
+/// The containers whose inspection failed. Each stays in the set until its state is known.
 #[derive(Debug, Default)]
 pub(super) struct FailedInspections {
     /// The last error message, by container ID.
@@ -31,6 +31,11 @@ impl FailedInspections {
     /// Records a successful inspection.
     pub(super) fn remove(&mut self, id: &str) {
         self.errors.remove(id);
+    }
+
+    /// Drops the containers that are no longer listed.
+    pub(super) fn keep_only(&mut self, listed: impl Fn(&str) -> bool) {
+        self.errors.retain(|id, _| listed(id));
     }
 
     pub(super) fn contains(&self, id: &str) -> bool {

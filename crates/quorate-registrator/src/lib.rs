@@ -19,9 +19,10 @@
 //! ```
 
 mod address;
+mod address_mode;
 mod certificates;
 pub mod cli;
-mod compat;
+pub mod compat;
 pub mod container;
 pub mod diff;
 pub mod docker;

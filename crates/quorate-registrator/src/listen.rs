@@ -19,6 +19,8 @@ pub(super) enum Event {
     Container(ContainerEvent),
     /// A new subscription has started, so earlier events may have been missed.
     Subscribed,
+    /// The subscription has ended.
+    Disconnected,
 }
 
 /// Forwards events to the sync loop, and resubscribes with exponential backoff when the stream ends. Returns
@@ -38,7 +40,7 @@ pub(super) async fn listen(
         let _ = sender.send(Event::Subscribed);
         let mut received_any = false;
         let reason = loop {
-            match events.next().await {
+            match events.receive().await {
                 Ok(Some(event)) => {
                     received_any = true;
                     metrics.heard();
@@ -53,6 +55,7 @@ pub(super) async fn listen(
             }
         };
         metrics.listening(false);
+        let _ = sender.send(Event::Disconnected);
         if start.elapsed() > Duration::from_secs(10) {
             pause = Duration::from_millis(100);
         }

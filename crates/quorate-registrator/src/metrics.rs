@@ -45,6 +45,7 @@ struct Health {
     full_pass: bool,
     pass_began: Option<Instant>,
     listening: bool,
+    is_uncertain: bool,
     writing: bool,
 }
 
@@ -104,6 +105,11 @@ impl Metrics {
             self.streams.inc();
         }
         self.health.lock().listening = listening;
+    }
+
+    /// Records whether the state of a container is unknown, because a list or an inspection failed.
+    pub(crate) fn uncertain(&self, is_uncertain: bool) {
+        self.health.lock().is_uncertain = is_uncertain;
     }
 
     /// Records the start of a sync.
@@ -181,7 +187,7 @@ impl Metrics {
 }
 
 /// The registrator is healthy unless a sync is stuck. It is ready once a full sync has finished, while the
-/// event stream is connected and the keys in etcd are in sync.
+/// event stream is connected, the state of every container is known, and the keys in etcd are in sync.
 impl Monitored for Metrics {
     fn metrics(&self) -> Result<String, fmt::Error> {
         self.render()
@@ -201,6 +207,7 @@ impl Monitored for Metrics {
         match (health.full_pass, health.listening, health.writing) {
             (false, ..) => Err("the initial container sync has not finished".into()),
             (_, false, _) => Err("the Docker event stream is not connected".into()),
+            _ if health.is_uncertain => Err("Docker does not report the state of every container".into()),
             (.., false) => Err("the keys in etcd are not in sync".into()),
             _ => Ok(()),
         }

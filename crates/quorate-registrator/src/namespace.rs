@@ -1,6 +1,15 @@
-//! Detects whether this process runs in the network namespace of a rootless container engine.
+//! Detects where this process runs: in which container, and whether in the network of a rootless engine.
 
 use std::fs;
+
+/// Returns the ID of the container that this process runs in. Docker and Podman mount `/etc/hostname` from a
+/// directory that is named after the container.
+pub(super) fn container_id() -> Option<String> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    let (source, _) = mounts.lines().find_map(|mount| mount.split_once(" /etc/hostname "))?;
+    let is_id = |name: &&str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    source.rsplit('/').find(is_id).map(str::to_owned)
+}
 
 /// Returns whether the default route leads into a user-mode network stack, such as slirp4netns. Other hosts
 /// cannot reach the addresses of such a namespace.

@@ -9,14 +9,14 @@ use tokio::{
 };
 
 use super::{
-    cli::Settings,
+    cli::{Options, Settings},
     container::is_short_id,
     docker::{Engine, EngineError},
-    etcd::writer::Writer,
+    etcd::writer::{DesiredKeysReceiver, Source, Writer},
     host,
     listen::listen,
     metrics::Metrics,
-    rules::Host,
+    namespace,
     sync::{SyncLoop, inspect, log_problems},
     tracked_containers::{Frame, TrackedContainers},
 };
@@ -47,7 +47,11 @@ pub enum RunError {
 /// # Errors
 /// Returns an error if startup still fails after `-retry-attempts` retries, or if the Docker socket becomes
 /// stale.
-pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), RunError> {
+pub async fn run(
+    settings: Settings,
+    options: Options,
+    stop: impl Future<Output = ()>,
+) -> Result<(), RunError> {
     let metrics = Metrics::default();
     // Dropping the set on return aborts the HTTP server.
     let mut serving = JoinSet::new();
@@ -57,64 +61,105 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(
         serving.spawn(http::serve(listener, metrics.clone()));
     }
     tokio::pin!(stop);
-    let Started { engine, writer, frame } = tokio::select! {
-        started = begin(&settings, &metrics) => started?,
+    let mut attempts = Attempts { settings: &settings, retries: 0 };
+    let (source, frame) = tokio::select! {
+        started = begin(&settings, &mut attempts) => started?,
         () = &mut stop => return Ok(()),
     };
+    let engine = source.engine.clone();
+    let containers = TrackedContainers::new(frame).published_only(options.published_only);
     if settings.dry_run {
-        return dry_run(&engine, frame).await;
+        return dry_run(&engine, containers).await;
     }
     let (desired, updates) = watch::channel(None);
-    let (shutdown, on_shutdown) = oneshot::channel();
-    let mut writing = tokio::spawn(writer.run(updates, on_shutdown));
+    let (runs, run_updates) = watch::channel(Vec::new());
+    let mut writer = Writer::for_engine(&settings, options, source, run_updates, metrics.clone());
     let (event_sender, events) = mpsc::unbounded_channel();
     let listening = listen(engine.clone(), event_sender, metrics.clone());
-    let sync_loop = SyncLoop::new(settings, engine, frame, metrics, desired);
+    let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, desired, runs);
+    let following = async {
+        tokio::select! {
+            error = listening => RunError::from(error),
+            () = sync_loop.run(events) => RunError::WriterEnded,
+        }
+    };
+    tokio::pin!(following);
+    tokio::select! {
+        () = &mut stop => return Ok(()),
+        error = &mut following => return Err(error),
+        claimed = claim_host(&mut writer, &updates, &mut attempts) => claimed?,
+    }
+    let (shutdown, on_shutdown) = oneshot::channel();
+    // After an error, dropping the set aborts the writer, which leaves the keys for the next registrator.
+    let mut writing = JoinSet::new();
+    writing.spawn(writer.run(updates, on_shutdown));
     tokio::select! {
         () = &mut stop => {}
-        error = listening => return Err(error.into()),
-        () = sync_loop.run(events) => return Err(RunError::WriterEnded),
-        _ = &mut writing => return Err(RunError::WriterEnded),
+        error = following => return Err(error),
+        _ = writing.join_next() => return Err(RunError::WriterEnded),
     }
     // The writer stops within a second.
     let _ = shutdown.send(());
-    let _ = writing.await;
+    writing.join_next().await;
     Ok(())
 }
 
-struct Started {
-    engine: Engine,
-    writer: Writer,
-    frame: Frame,
+/// The connection attempts at startup. Docker and etcd share the limit of `-retry-attempts`.
+struct Attempts<'a> {
+    settings: &'a Settings,
+    retries: u64,
 }
 
-/// Connects to Docker and etcd, with the configured retries.
-async fn begin(settings: &Settings, metrics: &Metrics) -> Result<Started, RunError> {
+impl Attempts<'_> {
+    fn announce(&self) {
+        let of = self.settings.retry_attempts.map_or("infinity".to_owned(), |most| most.to_string());
+        tracing::info!("Connecting to backend ({}/{of})", self.retries);
+    }
+
+    /// Waits for the next attempt, or returns the error if there is none.
+    async fn retry(&mut self, error: RunError) -> Result<(), RunError> {
+        // Retrying cannot help, because only a restart of the container mounts the new socket.
+        let is_permanent = matches!(error, RunError::Engine(EngineError::OldSocket(_)));
+        if is_permanent || self.settings.retry_attempts.is_some_and(|most| self.retries >= most) {
+            return Err(error);
+        }
+        tracing::warn!("{error}");
+        self.retries += 1;
+        sleep(self.settings.retry_interval).await;
+        self.announce();
+        Ok(())
+    }
+}
+
+/// Claims the host name in etcd. The containers are synced first, because they identify a predecessor.
+async fn claim_host(
+    writer: &mut Writer,
+    updates: &DesiredKeysReceiver,
+    attempts: &mut Attempts<'_>,
+) -> Result<(), RunError> {
+    writer.wait_for_keys(updates).await;
+    while let Err(error) = writer.prepare().await {
+        attempts.retry(error.into()).await?;
+    }
+    Ok(())
+}
+
+/// Connects to Docker, with the configured retries.
+async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Source, Frame), RunError> {
     if let Some(ip) = settings.rules.forced_ip() {
         tracing::info!("Forcing host IP to {ip}");
     }
     let name = host::name(settings);
-    let mut writer = Writer::new(settings, &name, metrics.clone());
     tracing::info!("Using etcd adapter: {}", settings.uri);
     for (format, prefix) in &settings.outputs {
         tracing::info!(%format, prefix = ?prefix.as_str(), host = name, "configured output");
     }
-    let mut attempt: u64 = 0;
-    let (engine, host) = loop {
-        let of = settings.retry_attempts.map_or("infinity".to_owned(), |most| most.to_string());
-        tracing::info!("Connecting to backend ({attempt}/{of})");
-        let error = match connect(settings, &mut writer).await {
-            Ok(found) => break found,
-            Err(error) => error,
-        };
-        // Retrying cannot help, because only a restart of the container mounts the new socket.
-        let is_permanent = matches!(error, RunError::Engine(EngineError::OldSocket(_)));
-        if is_permanent || settings.retry_attempts.is_some_and(|most| attempt >= most) {
-            return Err(error);
+    attempts.announce();
+    let source = loop {
+        match connect(settings).await {
+            Ok(source) => break source,
+            Err(error) => attempts.retry(error).await?,
         }
-        tracing::warn!("{error}");
-        attempt += 1;
-        sleep(settings.retry_interval).await;
     };
     if is_short_id(&name) {
         tracing::warn!(
@@ -128,30 +173,29 @@ async fn begin(settings: &Settings, metrics: &Metrics) -> Result<Started, RunErr
     });
     let frame = Frame {
         rules: settings.rules.clone(),
-        host,
+        host: source.host.clone(),
         outputs: settings.outputs_of(&name),
         corpses: failed_container_ttl,
     };
-    Ok(Started { engine, writer, frame })
+    Ok((source, frame))
 }
 
-async fn connect(settings: &Settings, writer: &mut Writer) -> Result<(Engine, Host), RunError> {
+async fn connect(settings: &Settings) -> Result<Source, RunError> {
     let engine = Engine::new(&settings.docker, settings.tags.clone(), settings.rules.ip_label.clone())?;
     let (kind, version) = engine.version().await?;
     // Check that listing works too, because a socket proxy may allow only some requests.
     let containers = engine.list().await?;
     let host = host::find(settings, &containers).await?;
-    if !settings.dry_run {
-        let address = settings.rules.forced_ip().or(host.address()).unwrap_or("-");
-        writer.begin(format!("{} {address} {kind}", host.name)).await?;
-    }
+    let container = match namespace::container_id() {
+        Some(id) if engine.is_running(&id).await == Ok(true) => Some(id),
+        _ => None,
+    };
     tracing::info!("connected to {kind} {version}");
-    Ok((engine, host))
+    Ok(Source { engine, kind, host, container })
 }
 
 /// Prints the keys and values that would be written.
-async fn dry_run(engine: &Engine, frame: Frame) -> Result<(), RunError> {
-    let mut known = TrackedContainers::new(frame);
+async fn dry_run(engine: &Engine, mut known: TrackedContainers) -> Result<(), RunError> {
     let ids = engine.list().await?.into_iter().map(|container| container.id);
     for (_, found) in inspect(engine, ids).await {
         match found {

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     address::{self, ReachablePort},
+    address_mode::AddressMode,
     container::{Container, Health, Owner, Port},
     ignored::Ignored,
     metadata::{self, Metadata},
@@ -53,7 +54,13 @@ pub struct Services {
 }
 
 /// Returns the services of a container.
-pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &Host) -> Services {
+pub(crate) fn services(
+    container: &Container,
+    owner: Owner<'_>,
+    rules: &Rules,
+    published_only: bool,
+    host: &Host,
+) -> Services {
     let mut found = Services::default();
     let reason = match &container.state {
         // An exited container serves nothing, whatever ports its image declares.
@@ -69,11 +76,23 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
         found.ignored.push(Ignored::info(reason));
         return found;
     }
+    let attached = match owner {
+        Owner::Known(owner) => owner,
+        Owner::None | Owner::Missing => container,
+    };
+    let mode = match AddressMode::of(container, attached, rules, published_only) {
+        Ok(mode) => mode,
+        Err(reason) => return Services { ignored: vec![reason], ..found },
+    };
+    let rules = &mode.rules;
     let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
-    found.ignored = missing_ports(container, owner, &ports, rules);
+    found.ignored = missing_ports(container, attached.uses_host_network(), &ports, rules);
     let mut reached = Vec::new();
     for port in ports {
         match address::reach(container, port, owner, rules, host) {
+            Ok(_) if mode.published_only && attached.ports.get(port).is_none_or(Vec::is_empty) => {
+                found.ignored.push(Ignored::info(format!("port {} not published on host", port.number)));
+            }
             Ok(reach) => reached.push((port, reach)),
             Err(error) => found.ignored.push(error),
         }
@@ -92,17 +111,26 @@ pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &H
     found
 }
 
+/// Returns a port of a container on the host network whose service name has a port suffix.
+pub(super) fn suffixed_host_port<'a>(container: &'a Container, rules: &Rules) -> Option<&'a str> {
+    if !container.uses_host_network() || container.exposed.len() < 2 {
+        return None;
+    }
+    let is_suffixed = |port: &&Port| {
+        let metadata = Metadata::of(container, port);
+        let is_registered = !metadata.ignores() && (!rules.explicit || metadata.get("name").is_some());
+        is_registered && !metadata.has_port_specific_name()
+    };
+    container.exposed.iter().find(is_suffixed).map(|port| port.number.as_str())
+}
+
 /// Explains that a container has no ports, or lacks a port that its metadata names.
 fn missing_ports(
     container: &Container,
-    owner: Owner<'_>,
+    on_host: bool,
     ports: &BTreeSet<&Port>,
     rules: &Rules,
 ) -> Vec<Ignored> {
-    let on_host = match owner {
-        Owner::Known(owner) => owner.uses_host_network(),
-        Owner::None | Owner::Missing => container.uses_host_network(),
-    };
     let mut reasons = Vec::new();
     // In these modes a port works without being declared, so nothing else reveals the omission.
     if on_host || rules.internal {

@@ -3,6 +3,9 @@
 //! The first event is handled immediately, and events that arrive during a sync are batched into the next
 //! sync. An event is only a hint, and the inspection is authoritative. A full sync lists all containers
 //! periodically and after every resubscription, so a lost event only causes a delay.
+//!
+//! Docker stops answering before it stops its containers, so the events decide when an inspection is not
+//! possible. A container without such an event keeps its keys, because it may outlive the daemon.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +29,7 @@ use super::{
     host,
     listen::Event,
     metrics::Metrics,
-    tracked_containers::{ContainerUpdate, Frame, TrackedContainers},
+    tracked_containers::{ContainerUpdate, TrackedContainers},
 };
 
 /// The maximum number of concurrent inspections.
@@ -36,15 +39,25 @@ const MAX_CONCURRENT_INSPECTIONS: usize = 8;
 /// request before it started to send events.
 const SECOND_LIST_DELAY: Duration = Duration::from_millis(500);
 
+/// How long after a container's stop timeout a Docker outage still counts as part of the same shutdown.
+const SHUTDOWN_MARGIN_MS: u64 = 15_000;
+
 /// The state of the sync loop.
 pub(super) struct SyncLoop {
     containers: TrackedContainers,
     engine: Engine,
     metrics: Metrics,
     desired: watch::Sender<Option<Arc<Entries>>>,
+    runs: watch::Sender<Vec<u64>>,
     started: Instant,
     /// The containers to inspect in the next sync.
     marked: BTreeSet<String>,
+    /// The exit codes from the events of the current sync, by container ID.
+    exits: BTreeMap<String, i64>,
+    /// The containers that received their stop signal, each with the time by which it should have exited.
+    signaled: BTreeMap<String, u64>,
+    /// Whether the last list request succeeded, and the event stream has not broken since.
+    is_listed: bool,
     failed_inspections: FailedInspections,
     /// Whether the initial sync is complete. No desired keys are sent before that, because the writer would
     /// delete the keys of containers that have not been inspected yet.
@@ -65,18 +78,23 @@ impl SyncLoop {
     pub(super) fn new(
         settings: Settings,
         engine: Engine,
-        frame: Frame,
+        containers: TrackedContainers,
         metrics: Metrics,
         desired: watch::Sender<Option<Arc<Entries>>>,
+        runs: watch::Sender<Vec<u64>>,
     ) -> Self {
         Self {
-            is_local: settings.rules.forced_ip().is_none() && host::is_local(&frame.host),
-            containers: TrackedContainers::new(frame),
+            is_local: settings.rules.forced_ip().is_none() && host::is_local(containers.host()),
+            containers,
             engine,
             metrics,
             desired,
+            runs,
             started: Instant::now(),
             marked: BTreeSet::new(),
+            exits: BTreeMap::new(),
+            signaled: BTreeMap::new(),
+            is_listed: false,
             failed_inspections: FailedInspections::default(),
             complete: false,
             fingerprints: BTreeMap::new(),
@@ -117,6 +135,7 @@ impl SyncLoop {
                 full = Instant::now() + if subscribed { SECOND_LIST_DELAY } else { self.settings.resync };
                 list_ok = self.list(first).await;
                 first &= !list_ok;
+                self.is_listed = list_ok;
             }
             let mut changed = self.containers.expire(self.now());
             if list_ok {
@@ -127,12 +146,33 @@ impl SyncLoop {
                 // If listing fails, inspections would fail too, so skip them and list again soon.
                 full = Instant::now() + Duration::from_secs(1);
             }
+            changed |= self.apply_unconfirmed_exits(list_ok);
+            self.metrics.uncertain(!self.is_listed || self.failed_inspections.len() > 0);
+            let runs = self.containers.runs();
+            self.runs.send_if_modified(|last| std::mem::replace(last, runs) != *last);
             let listed = list && list_ok;
             self.metrics.passed(listed);
             if changed || listed {
                 self.publish();
             }
         }
+    }
+
+    /// Applies the exits that no inspection has confirmed or disproved. Returns whether keys may have changed.
+    fn apply_unconfirmed_exits(&mut self, is_responding: bool) -> bool {
+        let now = self.now();
+        self.signaled.retain(|id, deadline| *deadline > now && self.containers.container(id).is_some());
+        if !is_responding {
+            // A daemon that shuts down may exit before it has sent the last `die` events.
+            for id in std::mem::take(&mut self.signaled).into_keys() {
+                self.exits.entry(id).or_insert(0);
+            }
+        }
+        let mut changed = false;
+        for (id, code) in std::mem::take(&mut self.exits) {
+            changed |= self.containers.exited(&id, code, now);
+        }
+        changed
     }
 
     /// Completes the initial sync once enough containers have been inspected. Returns whether this call
@@ -160,14 +200,27 @@ impl SyncLoop {
     fn handle_event(&mut self, event: Event) -> bool {
         match event {
             Event::Subscribed => return true,
+            Event::Disconnected => {
+                // A restart of a container does not always change its entry in the list.
+                self.fingerprints.clear();
+                self.is_listed = false;
+            }
+            Event::Container(ContainerEvent::Exited(id, code)) => {
+                self.exits.insert(id.clone(), code);
+                self.marked.insert(id);
+            }
             Event::Container(ContainerEvent::Container(id)) => {
                 self.marked.insert(id);
             }
             Event::Container(ContainerEvent::Began(id)) => {
                 self.containers.began(&id);
+                self.signaled.remove(&id);
                 self.marked.insert(id);
             }
             Event::Container(ContainerEvent::Signal(id, signal)) => {
+                if let Some(deadline) = self.containers.stop_deadline(&id, signal, self.now()) {
+                    self.signaled.insert(id.clone(), deadline.saturating_add(SHUTDOWN_MARGIN_MS));
+                }
                 if self.settings.on_stop && self.containers.asked_to_stop(&id, signal, self.now()) {
                     self.marked.insert(id);
                 }
@@ -213,6 +266,7 @@ impl SyncLoop {
         if self.containers.keep_only(|id| listed.contains_key(id) || is_pending(id)) {
             self.publish();
         }
+        self.failed_inspections.keep_only(|id| listed.contains_key(id));
         for (id, fingerprint) in &listed {
             let seen = self.containers.container(id).is_some() || self.failed_inspections.contains(id);
             if !seen || self.fingerprints.get(id) != Some(fingerprint) {
@@ -269,6 +323,7 @@ impl SyncLoop {
             }
         };
         self.failed_inspections.remove(&id);
+        self.exits.remove(&id);
         let Some(container) = found else { return self.containers.remove(&id) };
         let before = self.containers.container(&container.id).map(|container| &container.state.started_at);
         let again = before == Some(&container.state.started_at);
@@ -323,13 +378,21 @@ pub(super) async fn inspect(
 }
 
 /// Logs the ports and services of a container that are not registered, in gliderlabs/registrator's format,
-/// and the services that other hosts cannot reach.
+/// and the services whose address or name may be unexpected.
 pub(super) fn log_problems(known: &TrackedContainers, id: &str, update: &ContainerUpdate) {
     for service in known.on_loopback(id) {
         tracing::warn!(
             service,
             "registered a loopback address, which only clients on this host can use; set -ip to skip such \
              ports"
+        );
+    }
+    if let Some(port) = known.suffixed_host_port(id) {
+        tracing::info!(
+            container = short(id),
+            "the service names end in port numbers, because --net=host makes every exposed port a service, \
+             with or without -p; set a label such as SERVICE_{port}_NAME to choose a port's name, or \
+             SERVICE_{port}_IGNORE=1 to skip the port"
         );
     }
     let id = short(id);

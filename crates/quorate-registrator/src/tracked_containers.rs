@@ -15,7 +15,7 @@ use super::{
     diff::{DesiredKey, Entries},
     family::is_loopback,
     ignored::Ignored,
-    layout::{Output, address_in},
+    layout::{Output, address_in, key::digest},
     rules::{Host, Rules},
     service,
 };
@@ -37,6 +37,7 @@ pub struct Frame {
 #[derive(Debug, Default)]
 pub struct TrackedContainers {
     frame: Frame,
+    published_only: bool,
     tracked: BTreeMap<String, Tracked>,
     /// The containers that received their stop signal, each with the time by which it should have exited.
     stopping: BTreeMap<String, u64>,
@@ -45,6 +46,8 @@ pub struct TrackedContainers {
 #[derive(Debug)]
 struct Tracked {
     container: Container,
+    /// The digest of the container's ID and start time.
+    run: u64,
     entries: Vec<(Arc<str>, DesiredKey)>,
     /// The number of entries that were rejected for an invalid key or value.
     refused: usize,
@@ -75,30 +78,39 @@ pub struct DesiredKeys {
 impl TrackedContainers {
     /// Creates an empty set of containers.
     pub fn new(frame: Frame) -> Self {
-        Self { frame, tracked: BTreeMap::new(), stopping: BTreeMap::new() }
+        Self { frame, ..Self::default() }
+    }
+
+    /// Applies `-published-only`.
+    pub(super) fn published_only(self, published_only: bool) -> Self {
+        Self { published_only, ..self }
     }
 
     /// Records the current state of a container.
     pub fn put(&mut self, container: Container, now: u64) -> ContainerUpdate {
         let id = container.id.clone();
         if !container.state.running {
-            let code = container.state.exit_code;
-            // As in gliderlabs/registrator, an exit code with bit 7 set means a signal and thus a deliberate
-            // stop. That includes -1 and 255.
-            let failed = code != 0 && code & 128 == 0;
-            return match (self.frame.corpses.filter(|_| failed), self.tracked.get_mut(&id)) {
-                (Some(time), Some(tracked)) => {
-                    tracked.until.get_or_insert(now.saturating_add(time));
-                    ContainerUpdate::default()
-                }
-                (None, _) | (_, None) => {
-                    ContainerUpdate { changed: self.remove(&id), ..ContainerUpdate::default() }
-                }
-            };
+            let changed = self.exited(&id, container.state.exit_code, now);
+            return ContainerUpdate { changed, ..ContainerUpdate::default() };
         }
         let mut update = self.track(container);
         update.changed |= self.track_dependents(&id);
         update
+    }
+
+    /// Records that a container has exited. Returns whether keys may have changed.
+    pub(super) fn exited(&mut self, id: &str, code: i64, now: u64) -> bool {
+        // As in gliderlabs/registrator, an exit code with bit 7 set means a signal and thus a deliberate stop.
+        // That includes -1 and 255.
+        let failed = code != 0 && code & 128 == 0;
+        match (self.frame.corpses.filter(|_| failed), self.tracked.get_mut(id)) {
+            (Some(time), Some(tracked)) => {
+                tracked.until.get_or_insert(now.saturating_add(time));
+                // A running container may be waiting for one of the keys.
+                true
+            }
+            (None, _) | (_, None) => self.remove(id),
+        }
     }
 
     fn track(&mut self, container: Container) -> ContainerUpdate {
@@ -106,18 +118,17 @@ impl TrackedContainers {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
-        let found = service::services(&container, owner, &self.frame.rules, &self.frame.host);
+        let found =
+            service::services(&container, owner, &self.frame.rules, self.published_only, &self.frame.host);
         let mut update = ContainerUpdate { ignored: found.ignored, ..ContainerUpdate::default() };
         let mut entries = Vec::new();
         for service in &found.services {
             let label: Arc<str> = format!("{} {}", container.short_id(), service.id).into();
             for output in &self.frame.outputs {
-                match output.entry(service) {
-                    Ok(None) => {}
-                    Ok(Some((key, value))) => {
-                        entries
-                            .push((key.into(), DesiredKey { value: value.into(), service: label.clone() }));
-                    }
+                match output.entries(service) {
+                    Ok(found) => entries.extend(found.into_iter().map(|(key, value)| {
+                        (key.into(), DesiredKey { value: value.into(), service: label.clone() })
+                    })),
                     Err(error) => update.refused.push(error.to_string()),
                 }
             }
@@ -127,7 +138,8 @@ impl TrackedContainers {
             None => !entries.is_empty(),
         };
         let refused = update.refused.len();
-        self.tracked.insert(container.id.clone(), Tracked { container, entries, refused, until: None });
+        let run = digest(&format!("{} {}", container.id, container.state.started_at));
+        self.tracked.insert(container.id.clone(), Tracked { container, run, entries, refused, until: None });
         update
     }
 
@@ -167,14 +179,17 @@ impl TrackedContainers {
     /// Withdraws a container's keys for its stop timeout if `signal` is its stop signal. Returns whether it
     /// is.
     pub fn asked_to_stop(&mut self, id: &str, signal: i64, now: u64) -> bool {
-        let Some(tracked) = self.tracked.get(id) else { return false };
-        let state = &tracked.container.state;
-        if state.stop_signal != signal {
-            return false;
-        }
-        let timeout = u64::try_from(state.stop_timeout).unwrap_or(10).saturating_add(1) * 1000;
-        self.stopping.insert(id.to_owned(), now.saturating_add(timeout));
-        true
+        let deadline = self.stop_deadline(id, signal, now);
+        self.stopping.extend(deadline.map(|deadline| (id.to_owned(), deadline)));
+        deadline.is_some()
+    }
+
+    /// Returns the time by which a container should have exited, if `signal` is its stop signal.
+    pub(super) fn stop_deadline(&self, id: &str, signal: i64, now: u64) -> Option<u64> {
+        let state = &self.tracked.get(id)?.container.state;
+        // With a negative stop timeout, Docker waits forever.
+        let seconds = u64::try_from(state.stop_timeout).unwrap_or(u64::MAX).saturating_add(1);
+        (state.stop_signal == signal).then(|| now.saturating_add(seconds.saturating_mul(1000)))
     }
 
     /// Records that a container has started, which cancels a pending stop.
@@ -214,6 +229,17 @@ impl TrackedContainers {
         self.tracked.iter().filter(|(_, tracked)| tracked.until.is_none()).map(|(id, _)| id.as_str())
     }
 
+    /// Returns a digest of the ID and the start time of each running container.
+    pub(super) fn runs(&self) -> Vec<u64> {
+        self.tracked.values().filter(|tracked| tracked.until.is_none()).map(|tracked| tracked.run).collect()
+    }
+
+    /// Returns a port of a registered container on the host network whose service name has a port suffix.
+    pub(super) fn suffixed_host_port(&self, id: &str) -> Option<&str> {
+        let tracked = self.tracked.get(id).filter(|tracked| !tracked.entries.is_empty())?;
+        service::suffixed_host_port(&tracked.container, &self.frame.rules)
+    }
+
     /// Returns the services of a container that are registered at a loopback address although `-ip` did not
     /// ask for that.
     pub(super) fn on_loopback(&self, id: &str) -> BTreeSet<&str> {
@@ -228,13 +254,13 @@ impl TrackedContainers {
         (self.tracked.len(), self.tracked.values().map(|tracked| tracked.refused).sum())
     }
 
-    /// Returns the desired keys. If two containers map to the same key, the container that started first
-    /// wins.
+    /// Returns the desired keys. If two containers map to the same key, a running container wins over a
+    /// failed one, and then the container that started first.
     pub fn desired_keys(&self) -> DesiredKeys {
         let mut desired = DesiredKeys::default();
         let serves = |tracked: &&Tracked| !self.stopping.contains_key(&tracked.container.id);
         let mut order: Vec<&Tracked> = self.tracked.values().filter(serves).collect();
-        order.sort_by_key(|tracked| &tracked.container.state.started_at);
+        order.sort_by_key(|tracked| (tracked.until.is_some(), &tracked.container.state.started_at));
         for (key, target) in order.into_iter().flat_map(|tracked| &tracked.entries) {
             match desired.entries.entry(key.clone()) {
                 Entry::Vacant(free) => _ = free.insert(target.clone()),

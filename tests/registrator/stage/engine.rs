@@ -198,6 +198,12 @@ impl Engine {
         self.lock().requests.clone()
     }
 
+    /// Waits for this many further full syncs.
+    pub async fn wait_for_lists(&self, count: usize) {
+        let before = self.requests()["list"];
+        super::eventually("more full syncs", async || self.requests()["list"] >= before + count).await;
+    }
+
     /// Sends an event to all subscribers.
     pub fn event(&self, kind: &str, action: &str, id: &str, attributes: Value) {
         if self.silent.load(Ordering::Relaxed) {
@@ -228,10 +234,12 @@ impl Engine {
         let mut inner = self.lock();
         inner.clock += 1;
         let started = format!(
-            "2026-11-22T{:02}:{:02}:{:02}Z",
+            "2026-11-22T{:02}:{:02}:{:02}.{:09}Z",
             inner.clock / 3600 % 24,
             inner.clock / 60 % 60,
-            inner.clock % 60
+            inner.clock % 60,
+            // No two engines start a container at the same time.
+            quorate_registrator::layout::key::digest(&self.host()) % 1_000_000_000
         );
         let mut ports = json!({});
         let mut exposed = json!({});

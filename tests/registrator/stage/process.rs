@@ -48,6 +48,11 @@ impl RegistratorProcess {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
+    /// Waits until the log contains `text` at least `count` times.
+    pub async fn wait_for_log(&self, text: &str, count: usize) {
+        super::eventually(text, async || self.log().matches(text).count() >= count).await;
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -56,9 +61,13 @@ impl RegistratorProcess {
         self.child.try_wait().unwrap().is_none()
     }
 
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
     /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) -> ExitStatus {
-        kill_process(Pid::from_raw(self.child.id() as i32).unwrap(), Signal::TERM).unwrap();
+        self.signal(Signal::TERM);
         self.wait()
     }
 

@@ -1,7 +1,7 @@
 //! Access to etcd that is independent of the registrator under test.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
     time::Instant,
 };
@@ -72,6 +72,16 @@ impl Registry {
     /// Returns etcd's current revision, which increases with every write.
     pub async fn revision(&self) -> i64 {
         self.client.kv_client().get("x", None).await.unwrap().header().unwrap().revision()
+    }
+
+    /// Returns the numbers of keys that a prefix has had at the revisions since `first`.
+    pub async fn counts_since(&self, prefix: &str, first: i64) -> BTreeSet<i64> {
+        let mut counts = BTreeSet::new();
+        for revision in first..=self.revision().await {
+            let options = GetOptions::new().with_prefix().with_revision(revision);
+            counts.insert(self.client.kv_client().get(prefix, Some(options)).await.unwrap().count());
+        }
+        counts
     }
 
     pub async fn watch(&self, prefix: &str) -> Watcher {

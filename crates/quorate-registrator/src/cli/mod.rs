@@ -67,6 +67,15 @@ pub struct Settings {
     pub docker: DockerAccess,
 }
 
+/// The rest of the configuration. [`Settings`] is part of the library's interface and cannot gain fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Options {
+    /// `-discover-endpoints`: use other etcd members while no configured endpoint responds.
+    pub discover_endpoints: bool,
+    /// `-published-only`: with `-internal`, skip the ports that are not published.
+    pub published_only: bool,
+}
+
 /// The etcd connection settings.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Access {
@@ -141,7 +150,7 @@ pub enum Invocation {
     /// Print the version.
     Version,
     /// Run the registrator.
-    Run(Box<Settings>),
+    Run(Box<Settings>, Options),
 }
 
 /// The default lease TTL, in seconds.
@@ -182,7 +191,15 @@ pub fn parse(
             .map(|value| value.trim_end_matches('\r').to_owned())
             .filter(|value| !value.is_empty())
     };
-    settings(&args, uri, &set).map(|settings| Invocation::Run(Box::new(settings)))
+    let settings = settings(&args, uri, &set)?;
+    let options = Options {
+        discover_endpoints: args.text("discover-endpoints").is_none() || args.switch("discover-endpoints"),
+        published_only: args.switch("published-only"),
+    };
+    if options.published_only && !settings.rules.internal {
+        return Err(Refusal::value("-published-only requires -internal"));
+    }
+    Ok(Invocation::Run(Box::new(settings), options))
 }
 
 fn settings(args: &ParsedArgs, uri: &str, set: &dyn Fn(&str) -> Option<String>) -> Result<Settings, Refusal> {

@@ -40,6 +40,7 @@ pub(super) const FLAGS: &[Flag] = &[
     text("deregister", "always", "When to deregister an exited container: \"always\" or \"on-success\""),
     switch("deregister-on-exit", "true", "Remove this host's keys when the registrator shuts down"),
     switch("deregister-on-stop", "", "Deregister a container as soon as it receives its stop signal"),
+    switch("discover-endpoints", "true", "Use other etcd members while no configured endpoint responds"),
     switch("dry-run", "", "Print the keys and values, and exit without writing to etcd"),
     switch("explicit", "", "Register only ports that have a SERVICE_NAME or SERVICE_<port>_NAME"),
     text(
@@ -60,6 +61,7 @@ pub(super) const FLAGS: &[Flag] = &[
     text("on-conflict", "keep", "How to handle another writer's key: \"keep\" it or \"take\" it over"),
     text("output", "", "Additional output as FORMAT=PREFIX; repeatable"),
     text("pause", "keep", "How to handle the keys of a paused container: \"keep\" or \"remove\""),
+    switch("published-only", "", "With -internal, register only the ports that are published"),
     integer("resync", "60", "Seconds between full syncs of all containers"),
     integer(
         "retry-attempts",

@@ -40,7 +40,8 @@ use super::{
 };
 use crate::cli::DockerAccess;
 use flavor::Flavor;
-pub use read::{ContainerEvent, Listed};
+pub(crate) use read::ContainerEvent;
+pub use read::Listed;
 use tags::Tags;
 
 /// A client of the container engine.
@@ -187,6 +188,16 @@ impl Engine {
         Ok(Some(container))
     }
 
+    /// Returns whether a container exists and is running.
+    pub(crate) async fn is_running(&self, id: &str) -> Result<bool, EngineError> {
+        let client = self
+            .connection
+            .client(|reply| Ok(normalize::container(&normalize::without_environment(reply)?, |_| false)));
+        let inspect = async { client?.inspect_container(id, None).await };
+        let found = self.call("inspect a registrator's container", INSPECTION_TIMEOUT, inspect).await?;
+        Ok(found.and_then(|container| container.state?.running) == Some(true))
+    }
+
     fn flavor(&self) -> Flavor {
         *self.flavor.lock()
     }
@@ -231,7 +242,7 @@ impl Engine {
         Some(kind)
     }
 
-    /// Returns the event stream. The subscription starts with the first call of [`Events::next`].
+    /// Returns the event stream. The subscription starts when the first event is awaited.
     pub fn events(&self) -> Events {
         Events { engine: self.clone(), stream: Mutex::default() }
     }
@@ -280,7 +291,7 @@ impl Events {
     ///
     /// # Errors
     /// Returns an error if the subscription fails or the stream breaks.
-    pub async fn next(&mut self) -> Result<Option<ContainerEvent>, EngineError> {
+    pub(crate) async fn receive(&mut self) -> Result<Option<ContainerEvent>, EngineError> {
         self.read().await.map_err(|error| self.engine.failed("read the events", describe(&error)))
     }
 

@@ -9,6 +9,7 @@ use bollard::models::{
 use serde::Deserialize;
 
 use crate::{
+    address_mode::{MODE_LABEL, NETWORK_LABEL},
     container::{Binding, Container, Health, Network, Port, State},
     layout::key::digest,
 };
@@ -51,13 +52,15 @@ impl From<ContainerSummary> for Listed {
 
 /// A container event. Each variant holds the ID of the container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ContainerEvent {
+pub(crate) enum ContainerEvent {
     /// The container may have changed.
     Container(String),
     /// The container started.
     Began(String),
     /// The container was sent the signal with this number.
     Signal(String, i64),
+    /// The container exited with this code.
+    Exited(String, i64),
 }
 
 /// Returns the filters of the event subscription. Podman calls `die` and `destroy` `died` and `remove`.
@@ -78,13 +81,18 @@ pub(super) fn container_event(event: EventMessage) -> Option<ContainerEvent> {
     match event.action.as_deref() {
         Some("start") => Some(ContainerEvent::Began(id)),
         Some("kill") => Some(ContainerEvent::Signal(id, signal_number(attributes.get("signal")?)?)),
+        Some("die" | "died") => {
+            let code = attributes.get("exitCode").or(attributes.get("containerExitCode"));
+            Some(ContainerEvent::Exited(id, code.and_then(|code| code.parse().ok()).unwrap_or(0)))
+        }
         _ => Some(ContainerEvent::Container(id)),
     }
 }
 
 /// Returns whether a label can affect the services of a container.
 pub(super) fn is_service_label(label: &str) -> bool {
-    label.starts_with("SERVICE_") || label == "com.docker.compose.service"
+    label.starts_with("SERVICE_")
+        || ["com.docker.compose.service", MODE_LABEL, NETWORK_LABEL].contains(&label)
 }
 
 /// Converts an inspected container. The caller fills in the tags of `-tags`.

@@ -1,9 +1,17 @@
 //! Connects to one etcd endpoint, with TLS and authentication if they are configured.
 
-use etcd_client::{Channel, Client, ConnectOptions};
-use quorate_etcd::{connector, secured, speaking_h2};
-use tower::util::BoxCloneSyncService;
+use std::time::Duration;
 
+use etcd_client::{Channel, Client, ConnectOptions, Error, ResponseHeader};
+use hyper::Uri;
+use quorate_etcd::{connector, secured, speaking_h2};
+use tokio::time::timeout;
+use tower::{BoxError, Service, ServiceExt, service_fn, util::BoxCloneSyncService};
+
+use super::{
+    endpoints::Endpoint,
+    error::{AUTHENTICATION_OFF, CallError},
+};
 use crate::{
     certificates::{self, FileError},
     cli::Access,
@@ -11,34 +19,85 @@ use crate::{
 
 /// An error connecting to etcd.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ConnectError {
+enum ConnectError {
     /// A certificate, key or password file cannot be loaded.
     #[error(transparent)]
     File(#[from] FileError),
     /// The URL is invalid, or authentication failed.
     #[error(transparent)]
-    Client(#[from] etcd_client::Error),
+    Client(#[from] Error),
+    /// Another cluster uses the address of a former member.
+    #[error("the endpoint now belongs to another cluster")]
+    OtherCluster,
 }
 
 /// The system's CA bundle, used when `ETCD_CA_CERT_FILE` is not set.
 const SYSTEM_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
+/// The timeout of a call. etcd elects a new leader within two seconds, and a lease renewal must not wait
+/// longer.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A client of one endpoint.
+#[derive(Clone)]
+pub(super) struct Connection {
+    pub(super) client: Client,
+    /// Whether the configured user is not logged in, because authentication was disabled.
+    pub(super) skipped_login: bool,
+}
+
 /// Connects, and authenticates if a user is configured. Reads the files on every call, so that rotated
 /// certificates and passwords take effect.
-pub(super) async fn connect(access: &Access, url: &str) -> Result<Client, ConnectError> {
-    let endpoint =
-        tonic::transport::Endpoint::from_shared(url.to_owned()).map_err(etcd_client::Error::from)?;
+pub(super) async fn connect(access: &Access, endpoint: &Endpoint) -> Result<Connection, CallError> {
+    const OPERATION: &str = "connect to etcd";
+    match timeout(CALL_TIMEOUT, Box::pin(open(access, endpoint))).await {
+        Ok(Ok(connection)) => Ok(connection),
+        Ok(Err(ConnectError::Client(error))) => Err(CallError::of(OPERATION, &endpoint.url, &error)),
+        Ok(Err(error)) => Err(CallError::away(OPERATION, &endpoint.url, error.to_string())),
+        Err(_) => Err(CallError::timed_out(OPERATION, &endpoint.url, CALL_TIMEOUT)),
+    }
+}
+
+async fn open(access: &Access, endpoint: &Endpoint) -> Result<Connection, ConnectError> {
+    let target = tonic::transport::Endpoint::from_shared(endpoint.url.clone()).map_err(Error::from)?;
     // etcd-client's balanced channel is not used, because it hides which endpoint is down.
-    let channel = match url.starts_with("https://") {
-        false => endpoint.connect_with_connector_lazy(connector()),
+    let channel = match endpoint.url.starts_with("https://") {
+        false => target.connect_with_connector_lazy(dialer(connector(), endpoint)),
         true => {
             let key_pair = access.cert_file.as_deref().zip(access.key_file.as_deref());
             let tls = certificates::tls(access.ca_file.as_deref().unwrap_or(SYSTEM_CA_BUNDLE), key_pair)?;
-            endpoint.connect_with_connector_lazy(secured(speaking_h2(&tls), None))
+            target.connect_with_connector_lazy(dialer(secured(speaking_h2(&tls), None), endpoint))
         }
     };
-    let channel = tower::ServiceExt::map_err(channel, tower::BoxError::from);
-    let mut options = ConnectOptions::new().with_require_leader(true);
+    let connection = log_in(access, channel).await?;
+    if endpoint.discovered_in.is_some() {
+        let members = connection.client.cluster_client().member_list().await?;
+        if members.header().map(ResponseHeader::cluster_id) != endpoint.discovered_in {
+            return Err(ConnectError::OtherCluster);
+        }
+    }
+    Ok(connection)
+}
+
+/// Limits a discovered endpoint to one connection. tonic would otherwise reconnect on its own, without a
+/// check of the cluster ID.
+fn dialer<C>(
+    connector: C,
+    endpoint: &Endpoint,
+) -> impl Service<Uri, Response = C::Response, Error = BoxError, Future: Send> + use<C>
+where
+    C: Service<Uri, Error: Into<BoxError>, Future: Send> + Clone + Send,
+{
+    let (mut connector, is_discovered) = (Some(connector), endpoint.discovered_in.is_some());
+    service_fn(move |uri| {
+        let connector = if is_discovered { connector.take() } else { connector.clone() };
+        async move { connector.ok_or("the connection was closed")?.oneshot(uri).await.map_err(Into::into) }
+    })
+}
+
+async fn log_in(access: &Access, channel: tonic::transport::Channel) -> Result<Connection, ConnectError> {
+    let channel = Channel::Custom(BoxCloneSyncService::new(channel.map_err(BoxError::from)));
+    let options = ConnectOptions::new().with_require_leader(true);
     if let Some((user, password)) = &access.credentials {
         let password = match &access.password_file {
             Some(path) => {
@@ -46,8 +105,12 @@ pub(super) async fn connect(access: &Access, url: &str) -> Result<Client, Connec
             }
             None => password.clone(),
         };
-        options = options.with_user(user, password).with_auto_token_refresh(true);
+        let options = options.clone().with_user(user, password).with_auto_token_refresh(true);
+        match Client::from_channel(channel.clone(), Some(options)).await {
+            Err(Error::GRpcStatus(status)) if status.message().contains(AUTHENTICATION_OFF) => {}
+            client => return Ok(Connection { client: client?, skipped_login: false }),
+        }
     }
-    let channel = Channel::Custom(BoxCloneSyncService::new(channel));
-    Ok(Client::from_channel(channel, Some(options)).await?)
+    let client = Client::from_channel(channel, Some(options)).await?;
+    Ok(Connection { client, skipped_login: access.credentials.is_some() })
 }

@@ -4,6 +4,9 @@
 
 use std::time::Duration;
 
+/// etcd's response to a login while authentication is disabled.
+pub(super) const AUTHENTICATION_OFF: &str = "authentication is not enabled";
+
 /// A failed etcd call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {what} at {endpoint}: {message}{}", self.kind.advice())]
@@ -81,11 +84,14 @@ impl Kind {
             || contains("revision of auth store is old")
             || contains("user name is empty")
             || contains("invalid user ID or password")
+            || contains(AUTHENTICATION_OFF)
             || code == tonic::Code::Unauthenticated
         {
             Kind::Login
         } else if contains("permission denied") || code == tonic::Code::PermissionDenied {
             Kind::Denied
+        } else if contains("rpc not supported for learner") {
+            Kind::Away
         } else {
             match code {
                 tonic::Code::Unavailable
@@ -117,7 +123,10 @@ impl CallError {
     }
 
     pub(super) fn timed_out(description: &'static str, endpoint: &str, deadline: Duration) -> Self {
-        let message = format!("no response within {} s", deadline.as_secs_f64());
+        Self::away(description, endpoint, format!("no response within {} s", deadline.as_secs_f64()))
+    }
+
+    pub(super) fn away(description: &'static str, endpoint: &str, message: String) -> Self {
         Self { what: description, endpoint: endpoint.to_owned(), message, kind: Kind::Away }
     }
 
@@ -128,6 +137,14 @@ impl CallError {
             message: message.into(),
             kind: Kind::Refused,
         }
+    }
+}
+
+/// Ignores a missing permission and a full database, for calls that must not hold up the service keys.
+pub(super) fn optional<T: Default>(result: Result<T, CallError>) -> Result<T, CallError> {
+    match result {
+        Err(error) if matches!(error.kind, Kind::Denied | Kind::NoSpace) => Ok(T::default()),
+        result => result,
     }
 }
 

@@ -4,160 +4,244 @@
 //! prefixes, because consumers read those.
 //!
 //! Two registrators that see the same containers may overlap while one replaces the other. Two registrators
-//! that see different containers would delete each other's keys.
+//! that see different containers share a lease, so the second one must not start.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::{
     error::{CallError, Kind},
-    read::KeyState,
+    identity::Identity,
     store::Store,
-    write::Outcome,
 };
-use crate::diff::Operation;
+
+/// The prefix of all keys that registrators write for each other.
+pub(super) const PREFIX: &str = "quorate/registrator/";
+
+/// The longest interval at which a registrator checks its marker.
+pub(super) const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// That interval, with a margin for slow calls.
+pub(super) const MAX_RESPONSE_TIME: Duration = Duration::from_secs(15);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Returns the marker key of the host with this lease ID.
+pub(super) fn marker_key(id: i64) -> String {
+    format!("{PREFIX}{id:016x}")
+}
 
 /// This process's view of the marker key.
 pub(super) struct Marker {
     pub(super) key: String,
-    /// The host's name and address, and the kind of container engine. Registrators that see the same
-    /// containers have the same place.
-    pub(super) host: String,
-    /// A random ID that distinguishes this process from others with the same place.
-    pub(super) instance: String,
-    /// The lease TTL. A live registrator restores an overwritten marker at least twice in this time.
+    pub(super) own: Identity,
+    /// All runs on this process's engine.
+    pub(super) runs: Vec<u64>,
+    /// The lease TTL.
     pub(super) time: Duration,
-    /// Whether this process has written the marker. Until then, a foreign marker may be left over from a
-    /// predecessor that crashed.
-    written: bool,
     /// Whether etcd denied permission to access the marker.
-    denied: bool,
+    pub(super) denied: bool,
+    /// The revision at which this process last wrote the marker as the holder of the host name. Until then,
+    /// a foreign marker may be left over from a predecessor that crashed.
+    revision: Option<i64>,
     /// When this process last detected another registrator that maintains the same keys.
     duplicate_seen_at: Option<Instant>,
+    /// When this process last detected a registrator of another engine, and how long that stays relevant.
+    rival: Option<(Instant, Duration)>,
+}
+
+/// What a check of the marker revealed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Finding {
+    Nothing,
+    /// The marker is missing or older than this process's last write, so etcd may have been wiped or restored.
+    RolledBack,
+    /// This process wrote the marker, but may no longer access it.
+    AccessLost,
 }
 
 impl Marker {
     /// Creates the state without writing to etcd. `id` is the same for all registrators of the host.
     pub(super) fn new(id: i64, time: Duration) -> Self {
-        let key = format!("quorate/registrator/{id:016x}");
-        let instance = uuid::Uuid::new_v4().to_string();
         Self {
-            key,
-            host: String::new(),
-            instance,
+            key: marker_key(id),
+            own: Identity { instance: uuid::Uuid::new_v4().to_string(), ..Identity::default() },
+            runs: Vec::new(),
             time,
-            written: false,
             denied: false,
+            revision: None,
             duplicate_seen_at: None,
+            rival: None,
         }
     }
 
-    fn text(&self) -> String {
-        format!("{} {}", self.host, self.instance)
-    }
-
-    /// Writes the marker at startup, before any service key.
+    /// Writes the marker before any service key.
     ///
     /// # Errors
-    /// Returns an error if a registrator that sees different containers is running, which shows when it
-    /// writes its marker back.
+    /// At startup, returns an error if a registrator of another engine holds the host name.
     pub(super) async fn claim(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
-        if !self.write(store, lease).await?.is_some_and(|last| self.is_foreign(&last)) {
-            return Ok(());
+        self.denied = false;
+        self.own.response_time = Some(MAX_RESPONSE_TIME.min(self.time / 2));
+        let result = match self.revision {
+            None => self.acquire(store, lease).await.map(|()| Finding::Nothing),
+            Some(_) => self.restore(store, lease).await,
+        };
+        self.tolerate(result).map(drop)
+    }
+
+    /// Takes the host name: at once from a registrator of the same engine, and from any other only if that
+    /// registrator does not restore its marker in time.
+    async fn acquire(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
+        let mut wait: Option<(Instant, Duration)> = None;
+        loop {
+            let last = store.get_one(&self.key).await?;
+            let expects = last.as_ref().map_or(0, |last| last.revision);
+            // A waiting registrator has overwritten the holder's marker, so its own runs prove nothing.
+            let other = last.map(|last| Identity::parse(&last.value));
+            match (other.filter(|other| other.is_waiting || self.is_foreign(other)), wait) {
+                (Some(other), None) => {
+                    let time = self.response_time(&other);
+                    tracing::warn!(
+                        other = other.place,
+                        seconds = time.as_secs(),
+                        "waiting to see whether another registrator still uses this host name, because no \
+                         running container shows that it used this container engine"
+                    );
+                    let own = Identity { is_waiting: true, response_time: Some(time), ..self.own.clone() };
+                    let written = store.swap(&self.key, expects, Some(&own.encode()), lease).await;
+                    wait = match written {
+                        // A full database would still let this process delete the other registrator's keys.
+                        Err(error) if error.kind == Kind::NoSpace => {
+                            return Err(CallError { kind: Kind::Refused, ..error });
+                        }
+                        written => written?.map(|_| (Instant::now(), time)),
+                    };
+                }
+                (Some(other), Some(_)) if !other.is_waiting => {
+                    let message = format!(
+                        "another registrator with different containers uses the same host name (other: {:?}, \
+                         this: {:?}); give each a unique name with -host-name",
+                        other.place, self.own.place
+                    );
+                    return Err(CallError::other("register this host", store.endpoint(), message));
+                }
+                (Some(_), Some((start, time))) if start.elapsed() < time => {
+                    sleep(POLL_INTERVAL).await;
+                    if lease != 0 {
+                        store.acquire_lease(lease, self.time.as_secs().cast_signed()).await?;
+                    }
+                }
+                _ => {
+                    self.revision = store.swap(&self.key, expects, Some(&self.own.encode()), lease).await?;
+                    if self.revision.is_some() {
+                        return Ok(());
+                    }
+                }
+            }
         }
-        sleep(self.time / 2).await;
-        let last = self.read(store).await?.filter(|last| self.is_foreign(&last.value));
-        last.map_or(Ok(()), |last| {
-            let message = format!(
-                "another registrator with different containers uses the same host name (other: {:?}, this: \
-                 {:?}); give each a unique name with -host-name",
-                last.value,
-                self.text()
-            );
-            Err(CallError::other("register this host", store.endpoint(), message))
-        })
     }
 
-    /// Returns whether a marker is from a registrator that sees different containers. The place is compared
-    /// as a prefix, because earlier releases wrote only the host name.
-    fn is_foreign(&self, marker: &str) -> bool {
-        let host = marker.rsplit_once(' ').map_or(marker, |(host, _)| host);
-        !self.text().starts_with(host)
-    }
-
-    async fn read(&self, store: &mut Store) -> Result<Option<KeyState>, CallError> {
-        let found = store.get(std::slice::from_ref(&self.key)).await?;
-        Ok(found.into_iter().find_map(|(_, found)| found))
-    }
-
-    /// Writes this process's marker unless it is in place, and logs an error if another registrator has
-    /// overwritten it. Returns the other registrator's marker, if there was one.
-    pub(super) async fn write(
-        &mut self,
-        store: &mut Store,
-        lease: i64,
-    ) -> Result<Option<Arc<str>>, CallError> {
+    /// Writes this process's marker if it is outdated or another process has written the key.
+    pub(super) async fn check(&mut self, store: &mut Store, lease: i64) -> Result<Finding, CallError> {
         if self.denied {
-            return Ok(None);
+            return Ok(Finding::Nothing);
         }
-        match self.try_write(store, lease).await {
+        let result = self.restore(store, lease).await;
+        self.tolerate(result)
+    }
+
+    async fn restore(&mut self, store: &mut Store, lease: i64) -> Result<Finding, CallError> {
+        let text = self.own.encode();
+        loop {
+            let last = store.get_one(&self.key).await?;
+            let expects = last.as_ref().map_or(0, |last| last.revision);
+            let is_rolled_back = self.revision.is_some_and(|written| expects < written);
+            let other = last.as_ref().map(|last| Identity::parse(&last.value));
+            let other = other.filter(|other| self.revision.is_some() && other.instance != self.own.instance);
+            store.metrics.twin(other.is_some() && !is_rolled_back);
+            if let Some(other) = other {
+                if self.is_foreign(&other) && !other.is_waiting {
+                    self.rival = Some((Instant::now(), self.response_time(&other).saturating_mul(2)));
+                }
+                if !is_rolled_back {
+                    self.report_duplicate(&other, lease);
+                }
+            }
+            // The same value at a new revision is a possible successor's test of whether this process runs.
+            if self.revision == Some(expects) && last.is_some_and(|last| *last.value == text) {
+                return Ok(Finding::Nothing);
+            }
+            if let Some(revision) = store.swap(&self.key, expects, Some(&text), lease).await? {
+                self.revision = Some(revision);
+                return Ok(if is_rolled_back { Finding::RolledBack } else { Finding::Nothing });
+            }
+        }
+    }
+
+    fn report_duplicate(&mut self, other: &Identity, lease: i64) {
+        if self.maintains_keys(other, lease) {
+            self.duplicate_seen_at = Some(Instant::now());
+        }
+        tracing::error!(
+            other = other.place,
+            this = self.own.place,
+            "another registrator is running for this host; stop one of them, or give each host a unique name \
+             with -host-name"
+        );
+    }
+
+    /// Drops the errors that must not stop the service keys from being synced.
+    fn tolerate(&mut self, result: Result<Finding, CallError>) -> Result<Finding, CallError> {
+        match result {
             // The etcd user may be limited to the output prefixes.
             Err(error) if error.kind == Kind::Denied => {
                 tracing::warn!(
-                    key = self.key,
-                    %error,
-                    "cannot detect duplicate registrators without access to the marker key"
+                    "cannot detect duplicate registrators or recognize a predecessor; grant the etcd user \
+                     readwrite permission on the prefix {PREFIX}"
                 );
                 self.denied = true;
-                Ok(None)
+                Ok(self.revision.take().map_or(Finding::Nothing, |_| Finding::AccessLost))
             }
-            // A full database must not stop the service keys from being synced.
-            Err(error) if error.kind == Kind::NoSpace => Ok(None),
+            Err(error) if error.kind == Kind::NoSpace => Ok(Finding::Nothing),
             result => result,
         }
     }
 
-    async fn try_write(&mut self, store: &mut Store, lease: i64) -> Result<Option<Arc<str>>, CallError> {
-        let own_text = self.text();
-        loop {
-            let last = self.read(store).await?;
-            let other = last.as_ref().map(|last| last.value.clone()).filter(|last| **last != *own_text);
-            store.metrics.twin(self.written && other.is_some());
-            if let Some(other) = other.as_ref().filter(|_| self.written) {
-                self.duplicate_seen_at =
-                    self.duplicate_seen_at.max(self.maintains_keys(other, lease).then(Instant::now));
-                tracing::error!(
-                    other = &**other,
-                    this = own_text,
-                    "another registrator is running for this host; stop one of them, or give each host a \
-                     unique name with -host-name"
-                );
-            }
-            let expects = last.as_ref().map_or(0, |last| last.revision);
-            let operation = Operation { key: (&*self.key).into(), value: Some((&*own_text).into()), expects };
-            let is_own = last.is_some() && other.is_none();
-            // If the guard fails, another registrator wrote first, so read the marker again.
-            if is_own || matches!(store.commit(lease, &[operation]).await?, Outcome::Done(_)) {
-                self.written = true;
-                return Ok(other);
-            }
-        }
+    /// Returns whether a registrator of another engine may be writing keys under this host's name. That
+    /// happens if it started while this process could not reach etcd.
+    pub(super) fn has_rival(&self) -> bool {
+        self.rival.is_some_and(|(seen, time)| seen.elapsed() < time)
     }
 
-    /// Returns whether the registrator that wrote a marker maintains this process's keys, because it sees the
-    /// same containers or holds the same lease.
-    fn maintains_keys(&self, marker: &str, lease: i64) -> bool {
-        lease != 0 || !self.is_foreign(marker)
+    /// Records an etcd outage, during which a rival cannot show that it is running.
+    pub(super) fn interrupt(&mut self) {
+        self.rival = self.rival.filter(|_| self.has_rival()).map(|(_, time)| (Instant::now(), time));
+    }
+
+    fn is_foreign(&self, other: &Identity) -> bool {
+        !other.is_on_engine_of(&self.own, &self.runs)
+    }
+
+    fn response_time(&self, other: &Identity) -> Duration {
+        other.response_time.unwrap_or(self.time / 2)
+    }
+
+    /// Returns whether another registrator maintains this process's keys, because it sees the same containers
+    /// or holds the same lease.
+    fn maintains_keys(&self, other: &Identity, lease: i64) -> bool {
+        lease != 0 || !self.is_foreign(other)
     }
 
     /// Deletes the marker regardless of its writer, because a running registrator writes it again. Returns
     /// whether another registrator is running and maintains the keys.
     pub(super) async fn withdraw(&mut self, store: &mut Store, lease: i64) -> bool {
-        match store.delete_key(&self.key).await {
+        match store.delete_key(&self.key).await.map(|last| last.as_deref().map(Identity::parse)) {
             // Any other registrator has already shut down.
             Ok(None) => false,
-            Ok(Some(last)) if last != self.text() => self.written && self.maintains_keys(&last, lease),
+            Ok(Some(last)) if last.instance != self.own.instance => {
+                self.revision.is_some() && self.maintains_keys(&last, lease)
+            }
             // A recently detected registrator may be running even though it was not the last to write.
             _ => self.duplicate_seen_at.is_some_and(|seen| seen.elapsed() < self.time),
         }

@@ -1,10 +1,14 @@
 //! Writes this host's keys to etcd, all attached to one lease.
 
 mod connect;
+mod endpoints;
 mod error;
+mod identity;
 mod lease;
+mod ledger;
 mod marker;
 mod ownership;
+mod predecessors;
 mod read;
 mod store;
 mod write;

@@ -25,6 +25,11 @@ pub(super) struct Evidence {
 }
 
 impl Ownership {
+    /// Returns whether a key is under the prefix of an output.
+    pub(super) fn covers(&self, key: &str) -> bool {
+        self.outputs.iter().any(|output| key.starts_with(output.prefix.as_str()))
+    }
+
     /// Returns the owner of a key that is attached to `lease`, where 0 means no lease.
     ///
     /// * A key on this host's lease belongs to this host.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::diff::{MAX_OPERATIONS, Owner};
 
-/// The page size of a keys-only range request.
+/// The page size of a range request.
 const PAGE: i64 = 2_000;
 
 /// The maximum response size in bytes. It must fit 128 values of 64 KiB.
@@ -38,31 +38,49 @@ impl Store {
         prefix: &str,
     ) -> Result<Vec<String>, CallError> {
         let mut mine = Vec::new();
-        let mut from = prefix.as_bytes().to_vec();
-        let end = range_end(prefix);
+        self.scan(prefix, range_end(prefix), GetOptions::new().with_keys_only(), |key, state| {
+            if ownership.of(key, state.lease, Evidence::default()) != Owner::Foreign {
+                mine.push(key.to_owned());
+            }
+        })
+        .await?;
+        Ok(mine)
+    }
+
+    /// Visits the keys from `start` up to, but not including, `end`.
+    pub(super) async fn scan(
+        &mut self,
+        start: &str,
+        end: Vec<u8>,
+        options: GetOptions,
+        mut visit: impl FnMut(&str, KeyState),
+    ) -> Result<(), CallError> {
+        let mut from = start.as_bytes().to_vec();
+        let options = options.with_range(end).with_limit(PAGE);
         loop {
-            let (start, end) = (from.clone(), end.clone());
+            let (start, options) = (from.clone(), options.clone());
             let page = self
                 .call("list the keys", move |client| async move {
-                    let options = GetOptions::new().with_range(end).with_limit(PAGE).with_keys_only();
                     let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
                     kv.get(start, Some(options)).await
                 })
                 .await?;
             for kv in page.kvs() {
-                let key = String::from_utf8_lossy(kv.key());
-                if ownership.of(&key, kv.lease(), Evidence::default()) != Owner::Foreign {
-                    mine.push(key.into_owned());
-                }
+                visit(&String::from_utf8_lossy(kv.key()), key_state(kv));
             }
             match page.kvs().last() {
                 Some(last) if page.more() => {
                     from = last.key().to_vec();
                     from.push(0);
                 }
-                _ => return Ok(mine),
+                _ => return Ok(()),
             }
         }
+    }
+
+    /// Reads the current state of one key.
+    pub(super) async fn get_one(&mut self, key: &str) -> Result<Option<KeyState>, CallError> {
+        Ok(self.get(&[key.to_owned()]).await?.into_iter().find_map(|(_, found)| found))
     }
 
     /// Reads the current state of the given keys.
@@ -82,26 +100,29 @@ impl Store {
     }
 }
 
+fn key_state(kv: &KeyValue) -> KeyState {
+    KeyState {
+        value: String::from_utf8_lossy(kv.value()).into(),
+        revision: kv.mod_revision(),
+        lease: kv.lease(),
+    }
+}
+
 /// Pairs each key with the response to its `get` operation.
 pub(super) fn key_states<'a>(
     keys: impl Iterator<Item = &'a str>,
     responses: Vec<TxnOpResponse>,
 ) -> KeyStates {
-    let found = |kv: &KeyValue| KeyState {
-        value: String::from_utf8_lossy(kv.value()).into(),
-        revision: kv.mod_revision(),
-        lease: kv.lease(),
-    };
     keys.zip(responses)
         .filter_map(|(key, response)| match response {
-            TxnOpResponse::Get(got) => Some((Arc::from(key), got.kvs().first().map(found))),
+            TxnOpResponse::Get(got) => Some((Arc::from(key), got.kvs().first().map(key_state))),
             _ => None,
         })
         .collect()
 }
 
 /// Returns the range end that selects all keys with `prefix`.
-fn range_end(prefix: &str) -> Vec<u8> {
+pub(super) fn range_end(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     while let Some(last) = end.pop() {
         if last < u8::MAX {

@@ -50,6 +50,22 @@ impl Store {
         Ok(Outcome::Done(response.header().map_or(0, etcd_client::ResponseHeader::revision)))
     }
 
+    /// Puts or deletes a key if it has the modification revision `expects`. Returns the new revision, or
+    /// `None` if the key has changed.
+    pub(super) async fn swap(
+        &mut self,
+        key: &str,
+        expects: i64,
+        value: Option<&str>,
+        lease: i64,
+    ) -> Result<Option<i64>, CallError> {
+        let operation = Operation { key: key.into(), value: value.map(Into::into), expects };
+        Ok(match self.commit(lease, &[operation]).await? {
+            Outcome::Done(revision) => Some(revision),
+            Outcome::GuardFailed(_) => None,
+        })
+    }
+
     /// Deletes a key unconditionally, and returns its previous value.
     pub(super) async fn delete_key(&mut self, key: &str) -> Result<Option<String>, CallError> {
         let key = key.to_owned();

@@ -113,6 +113,15 @@ impl Output {
         }
     }
 
+    /// Returns all keys and values for a service: its [entry](Self::entry), and a second DNS record if
+    /// gliderlabs/registrator gives the service another DNS name.
+    pub(crate) fn entries(&self, service: &Service) -> Result<Vec<Entry>, BadKey> {
+        let Some((key, value)) = self.entry(service)? else { return Ok(Vec::new()) };
+        let alias = (self.format == Format::Skydns).then(|| skydns::verbatim_key(&self.prefix, service));
+        let alias = alias.flatten().filter(|alias| *alias != key).map(|alias| (alias, value.clone()));
+        Ok([(key, value)].into_iter().chain(alias).collect())
+    }
+
     /// Returns whether the service ID in a key starts with this host's name, regardless of who wrote the key.
     pub fn names_host(&self, key: &str) -> bool {
         let by_id = matches!(self.format, Format::Plain | Format::Json | Format::Grpc);

@@ -1,5 +1,6 @@
 //! The `skydns` format: records for SkyDNS and CoreDNS's `etcd` plugin at `PREFIX/NAME/ID`, where the name
-//! and the ID are each one DNS label.
+//! and the ID are each one DNS label. If that changes a name that DNS could resolve, a second record keeps
+//! the name as it is.
 //!
 //! With the prefix `/skydns/local/cluster`, the service `web` resolves as `web.cluster.local` (A, AAAA, SRV).
 //! CoreDNS looks up keys in lowercase, and fails the whole response if one value is not JSON. The TTL is
@@ -7,7 +8,7 @@
 
 use serde::Serialize;
 
-use super::to_json;
+use super::{Prefix, key::label, to_json};
 use crate::service::Service;
 
 #[derive(Serialize)]
@@ -30,4 +31,18 @@ pub(super) fn value(ttl: i64, service: &Service) -> String {
         priority: number("priority"),
         weight: number("weight"),
     })
+}
+
+/// Returns the key that keeps the slashes, underscores and hyphens of the name and the ID, as
+/// gliderlabs/registrator does. Returns `None` if the service name is not a path of DNS labels.
+pub(super) fn verbatim_key(prefix: &Prefix, service: &Service) -> Option<String> {
+    let is_label = |part: &str| {
+        part.len() <= 63 && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    if !service.name.split('/').all(is_label) {
+        return None;
+    }
+    let to_label = |part: &str| if is_label(part) { part.to_ascii_lowercase() } else { label(part) };
+    let id: Vec<String> = service.id.split('/').map(to_label).collect();
+    prefix.key(&service.name.to_ascii_lowercase(), &id.join("/")).ok()
 }

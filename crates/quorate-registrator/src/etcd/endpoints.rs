@@ -1,0 +1,68 @@
+//! Decides which etcd endpoints to try, and in which order. Does no I/O.
+
+// Pure code: see clippy.toml.
+#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+
+use crate::{
+    family::{is_loopback, is_unspecified},
+    layout::address_in,
+};
+
+/// A URL at which etcd may respond.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Endpoint {
+    pub(super) url: String,
+    /// The ID of the cluster whose member list named the URL, or `None` if the URL is configured.
+    pub(super) discovered_in: Option<u64>,
+}
+
+/// Returns the configured endpoints, starting after the one that was used last.
+pub(super) fn configured(urls: &[String], last: &str) -> Vec<Endpoint> {
+    let mut all: Vec<_> = urls.iter().map(|url| Endpoint { url: url.clone(), discovered_in: None }).collect();
+    all.rotate_left(urls.iter().position(|url| url == last).map_or(0, |index| index + 1));
+    all
+}
+
+/// Returns the advertised client URLs that may stand in for the configured ones.
+pub(super) fn discovered<'a>(
+    configured: &[String],
+    cluster_id: u64,
+    advertised: impl Iterator<Item = &'a String>,
+) -> Vec<Endpoint> {
+    let needs_tls = configured.iter().any(|url| url.starts_with("https://"));
+    // An etcd with default settings advertises localhost, and all such clusters have the same ID.
+    let is_on_this_host = configured.iter().any(|url| is_local(url));
+    advertised
+        .filter(|url| url.starts_with("https://") || (url.starts_with("http://") && !needs_tls))
+        .filter(|url| !configured.contains(url) && (is_on_this_host || !is_local(url)))
+        .map(|url| Endpoint { url: url.clone(), discovered_in: Some(cluster_id) })
+        .collect()
+}
+
+fn is_local(url: &str) -> bool {
+    address_in(url).is_some_and(|host| host == "localhost" || is_loopback(&host) || is_unspecified(&host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discovery_never_drops_tls_or_leads_from_a_remote_cluster_to_this_host() {
+        for (configured, advertised, is_used) in [
+            ("http://a:1", "http://b:1", true),
+            ("http://a:1", "https://b:1", true),
+            ("https://a:1", "https://b:1", true),
+            ("https://a:1", "http://b:1", false),
+            ("http://a:1", "http://a:1", false),
+            ("http://a:1", "unix://b:1", false),
+            ("http://a:1", "http://localhost:1", false),
+            ("http://a:1", "http://[::1]:1", false),
+            ("http://a:1", "http://0.0.0.0:1", false),
+            ("http://127.0.0.1:1", "http://127.0.0.1:2", true),
+        ] {
+            let found = discovered(&[configured.to_owned()], 7, [advertised.to_owned()].iter());
+            assert_eq!(!found.is_empty(), is_used, "{advertised} for {configured}");
+        }
+    }
+}
