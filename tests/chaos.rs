@@ -14,20 +14,20 @@ use crate::common::{
 };
 
 /// A minimal pseudorandom number generator. Its statistical quality does not matter here.
-struct Rng(u64);
+pub struct Rng(pub u64);
 
 impl Rng {
-    fn below(&mut self, limit: usize) -> usize {
+    pub fn below(&mut self, limit: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % limit
     }
 
-    fn pick<'a>(&mut self, names: &'a [String]) -> &'a str {
+    pub fn pick<'a>(&mut self, names: &'a [String]) -> &'a str {
         &names[self.below(names.len())]
     }
 }
 
-fn number(variable: &str) -> Option<u64> {
+pub fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 

@@ -13,6 +13,7 @@ mod hosts;
 mod inspection;
 mod lifecycle;
 mod metadata;
+mod outages;
 mod real;
 mod scenarios;
 pub mod stage;
