@@ -56,8 +56,9 @@ impl History {
         etcd.wait_ready();
         let (runtime, member) = (runtime(), client(&etcd));
         let report = || runtime.block_on(member.report());
+        // Until then, etcd reports the storage version 3.5.
         wait_until("etcd has recorded its storage version", || {
-            report().is_ok_and(|report| report.storage.is_some() || minor == Minor::V3_5)
+            report().is_ok_and(|report| report.storage == Some(minor) || minor == Minor::V3_5)
         });
         let (cluster_id, time) = (report().unwrap().cluster_id, "2026-01-01T00:00:00Z".parse().unwrap());
         let location = BackupLocation::new(
