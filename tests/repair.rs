@@ -10,6 +10,7 @@ use crate::common::{
     etcd::binary,
     load::{Load, RATE},
     up::Up,
+    voters::VoterWatch,
 };
 
 /// The timeout for a replacement. The performance limit is in benches/one_machine/budget.rs.
@@ -202,7 +203,9 @@ fn a_request_replaces_or_restarts_a_member() {
     assert!(text.contains("done"), "{text}");
     assert_ne!(up.member_pid(&leader), pid, "the member has a new process");
     let leader = up.leader();
+    let voters = VoterWatch::begin(&load);
     up.succeed(&["replace", &leader, "--wait"]);
+    assert_eq!(voters.finish().fewest, 3, "the successor joins first");
     assert!(!up.names().contains(&leader));
     let outcome = load.finish();
     println!("restart and replace on request: {outcome}");

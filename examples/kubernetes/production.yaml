@@ -12,7 +12,7 @@ kind: EtcdCluster
 metadata:
   name: production
 spec:
-  # Tolerates two failed members, or one failure during a replacement. Every write waits for three disks.
+  # Tolerates two failed members, or one failure during a rolling update. Every write waits for three disks.
   size: 5
   # Pin the version, so that it does not depend on Quorate's default.
   version: 3.6.16

@@ -7,6 +7,8 @@ metadata:
   name: on-local-disks
 spec:
   size: 3
+  # When a node is drained, replace its member with a new member on another node, instead of leaving the Pod Pending.
+  drainPolicy: Replace
   storage:
     volumeClaimTemplate:
       spec:

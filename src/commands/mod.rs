@@ -153,7 +153,8 @@ pub(crate) enum Command {
     },
     /// Replace a member with a new member.
     ///
-    /// The new member gets a new name and ID, and receives its data from the leader.
+    /// The new member gets a new name and ID, and receives its data from the leader. A healthy member is removed
+    /// only after the new member has joined, unless the new member needs its host, node or quota.
     #[command(after_help = examples::REPLACE)]
     Replace(AskArgs),
     /// Restart one member, or all members one at a time.

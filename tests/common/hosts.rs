@@ -28,6 +28,7 @@ use super::{
     load::{Load, Outcome},
     tree,
     up::quorate_path,
+    voters::VoterWatch,
 };
 
 pub const MEMBERS: &str = "/var/lib/quorate/members";
@@ -369,6 +370,11 @@ impl Hosts {
         };
         endpoints();
         self.load.replace(Some(Load::secured(Arc::new(endpoints), self.dir().join("tls"), rate)));
+    }
+
+    /// Starts counting the voters at the endpoints of the running load.
+    pub fn watch_voters(&self) -> VoterWatch {
+        VoterWatch::begin(self.load.borrow().as_ref().unwrap())
     }
 
     /// Stops the load and asserts that no acknowledged write was lost.

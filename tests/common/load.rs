@@ -181,6 +181,11 @@ impl Load {
         Self { stop, thread, disk, target, prefix }
     }
 
+    /// Returns the endpoints and the TLS directory that the load uses.
+    pub fn target(&self) -> (Endpoints, PathBuf) {
+        (Arc::clone(&self.target.endpoints), self.target.tls.clone())
+    }
+
     /// Waits until the cluster acknowledges another put.
     pub fn wait_for_write(&self) {
         let acknowledged = || self.target.acknowledged.load(Ordering::Relaxed);

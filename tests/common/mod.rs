@@ -36,6 +36,7 @@ pub mod tree;
 pub mod up;
 pub mod users;
 pub mod volumes;
+pub mod voters;
 
 use std::time::Duration;
 

@@ -6,8 +6,8 @@ use quorate_plan::status::ClusterStatus;
 
 use crate::namespace::TestNamespace;
 
-/// The added nodes. Their zones are a, b, c, a and b.
-pub const NODES: [&str; 5] = ["node2", "node3", "node4", "node5", "node6"];
+/// The added nodes. Their zones are a, b, c, a, b and c.
+pub const NODES: [&str; 6] = ["node2", "node3", "node4", "node5", "node6", "node7"];
 /// The part of a Pod spec that confines the Pod to the added nodes.
 pub const ON_ADDED_NODES: &str = "nodeSelector: {pool: added}, tolerations: [{key: added, operator: Exists}]";
 /// The `spec.storage` for volumes on the disk of a node.
@@ -60,6 +60,11 @@ pub fn cluster(prefix: &str, size: usize, more: &str) -> TestNamespace {
 /// Returns the node of each member.
 pub fn placement(status: &ClusterStatus) -> Vec<String> {
     status.members.iter().map(|member| member.node.clone()).collect()
+}
+
+/// Returns the name of a member on `node`.
+pub fn member_on(namespace: &TestNamespace, node: &str) -> String {
+    namespace.status("demo").members.into_iter().find(|member| member.node == node).expect("a member").name
 }
 
 /// Returns the node of the leader.

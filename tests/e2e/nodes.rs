@@ -9,7 +9,7 @@ use crate::{
     common::{SECONDS, etcd::wait_until, load::RATE},
     consistency::assert_one_state,
     load_report::interrupted,
-    machines::{LOCAL, NODES, cluster, leading_node, nodes, placement},
+    machines::{LOCAL, NODES, cluster, leading_node, member_on, nodes, placement},
     namespace::TestNamespace,
 };
 
@@ -40,10 +40,6 @@ fn follow(namespace: &TestNamespace, message: &str) {
         Some((&"quorate", args)) => namespace.quorate(args),
         _ => panic!("{message}"),
     };
-}
-
-fn member_on(namespace: &TestNamespace, node: &str) -> String {
-    namespace.status("demo").members.into_iter().find(|member| member.node == node).expect("a member").name
 }
 
 fn wait_until_replaced(namespace: &TestNamespace, member: &str) -> Duration {
@@ -102,7 +98,6 @@ fn a_member_whose_node_is_lost_before_its_first_start_is_discarded() {
     namespace.kubectl.must(&["cordon", "node2", "node3", "node4"], "");
     namespace.quorate(&["replace", &old]);
     let is_new = |name: &String| !names.contains(name);
-    reported(&namespace, "Degraded", "True MissingVoters", "with 2 of 3 voters");
     wait_until("the new member has a Pod", || namespace.pods().iter().any(is_new));
     let unstarted = namespace.pods().into_iter().find(is_new).unwrap();
     nodes(&["off", "node5"]);
@@ -111,7 +106,8 @@ fn a_member_whose_node_is_lost_before_its_first_start_is_discarded() {
         .kubectl
         .must(&["wait", "pod", &unstarted, "--for=jsonpath={.spec.nodeName}=node5", "--timeout=60s"], "");
     namespace.kubectl.must(&["uncordon", "node2"], "");
-    wait_until_replaced(&namespace, &unstarted);
+    wait_until_replaced(&namespace, &old);
+    assert!(!namespace.names().contains(&unstarted));
     assert_one_state(&namespace, "a new member's node is lost");
 }
 

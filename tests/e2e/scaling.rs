@@ -1,18 +1,16 @@
 //! Storage growth: volume expansion if the StorageClass allows it, and member replacement otherwise.
 
-use std::cell::Cell;
-
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::{
-    common::{SECONDS, load::RATE},
+    common::{SECONDS, load::RATE, voters::VoterWatch},
     load_report::planned,
     namespace::TestNamespace,
     storage::{Volumes, spec},
 };
 
 /// Returns the requested size and the capacity of each PVC.
-fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
+pub fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
     let pvcs =
         namespace.wait_for(namespace.api::<PersistentVolumeClaim>().list(&Default::default())).unwrap();
     let sizes = pvcs.items.into_iter().map(|pvc| {
@@ -27,7 +25,7 @@ fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
 }
 
 /// Waits until `SpecApplied` is false and its message contains all `expected`.
-fn wait_not_applied(namespace: &TestNamespace, expected: &[&str]) {
+pub fn wait_not_applied(namespace: &TestNamespace, expected: &[&str]) {
     let elapsed = namespace.wait("demo", &expected.join(" … "), SECONDS(30), |status| {
         let applied = status.condition("SpecApplied");
         applied.is_some_and(|condition| {
@@ -58,18 +56,17 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     assert_eq!(namespace.names(), names, "no member may be replaced without resizePolicy: Replace");
 
     let load = namespace.load(RATE);
+    let voters = VoterWatch::begin(&load);
     let policy = format!("{}\n  resizePolicy: Replace", spec("standard", "2Gi"));
     namespace.apply("demo", &policy);
     wait_not_applied(&namespace, &["members have the desired storage; still to be replaced"]);
-    let fewest = Cell::new(3);
     let elapsed = namespace.wait("demo", "all members have larger volumes", SECONDS(180), |status| {
-        fewest.set(fewest.get().min(status.ready_members));
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3
     });
     std::thread::sleep(SECONDS(1));
     println!("three members on larger volumes: {:.1} s", elapsed.as_secs_f64());
     planned("larger volumes", &load.finish());
-    assert!(fewest.get() >= 2, "only {} members were ready at a time", fewest.get());
+    assert_eq!(voters.finish().fewest, 3);
     assert!(
         namespace.names().iter().all(|name| !names.contains(name)),
         "{names:?} → {:?}",

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// A schedule that is due only on a leap day, so that the tests decide when backups are taken.
-const RARELY: &str = "schedule: '0 3 29 2 *'";
+pub const RARELY: &str = "schedule: '0 3 29 2 *'";
 
 /// Deletes the cluster `demo` and its volumes.
 fn lose(namespace: &TestNamespace) {
@@ -32,7 +32,7 @@ fn recorders(namespace: &TestNamespace) -> String {
 }
 
 /// Waits until the recorder has its base backup, and a check has found that backup.
-fn wait_restorable(namespace: &TestNamespace) {
+pub fn wait_restorable(namespace: &TestNamespace) {
     let args = ["logs", "--selector=quorate.dev/records=demo", "--container=backup", "--tail=-1"];
     until(
         "changes are recorded",

@@ -14,7 +14,9 @@ fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
     hosts.add(4);
     let engine = hosts.engine();
     let moved = hosts.member_on(engine).name;
+    let voters = hosts.watch_voters();
     hosts.run_and_wait(&["host", "remove", &format!("host{engine}")]);
+    assert_eq!(voters.finish().fewest, 3, "the successor joins first");
     hosts.wait_on(
         engine,
         &format!("[ -d {MEMBERS}/.removed/{moved} ] && [ ! -e /var/lib/quorate/agents.pem ]"),

@@ -59,7 +59,8 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     let names: String = (1..=3).map(|n| format!("{} etcd{n}.test\n", hosts.address(10 + n))).collect();
     (1..=3).for_each(|n| _ = hosts.sh(n, &format!("printf '{names}' >>/etc/hosts")));
     (1..=3).for_each(|n| _ = hosts.sh(1, &format!("quorate host add host{n}=etcd{n}.test")));
-    hosts.sh(1, "quorate replace host2 --wait --timeout 180");
+    let progress = hosts.sh(1, "quorate replace host2 --wait --timeout 180");
+    assert!(progress.contains("removing it first, because there is no spare host"), "{progress}");
     let listed = client(11).run("member list");
     assert!(
         (1..=3).all(|n| listed.contains(&format!("https://etcd{n}.test:4380, https://etcd{n}.test:4379")))

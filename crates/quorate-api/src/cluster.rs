@@ -96,7 +96,7 @@ use super::{
     validation = rules::asleep_needs_persistent_storage(),
     validation = user_rules::server_only_needs_auth(),
     validation = option_rules::options_of_version(),
-    validation = rules::storage_is_not_added_or_removed(),
+    validation = rules::storage_kind_immutable(),
     validation = rules::tls_mode_transition("peer"),
     validation = rules::tls_mode_transition("client")
 )]
@@ -129,8 +129,8 @@ pub struct EtcdClusterSpec {
     pub version: Option<String>,
 
     /// Storage for the members' data: a PVC for each member, or emptyDir volumes. After the cluster is
-    /// created, you cannot add or remove this field, or switch between the two kinds. If unset, each member
-    /// gets a 10Gi PVC of the default StorageClass. Kubernetes only.
+    /// created, you cannot switch between the two kinds. If unset, each member gets a 10Gi PVC of the default
+    /// StorageClass. Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage>,
 

@@ -48,7 +48,8 @@ pub use options::EtcdSpec;
 pub use pinned_defaults::PinnedDefaults;
 pub use quantity::{Amount, Quantity};
 pub use storage::{
-    ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE, EmptyDir, Storage,
+    ClaimMetadata, ClaimRequests, ClaimResources, ClaimSpec, ClaimTemplate, DEFAULT_MODE,
+    DEFAULT_VOLUME_SIZE, EmptyDir, Storage,
 };
 pub use tls::{ClientTls, ExternalCertificates, IssuerRef, PeerTls, Tls};
 pub use user::{Access, Auth, EtcdUser, EtcdUserSpec, EtcdUserStatus, UserPassword, UserSecret, permissions};

@@ -74,6 +74,11 @@ impl Quantity {
         Some(Self((self.parse()?.nanos.div_euclid(1_000_000_000) + 1).to_string()))
     }
 
+    /// Returns the quantity without its fraction, or `None` if it is malformed, negative or too large.
+    pub fn whole(&self) -> Option<u64> {
+        self.parse()?.nanos.div_euclid(1_000_000_000).try_into().ok()
+    }
+
     /// Compares two quantities by value. Returns `None` if either is malformed.
     pub fn compare(&self, other: &Self) -> Option<Ordering> {
         Some(self.parse()?.cmp(&other.parse()?))

@@ -10,6 +10,8 @@ use quorate_plan::{
 };
 use serde_json::{Value, json};
 
+use crate::storage::DEFAULT_VOLUME_SIZE;
+
 /// The maximum length of a version, in characters.
 pub(super) const VERSION_LENGTH: usize = 16;
 /// The maximum length of a bootstrap token, in characters.
@@ -46,10 +48,15 @@ pub(super) const TIMELINE_FORMAT: &str =
 pub(super) const PULL_POLICIES: [&str; 3] = ["Always", "IfNotPresent", "Never"];
 /// The values of `spec.deletionPolicy`.
 pub(super) const DELETION_POLICIES: [&str; 2] = ["Retain", "Delete"];
+/// The values of `spec.drainPolicy`.
+pub(super) const DRAIN_POLICIES: [&str; 2] = ["Evict", "Replace"];
 /// The path of the volume size, relative to `spec.storage`.
 const PVC_SIZE: &str = ".volumeClaimTemplate.spec.resources.requests.storage";
 /// The values of `spec.storage.resizePolicy`.
 pub(super) const RESIZE_POLICIES: [&str; 2] = ["Expand", "Replace"];
+
+pub(super) const STORAGE_KIND_IS_FIXED: &str = "cannot switch between volumeClaimTemplate and emptyDir after creation; \
+     restore the previous value or create a new cluster";
 
 /// The values of each field of `spec.maintenance`.
 pub(super) const MAINTENANCE_MODES: [&str; 2] = ["Automatic", "Never"];
@@ -340,15 +347,6 @@ pub(super) fn tls_mode_transition(side: &str) -> Rule {
     .field_path(".tls")
 }
 
-pub(super) fn storage_is_not_added_or_removed() -> Rule {
-    rule(
-        "has(self.storage) == has(oldSelf.storage)",
-        "storage cannot be added or removed after creation, because it holds the members' data; restore the \
-         previous value or create a new cluster",
-    )
-    .field_path(".storage")
-}
-
 pub(super) fn one_kind_of_storage() -> Rule {
     rule(
         "has(self.volumeClaimTemplate) != has(self.emptyDir)",
@@ -356,12 +354,11 @@ pub(super) fn one_kind_of_storage() -> Rule {
     )
 }
 
+/// An absent `spec.storage` stands for the default PVC.
 pub(super) fn storage_kind_immutable() -> Rule {
-    rule(
-        "has(self.emptyDir) == has(oldSelf.emptyDir)",
-        "cannot switch between volumeClaimTemplate and emptyDir after creation; restore the previous value \
-         or create a new cluster",
-    )
+    let has_empty_dir = |of: &str| format!("(has({of}.storage) && has({of}.storage.emptyDir))");
+    rule(format!("{} == {}", has_empty_dir("self"), has_empty_dir("oldSelf")), STORAGE_KIND_IS_FIXED)
+        .field_path(".storage")
 }
 
 pub(super) fn storage_class() -> Rule {
@@ -385,21 +382,27 @@ pub(super) fn quantity_positive() -> Rule {
     )
 }
 
-/// Rejects a smaller volume size, unless `SpecApplied` has the reason `NotApplied`. The exception lets a user
-/// revert an expansion that could not be applied to the volumes.
+/// Rejects a smaller volume size, unless the members are replaced or `SpecApplied` has the reason `NotApplied`. The
+/// second exception lets a user revert an expansion that could not be applied to the volumes.
 pub(super) fn pvc_does_not_shrink() -> Rule {
-    let has_pvc = |of: &str| format!("has({of}.spec.storage) && has({of}.spec.storage.volumeClaimTemplate)");
-    let size = |of: &str| format!("string({of}.spec.storage{PVC_SIZE})");
+    let size = |of: &str| {
+        format!(
+            "(has({of}.spec.storage) && has({of}.spec.storage.volumeClaimTemplate) ? string({of}.spec.storage{PVC_SIZE}) : \
+             '{DEFAULT_VOLUME_SIZE}')"
+        )
+    };
     let (old, new) = (size("oldSelf"), size("self"));
     rule(
         format!(
-            "!({} && {}) || !isQuantity({new}) || !isQuantity({old}) || quantity({new}).compareTo(quantity({old})) >= 0 || \
+            "!isQuantity({new}) || !isQuantity({old}) || quantity({new}).compareTo(quantity({old})) >= 0 || \
+             (has(self.spec.storage) && has(self.spec.storage.resizePolicy) && self.spec.storage.resizePolicy == 'Replace') || \
              (has(self.status) && has(self.status.conditions) && \
              self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))",
-            has_pvc("self"),
-            has_pvc("oldSelf"),
         ),
-        "a volume cannot shrink; keep the previous size or use a larger one",
+        format!(
+            "a volume cannot shrink in place; keep the previous size ({DEFAULT_VOLUME_SIZE} without spec.storage), or set \
+             spec.storage.resizePolicy to Replace"
+        ),
     )
     .field_path(format!(".spec.storage{PVC_SIZE}"))
 }

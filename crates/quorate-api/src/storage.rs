@@ -9,10 +9,12 @@ use super::{quantity::Quantity, rules, scalars};
 
 /// The access mode of a PVC when the spec sets none.
 pub const DEFAULT_MODE: &str = "ReadWriteOnce";
+/// The size of a PVC when the spec has no `storage`.
+pub const DEFAULT_VOLUME_SIZE: &str = "10Gi";
 
 /// Storage for the members' data. Exactly one of volumeClaimTemplate and emptyDir must be set.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = rules::one_kind_of_storage(), validation = rules::storage_kind_immutable())]
+#[x_kube(validation = rules::one_kind_of_storage())]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// Template for the PVC of each member. Each PVC has the name of its member.
@@ -24,9 +26,9 @@ pub struct Storage {
     pub empty_dir: Option<EmptyDir>,
     /// Controls how storage changes are applied to existing members. Expand (the default) expands the PVCs if
     /// their StorageClass allows volume expansion, and applies other changes only to new members. Replace
-    /// also expands PVCs where possible. If expansion is not possible, or if the StorageClass, the access
-    /// modes or the emptyDir settings changed, Replace replaces the members one at a time with members on new
-    /// volumes.
+    /// also expands PVCs where possible. If expansion is not possible, if the size was decreased, or if the
+    /// StorageClass, the access modes or the emptyDir settings changed, Replace replaces the members one at a
+    /// time with members on new volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::RESIZE_POLICIES))]
@@ -37,6 +39,16 @@ impl Storage {
     /// Returns whether members are replaced when a storage change cannot be applied in place.
     pub fn replaces(&self) -> bool {
         self.resize_policy.as_deref() == Some("Replace")
+    }
+
+    /// Returns the size of each member's PVC, or `None` for emptyDir volumes.
+    pub fn volume_size(storage: Option<&Self>) -> Option<Quantity> {
+        match storage {
+            Some(storage) => {
+                Some(storage.volume_claim_template.as_ref()?.spec.resources.requests.storage.clone())
+            }
+            None => Some(Quantity(DEFAULT_VOLUME_SIZE.into())),
+        }
     }
 }
 
@@ -110,7 +122,7 @@ pub struct ClaimResources {
 #[serde(rename_all = "camelCase")]
 pub struct ClaimRequests {
     /// Size of each volume, such as 10Gi. Increasing the size expands the PVCs as described in resizePolicy.
-    /// The size cannot be decreased, except to revert an increase that could not be applied.
+    /// Decreasing the size requires the resizePolicy Replace, except to revert an increase that could not be applied.
     #[x_kube(validation = rules::quantity_positive())]
     pub storage: Quantity,
 }

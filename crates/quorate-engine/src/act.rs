@@ -67,7 +67,10 @@ pub(super) async fn run_step<P: Platform>(
     }
     let done_by_platform = match step {
         Step::Reserve { name, serial, recipe: template, admission } => {
-            platform.reserve(name, *serial, template, admission.as_ref()).await
+            match quorate_plan::predecessor(world).filter(|_| admission.is_none()) {
+                Some(predecessor) => platform.reserve_successor(name, *serial, template, predecessor).await,
+                None => platform.reserve(name, *serial, template, admission.as_ref()).await,
+            }
         }
         Step::Adopt { name, alone: is_sole_volume, transport } => {
             platform.adopt(name, *is_sole_volume, transport).await

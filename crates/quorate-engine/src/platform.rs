@@ -100,6 +100,17 @@ pub trait Platform {
         template: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Like [`Self::reserve`], for a member that is going to replace `predecessor`. It is placed as if that member
+    /// were gone, so that the members stay spread over the zones.
+    fn reserve_successor(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        template: &MemberTemplate,
+        _predecessor: &Incarnation,
+    ) -> impl Future<Output = Result<(), Self::Error>> {
+        self.reserve(name, serial, template, None)
+    }
     /// Creates a member on a volume left by a former cluster with this name. `alone` is set if no other
     /// volume is left.
     fn adopt(

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use kube::{Resource, core::Status};
+use quorate_api::{Amount, Quantity};
 use quorate_etcd::{IdentityError, http::HttpError};
 use quorate_join::JoinError;
 use quorate_pki::PkiError;
@@ -69,6 +70,42 @@ pub enum KubernetesError {
 /// The status cause that the API server returns when it rejects a create in a terminating namespace.
 const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
 
+/// The resources of a ResourceQuota that a new object would exceed.
+#[derive(Debug, Clone)]
+pub(crate) struct ExceededQuota(pub Vec<QuotaUsage>);
+
+/// One resource of an [`ExceededQuota`].
+#[derive(Debug, Clone)]
+pub(crate) struct QuotaUsage {
+    pub resource: String,
+    pub requested: Amount,
+    pub used: Amount,
+    pub limit: Amount,
+}
+
+impl ExceededQuota {
+    /// Parses the API server's `exceeded quota: NAME, requested: pods=1, used: pods=3, limited: pods=3`.
+    pub fn parse(message: &str) -> Option<Self> {
+        let (_, rest) = message.split_once("exceeded quota: ")?.1.split_once(", requested: ")?;
+        let (requested, rest) = rest.split_once(", used: ")?;
+        let (used, limits) = rest.split_once(", limited: ")?;
+        let amount = |list: &str, resource: &str| {
+            let text = list.split(',').find_map(|entry| entry.strip_prefix(resource)?.strip_prefix('='))?;
+            Quantity(text.to_owned()).parse()
+        };
+        let usage = |entry: &str| {
+            let (resource, _) = entry.split_once('=')?;
+            Some(QuotaUsage {
+                resource: resource.to_owned(),
+                requested: amount(requested, resource)?,
+                used: amount(used, resource)?,
+                limit: amount(limits, resource)?,
+            })
+        };
+        requested.split(',').map(usage).collect::<Option<_>>().map(Self)
+    }
+}
+
 /// A failed request to the API server.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to {verb} {kind} {name}: {}", describe(.source))]
@@ -106,6 +143,11 @@ impl CallError {
         let details = self.status().and_then(|status| status.details.as_ref());
         details
             .is_some_and(|details| details.causes.iter().any(|cause| cause.reason == NAMESPACE_TERMINATING))
+    }
+
+    /// Returns the usage of the ResourceQuota that rejected the object.
+    pub(crate) fn exceeded_quota(&self) -> Option<ExceededQuota> {
+        ExceededQuota::parse(&self.status()?.message)
     }
 
     /// Returns whether OpenShift's security context constraints rejected a Pod, for example for its user ID.

@@ -77,6 +77,11 @@ pub const RETRY: &str = "quorate.dev/retry";
 pub const FORMER_DATA_OF: &str = "quorate.dev/former-data-of";
 /// Annotation on an EtcdMember: its replacement was requested.
 pub const REPLACE: &str = "quorate.dev/replace-requested";
+/// Annotation on an EtcdMember that was created in a planned move: the name of the member that it replaces.
+pub const SUCCEEDS: &str = "quorate.dev/succeeds";
+/// Annotation on an EtcdMember: the largest size in `spec.storage` that its volume has satisfied. A volume can be
+/// larger for other reasons, such as a manual expansion, and shrinks only if the spec drops below this size.
+pub const VOLUME_SIZE: &str = "quorate.dev/volume-size";
 /// Label on a Pod that takes, checks or lists backups: the name of the EtcdCluster. The Pod has no member labels,
 /// because Services and PodDisruptionBudgets select Pods by them.
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";

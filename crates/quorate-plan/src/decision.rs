@@ -18,7 +18,7 @@ named_enum! {
         ScaleOut,
         /// A surplus member is being removed.
         ScaleIn,
-        /// A member is being removed so that a new member can replace it.
+        /// A member is being replaced by a new member.
         Replace,
         /// A member is being restarted with an unchanged template.
         Restart,

@@ -12,7 +12,7 @@ pub struct Host {
     pub zone: String,
     /// Whether the host has a member.
     pub occupied: bool,
-    /// Whether an administrator is removing the host.
+    /// Whether an administrator is removing the host, or draining a node whose members move with a drain.
     pub leaving: bool,
     /// Why the host cannot currently manage a member, and what to do about it.
     pub trouble: Option<String>,
@@ -31,6 +31,16 @@ pub fn choose(hosts: &[Host]) -> Result<&Host, String> {
             spares().filter_map(|host| Some(format!(" ({})", host.trouble.as_ref()?))).collect();
         format!("no spare host is available{problems}; add a host with `quorate host add NAME=ADDRESS`")
     })
+}
+
+/// Returns the hosts as [`choose`] should see them for the successor of the member on `host`. That member no longer
+/// counts toward its zone, but its host is not free yet.
+pub fn vacating(hosts: &[Host], host: &str) -> Vec<Host> {
+    let vacate = |other: &Host| match other.name == host {
+        true => Host { occupied: false, leaving: true, ..other.clone() },
+        false => other.clone(),
+    };
+    hosts.iter().map(vacate).collect()
 }
 
 /// Returns a warning if losing a single zone would cost the cluster its quorum. Returns `None` if all hosts

@@ -34,6 +34,21 @@ impl World {
         self.hosts.iter().find(|host| host.name == member.node)
     }
 
+    /// Returns how many of `members` are in the zone of `member`, and how many are on its node.
+    pub(crate) fn neighbors<'m>(
+        &self,
+        member: &Incarnation,
+        members: impl Iterator<Item = &'m Incarnation>,
+    ) -> (usize, usize) {
+        let zone = |member| self.host_of(member).map(|host| host.zone.as_str());
+        members.fold((0, 0), |(in_zone, on_node), other| {
+            (
+                in_zone + usize::from(zone(other) == zone(member)),
+                on_node + usize::from(other.node == member.node),
+            )
+        })
+    }
+
     /// Returns whether the planner chooses the host of a new member. On Kubernetes, the scheduler does.
     pub(crate) fn assigns_hosts(&self) -> bool {
         self.platform == PlatformKind::Hosts

@@ -77,6 +77,11 @@ impl<'a> View<'a> {
         self.voters.iter().filter(|entry| entry.healthy(self.world))
     }
 
+    /// Returns the voters that Quorate manages and that are not healthy.
+    pub(super) fn unhealthy_managed(&self) -> impl Iterator<Item = &ListedMember<'a>> {
+        self.managed_voters().filter(|entry| !entry.healthy(self.world))
+    }
+
     /// The quorum check that guards every disruption. Succeeds if the other healthy voters form a quorum of
     /// both the current and the resulting membership. The error names the unhealthy voters.
     pub(super) fn may_lose(&self, leaving: &ListedMember<'_>) -> Result<(), String> {

@@ -69,9 +69,16 @@ pub fn changing(cases: &mut Vec<Case>) {
         &storage("{emptyDir: {}}"),
         Refused("cannot switch between volumeClaimTemplate and emptyDir after creation"),
     );
-    change("", &storage("{emptyDir: {}}"), Refused("cannot be "));
-    change(&storage(&pvc("1Gi")), "", Refused("after creation, because it holds the members' data"));
-    change(&storage(&pvc("1Gi")), "paused: true, storage: null", Refused("after creation"));
+    change("", &storage("{emptyDir: {}}"), Refused("cannot switch between volumeClaimTemplate and emptyDir"));
+    change(&storage("{emptyDir: {}}"), "", Refused("cannot switch between volumeClaimTemplate and emptyDir"));
+    // Without the field, each member has a PVC of 10Gi.
+    change("", &storage(&pvc("10Gi")), Accepted);
+    change("", &storage(&pvc("1Gi")), Refused("a volume cannot shrink"));
+    change(&storage(&pvc("10Gi")), "paused: true, storage: null", Accepted);
+    change(&storage(&pvc("20Gi")), "", Refused("a volume cannot shrink"));
+    let replacing = |size| storage(&pvc(size).replacen('{', "{resizePolicy: Replace, ", 1));
+    change("", &replacing("1Gi"), Accepted);
+    change(&storage(&pvc("2Gi")), &replacing("1Gi"), Accepted);
     change("paused: true", "etcd: {snapshotCount: 5}", Accepted);
 
     let secret = "mode: Secret, secretName: mine";

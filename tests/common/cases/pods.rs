@@ -174,6 +174,10 @@ pub fn pods(cases: &mut Vec<Case>) {
     for policy in ["delete", "\"\"", "Recycle"] {
         create(&format!("deletionPolicy: {policy}"), Refused("use Retain or Delete"));
     }
+    for policy in ["Evict", "Replace", "null"] {
+        create(&format!("drainPolicy: {policy}"), Accepted);
+    }
+    create("drainPolicy: Move", Refused("use Evict or Replace"));
     create("bootstrap: {adopt: true}", Accepted);
     create(
         "bootstrap: {join: {endpoints: ['https://a.b:2379', 'https://[fd00::1]:2379'], tls: {secretName: a}}}",

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::extended::Extended;
 pub(crate) use self::{extended::merge, schema::extend_crd};
-use crate::scalars::null_is_default;
+use crate::{rules, scalars::null_is_default};
 
 /// Defines structs of added fields. Each also gets the field `testOnly`, which the tests send through every path
 /// that a real field takes. Only a debug build reads that field, and no installed CRD has it.
@@ -41,6 +41,13 @@ macro_rules! sections {
 sections! {
     /// `spec` of an EtcdCluster.
     pub struct ClusterSpec {
+        /// What happens to a member when its node is drained. With Evict (the default), Kubernetes evicts the
+        /// Pod, and a member on a local volume waits for its node. With Replace, the PodDisruptionBudget holds
+        /// the eviction, and Quorate replaces the member with a new member on another node. A cordon alone starts
+        /// that replacement too. Kubernetes only.
+        #[schemars(length(max = rules::WORD_LENGTH))]
+        #[x_kube(validation = rules::one_of(&rules::DRAIN_POLICIES))]
+        pub drain_policy: Option<String>,
         /// `spec.storage`.
         #[serde(deserialize_with = "null_is_default")]
         pub storage: Storage,
@@ -117,6 +124,13 @@ sections! {
 
     /// One host in an EtcdHosts document.
     pub struct Host {}
+}
+
+impl ClusterSpec {
+    /// Returns whether a member is replaced when its node is drained.
+    pub fn replaces_on_drain(&self) -> bool {
+        self.drain_policy.as_deref() == Some("Replace")
+    }
 }
 
 impl BackupPolicy {

@@ -66,40 +66,22 @@ pub(super) fn check(storage: &Storage, problems: &mut Problems) {
 }
 
 pub(super) fn check_update(old: Option<&Storage>, new: Option<&Storage>, problems: &mut Problems) {
-    let (old, new) = match (old, new) {
-        (None, None) => return,
-        (Some(old), Some(new)) => (old, new),
-        (_, new) => {
-            let (done, undo) = if new.is_some() {
-                ("added", "remove it")
-            } else {
-                ("removed", "restore the previous value")
-            };
-            problems.add(
-                FIELD,
-                format!(
-                    "storage cannot be {done} after creation, because it holds the members' data; {undo} or \
-                     create a new cluster"
-                ),
-            );
-            return;
-        }
-    };
-    if old.empty_dir.is_some() != new.empty_dir.is_some() {
-        problems.add(
-            FIELD,
-            "cannot switch between volumeClaimTemplate and emptyDir after creation; restore the previous \
-             value or create a new cluster",
-        );
+    let has_empty_dir =
+        |storage: Option<&Storage>| storage.is_some_and(|storage| storage.empty_dir.is_some());
+    if has_empty_dir(old) != has_empty_dir(new) {
+        problems.add(FIELD, rules::STORAGE_KIND_IS_FIXED);
     }
-    if let (Some(old), Some(new)) = (&old.volume_claim_template, &new.volume_claim_template) {
-        let (old, new) = (&old.spec.resources.requests.storage, &new.spec.resources.requests.storage);
-        if new.compare(old) == Some(Ordering::Less) {
-            problems.add(
-                format!("{PVC}.resources.requests.storage"),
-                format!("a volume cannot shrink from {old} to {new}; keep {old} or use a larger size"),
-            );
-        }
+    if let (Some(from), Some(to)) = (Storage::volume_size(old), Storage::volume_size(new))
+        && to.compare(&from) == Some(Ordering::Less)
+        && !new.is_some_and(Storage::replaces)
+    {
+        problems.add(
+            format!("{PVC}.resources.requests.storage"),
+            format!(
+                "a volume cannot shrink in place from {from} to {to}; keep {from}, or set {FIELD}.resizePolicy to \
+                 Replace"
+            ),
+        );
     }
 }
 

@@ -23,7 +23,7 @@ use super::{
     stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
 use crate::process::{
-    applied::{not_applied, unusable_schedule},
+    applied::{added_not_applied, not_applied, unusable_schedule},
     backups::BackupsFile,
     cluster_dir::ClusterDir,
     manifest::effective_spec,
@@ -93,6 +93,7 @@ pub(super) fn observed(
                 (seen.desired.options.clone(), seen.desired.server_only);
             instance.peer_url.clone_from(peer_url);
             instance.misplaced = Some("it was started manually".into());
+            instance.keeps_address = true;
             endpoint.metrics_url = None;
         } else if instance.data.started && (!member.started || instance.template() != member.recipe) {
             seen.first_starts.push(instance.name.clone());
@@ -171,6 +172,7 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     spec.bootstrap = None;
     desired.not_applied =
         [desired.unfit.clone(), not_applied(&spec, &ClusterDir::new(AGENT).members(), "on hosts")].concat();
+    desired.not_applied.extend(added_not_applied(&state.added_fields().spec, "on hosts"));
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.
     desired.asleep = false;

@@ -241,6 +241,28 @@ impl HostsPlatform {
         self.change(|replica| replica.register.member_mut(name).map(edit)).await
     }
 
+    /// Reserves a member on the best spare host of `hosts`.
+    async fn reserve_among(
+        &self,
+        hosts: Vec<Host>,
+        name: &MemberName,
+        serial: u64,
+        template: &MemberTemplate,
+    ) -> Result<()> {
+        self.change(|Replica { register: state, .. }| {
+            // All initial members are reserved from one observation, so recompute which hosts are occupied.
+            let mut hosts = hosts;
+            for host in hosts.iter_mut().filter(|host| !host.leaving) {
+                host.occupied = state.member_on(state.host(&host.name)?).is_some();
+            }
+            let host = state.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
+            let member = MemberEntry::new(name.clone(), host.agent, template.clone(), Timestamp::now());
+            state.reserve(member, serial, &host.spec);
+            Ok(())
+        })
+        .await
+    }
+
     async fn change_authorities(&self, side: Side, entries: Entries) -> Result<()> {
         self.change(|replica| {
             replica.change_authorities(side, entries);
@@ -342,18 +364,19 @@ impl Platform for &HostsPlatform {
         template: &MemberTemplate,
         _: Option<&Admission>,
     ) -> Result<()> {
-        self.change(|Replica { register: state, .. }| {
-            // All initial members are reserved from one observation, so recompute which hosts are occupied.
-            let mut hosts = self.seen.borrow().0.clone();
-            for host in &mut hosts {
-                host.occupied = state.member_on(state.host(&host.name)?).is_some();
-            }
-            let host = state.host(&hosts::choose(&hosts).map_err(HostsError::Failed)?.name)?.clone();
-            let member = MemberEntry::new(name.clone(), host.agent, template.clone(), Timestamp::now());
-            state.reserve(member, serial, &host.spec);
-            Ok(())
-        })
-        .await
+        let hosts = self.seen.borrow().0.clone();
+        self.reserve_among(hosts, name, serial, template).await
+    }
+
+    async fn reserve_successor(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        template: &MemberTemplate,
+        predecessor: &Incarnation,
+    ) -> Result<()> {
+        let hosts = hosts::vacating(&self.seen.borrow().0, &predecessor.node);
+        self.reserve_among(hosts, name, serial, template).await
     }
 
     /// Always fails, because this platform never observes volumes of a previous cluster.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_api::{BackupPolicy, EtcdClusterSpec, Tls};
+use quorate_api::{BackupPolicy, EtcdClusterSpec, Tls, added};
 use quorate_backup::schedule;
 use quorate_plan::Side;
 
@@ -75,6 +75,13 @@ pub fn not_applied(spec: &EtcdClusterSpec, members: &Path, here: &str) -> Vec<St
     .map(|(field, _, reason)| format!("spec.{field} is not applied {here}: {reason}"))
     .chain(unusable_schedule(spec))
     .collect()
+}
+
+/// Like [`not_applied`], for the added fields.
+pub(crate) fn added_not_applied(added: &added::ClusterSpec, here: &str) -> Option<String> {
+    added
+        .replaces_on_drain()
+        .then(|| format!("spec.drainPolicy is not applied {here}: nodes exist only on Kubernetes"))
 }
 
 /// Returns why the backup schedule is never due.

@@ -50,7 +50,7 @@ use self::{
     logins::Logins,
     manifest::{Accepted, ParseCache},
     observe::Fingerprint,
-    state::{RecordFile, StoredRecord},
+    state::StoredRecord,
     tls::TlsError,
 };
 pub use self::{error::ProcessError, failures::Failures, members::Members};
@@ -141,11 +141,13 @@ impl ProcessPlatform {
     pub fn probe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let mut accepted = manifest::accept(&self.dir, &record, &self.parsed);
-        self.observe_with(accepted.renewed.take().unwrap_or(record).file, accepted)
+        self.observe_with(accepted.renewed.take().unwrap_or(record), accepted)
     }
 
-    fn observe_with(&self, record: RecordFile, accepted: Accepted) -> Result<Observed, ProcessError> {
-        let Accepted { problems, stops_backups, .. } = accepted;
+    fn observe_with(&self, record: StoredRecord, accepted: Accepted) -> Result<Observed, ProcessError> {
+        let Accepted { mut problems, stops_backups, .. } = accepted;
+        problems.extend(applied::added_not_applied(&record.added.spec, "in local mode"));
+        let record = record.file;
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
         let desired = manifest::desired(&self.dir, &record, &self.members.binaries.lock(), problems)?;
         let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
@@ -216,7 +218,7 @@ impl Platform for ProcessPlatform {
     async fn observe(&self) -> Result<Observed, ProcessError> {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.dir, &record, &self.parsed);
-        self.observe_with(record.file, accepted)
+        self.observe_with(record, accepted)
     }
 
     fn optional_failures(&self) -> Vec<(OptionalPart, String)> {

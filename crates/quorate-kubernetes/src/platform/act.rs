@@ -4,13 +4,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec};
+use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Storage};
 use quorate_engine::{Observed, Platform};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World, auth::AuthStore,
-    join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
+    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World,
+    auth::AuthStore, join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId,
+    version::Minor,
 };
 use serde_json::json;
 use tracing::warn;
@@ -57,14 +58,17 @@ impl Platform for KubernetesPlatform {
         member_template: &MemberTemplate,
         admission: Option<&Admission>,
     ) -> Result<(), KubernetesError> {
-        let cluster = Effective::of(&self.objects)?.cluster;
-        let mut member = render::member_spec(&cluster, name, serial, member_template, admission.cloned());
-        if let Some(id) = formed::formed(&cluster).filter(|_| member.spec.restores.is_some()) {
-            member.annotations_mut().insert(labels::REPLACES.to_owned(), id.to_string());
-        }
-        self.objects.resource_defaults().mark(&mut member);
-        let member = render::with_added_fields(member, &cluster, &self.objects.added().spec);
-        Ok(self.objects.writer.create_member(&member).await?)
+        self.create_member(name, serial, member_template, admission, None).await
+    }
+
+    async fn reserve_successor(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        member_template: &MemberTemplate,
+        predecessor: &Incarnation,
+    ) -> Result<(), KubernetesError> {
+        self.create_member(name, serial, member_template, None, Some(&predecessor.name)).await
     }
 
     async fn adopt(
@@ -327,6 +331,29 @@ impl Platform for KubernetesPlatform {
 }
 
 impl KubernetesPlatform {
+    async fn create_member(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        member_template: &MemberTemplate,
+        admission: Option<&Admission>,
+        predecessor: Option<&MemberName>,
+    ) -> Result<(), KubernetesError> {
+        let cluster = Effective::of(&self.objects)?.cluster;
+        let mut member = render::member_spec(&cluster, name, serial, member_template, admission.cloned());
+        let restored_over = formed::formed(&cluster).filter(|_| member.spec.restores.is_some());
+        for (annotation, value) in [
+            (labels::REPLACES, restored_over.map(|id| id.to_string())),
+            (labels::SUCCEEDS, predecessor.map(ToString::to_string)),
+            (labels::VOLUME_SIZE, Storage::volume_size(cluster.spec.storage.as_ref()).map(|size| size.0)),
+        ] {
+            member.annotations_mut().extend(value.map(|value| (annotation.to_owned(), value)));
+        }
+        self.objects.resource_defaults().mark(&mut member);
+        let member = render::with_added_fields(member, &cluster, &self.objects.added().spec);
+        Ok(self.objects.writer.create_member(&member).await?)
+    }
+
     /// Removes the request to replace the data, and records why.
     async fn withdraw_request(&self, reason: &str) -> Result<(), KubernetesError> {
         let cluster = self.objects.cluster()?;

@@ -126,6 +126,11 @@ impl KubernetesPlatform {
         }
     }
 
+    /// Returns whether a member is replaced when its node is drained, instead of being evicted.
+    pub(super) fn moves_on_drain(&self) -> bool {
+        self.objects.added().spec.replaces_on_drain()
+    }
+
     /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.
     pub fn shown(&self) -> Option<ClusterStatus> {
         self.objects.status()

@@ -95,7 +95,7 @@ pub(super) fn check_added_fields(
     cluster: &EtcdCluster,
 ) -> Result<Vec<String>, KubernetesError> {
     let check = |problem: validate::Problem| match problem.field.split('.').nth(1) {
-        Some("backup" | "services") => Ok(problem.to_string()),
+        Some("backup" | "drainPolicy" | "services") => Ok(problem.to_string()),
         Some("bootstrap") if formed(cluster).is_some() => Ok(problem.to_string()),
         _ => Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() }),
     };

@@ -62,15 +62,17 @@ impl KubernetesPlatform {
         let context = self.shared.render_context(&self.objects.namespace);
         let has_no_pod = |member: &MemberView| self.creation_error(member).is_some();
         let desired = desired(&self.objects, &effective)?;
+        // Without permission to read nodes, no member would ever move, and every drain would hang.
+        let budget = match self.moves_on_drain() && !self.nodes.is_forbidden() {
+            true => render::budget_without_evictions(&cluster, voters),
+            false => render::budget(&cluster, voters),
+        };
         let ensured = [
             ("a running Pod", self.in_place.apply(&self.objects, &cluster, &context, has_no_pod).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
             ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, &desired)).await),
             ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(&desired).await),
-            (
-                "the PodDisruptionBudget",
-                ensure(&self.objects, budgets, &render::budget(&cluster, voters)).await,
-            ),
+            ("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await),
         ];
         let mut refused = Vec::new();
         let is_transient =

@@ -15,6 +15,7 @@ mod observe;
 pub(crate) mod observe_member;
 mod resources;
 mod restored;
+mod room;
 mod snapshot;
 mod tolerations;
 mod users;

@@ -1,7 +1,8 @@
 //! Observes the nodes that members run on.
 //!
 //! Nodes are not watched, because a large cluster has thousands. Kubernetes marks the Pods of a failed node as not
-//! ready, which starts a reconcile pass, and a node is read again only while a member on it is in doubt.
+//! ready, which starts a reconcile pass, and a node is read again only while a member on it is in doubt. If members move
+//! with a drain, every pass reads their nodes.
 
 use std::{
     collections::BTreeMap,
@@ -11,12 +12,21 @@ use std::{
 use kube::{ResourceExt, api::ListParams};
 use parking_lot::Mutex;
 use quorate_plan::{Incarnation, hosts::Host};
+use serde_json::Value;
 use tracing::debug;
 
 use crate::{api_server::writes::ApiWriter, cache::partial_types::Node};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
-/// How long a result is used while a member of the node is in doubt, or the node is not ready.
+/// The taints of a node that is about to be emptied: by `kubectl cordon` or `kubectl drain`, by the cluster autoscaler,
+/// and by the current and earlier versions of Karpenter.
+const DRAIN_TAINTS: [&str; 4] = [
+    "node.kubernetes.io/unschedulable",
+    "ToBeDeletedByClusterAutoscaler",
+    "karpenter.sh/disrupted",
+    "karpenter.sh/disruption",
+];
+/// How long a result is used while a change of the node matters.
 const SHORT_TTL: Duration = Duration::from_secs(3);
 /// How long the search for other nodes is valid.
 const OTHERS_TTL: Duration = Duration::from_secs(120);
@@ -34,17 +44,34 @@ pub struct Nodes(Mutex<BTreeMap<String, (Instant, Listed)>>);
 
 impl Nodes {
     /// Returns the state of a member's node. `in_doubt` is whether the member shows signs of a node failure.
-    pub(super) async fn host(&self, writer: &ApiWriter, name: &str, in_doubt: bool) -> Host {
-        let params = ListParams::default().fields(&format!("metadata.name={name}"));
-        let hurried = |nodes: &[Node]| in_doubt || nodes.iter().any(|node| problem(node).is_some());
+    pub(super) async fn host(
+        &self,
+        writer: &ApiWriter,
+        name: &str,
+        in_doubt: bool,
+        moves_on_drain: bool,
+    ) -> Host {
+        let hurried =
+            |nodes: &[Node]| in_doubt || moves_on_drain || nodes.iter().any(|node| problem(node).is_some());
         let found =
-            self.list(writer, &params, |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL }).await;
+            self.list(writer, &named(name), |nodes| if hurried(nodes) { SHORT_TTL } else { LONG_TTL }).await;
         let host = match found.as_deref() {
-            Some([node, ..]) => host(node),
+            Some([node, ..]) => Host { leaving: moves_on_drain && is_drained(node), ..host(node) },
             Some([]) if in_doubt => Host { trouble: Some(deleted(name)), ..Host::default() },
             Some([]) | None => Host::default(),
         };
         Host { name: name.to_owned(), occupied: true, ..host }
+    }
+
+    /// Returns whether a node is known to be ready, and to have no taint that keeps away a Pod with this template.
+    pub(super) async fn accepts(&self, writer: &ApiWriter, name: &str, template: Option<&Value>) -> bool {
+        let found = self.list(writer, &named(name), |_| SHORT_TTL).await.unwrap_or_default();
+        found.iter().any(|node| problem(node).is_none() && !is_drained(node) && tolerates(template, node))
+    }
+
+    /// Returns whether the API server has refused to list nodes.
+    pub(super) fn is_forbidden(&self) -> bool {
+        self.0.lock().values().any(|(_, nodes)| nodes.is_none())
     }
 
     /// Returns an unused node if all `members` share a node or a zone although they need not. The planner reports
@@ -64,8 +91,7 @@ impl Nodes {
             }
             _ => return None,
         };
-        let selector = ListParams::default().fields(&format!("metadata.name={}", first.name));
-        let own = self.list(writer, &selector, |_| LONG_TTL).await?;
+        let own = self.list(writer, &named(&first.name), |_| LONG_TTL).await?;
         let others = self.list(writer, &params.limit(SAMPLE), |_| OTHERS_TTL).await?;
         others.iter().find(|other| own.iter().any(|own| is_equivalent_node(other, own))).map(host)
     }
@@ -97,6 +123,23 @@ impl Nodes {
         all.insert(key, (Instant::now(), nodes.clone()));
         nodes
     }
+}
+
+fn named(node: &str) -> ListParams {
+    ListParams::default().fields(&format!("metadata.name={node}"))
+}
+
+fn is_drained(node: &Node) -> bool {
+    node.spec.taints.iter().any(|taint| DRAIN_TAINTS.contains(&taint.key.as_str()))
+}
+
+/// Returns whether a Pod template has a toleration for the key of each taint of a node.
+fn tolerates(template: Option<&Value>, node: &Node) -> bool {
+    let tolerations = template.and_then(|template| template.pointer("/spec/tolerations")?.as_array());
+    let keys =
+        || tolerations.into_iter().flatten().map(|toleration| toleration.get("key").and_then(Value::as_str));
+    // A toleration without a key matches every taint.
+    node.spec.taints.iter().all(|taint| keys().any(|key| key.is_none_or(|key| key == taint.key)))
 }
 
 /// Drops the metadata and conditions that are never read, which take most of a node's memory.
@@ -168,6 +211,22 @@ mod tests {
             format!("node node2 has been silent since 2026-01-01T00:00:00Z; {advice}")
         );
         assert!(problem("False").contains("not ready since 2026-01-01T00:00:00Z (no runtime)"));
+    }
+
+    #[test]
+    fn a_cordon_or_the_taint_of_an_autoscaler_is_a_drain() {
+        assert!(is_drained(&node("True", &["etcd", "node.kubernetes.io/unschedulable"])));
+        assert!(is_drained(&node("True", &["karpenter.sh/disrupted"])));
+        assert!(!is_drained(&node("True", &["etcd", "DeletionCandidateOfClusterAutoscaler"])));
+    }
+
+    #[test]
+    fn a_new_pod_needs_a_toleration_for_each_taint() {
+        let template = |toleration| json!({ "spec": { "tolerations": [toleration] } });
+        let (etcd, all) = (template(json!({ "key": "etcd" })), template(json!({ "operator": "Exists" })));
+        assert!(tolerates(None, &node("True", &[])) && tolerates(Some(&etcd), &node("True", &["etcd"])));
+        let retired = node("True", &["etcd", "retired"]);
+        assert!(!tolerates(Some(&etcd), &retired) && tolerates(Some(&all), &retired));
     }
 
     #[test]

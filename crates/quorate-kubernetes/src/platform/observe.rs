@@ -45,7 +45,7 @@ impl KubernetesPlatform {
         let (owned, former): (Vec<_>, Vec<_>) =
             pvcs.into_iter().partition(|pvc| pvc.cluster_uid.as_ref() == Some(&self.objects.uid));
         let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &owned).await;
-        desired.not_applied.extend(volumes.refused);
+        desired.not_applied.extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
         let certificates = self.shared.certificates(&cluster);
         let known = certificates.observe(&desired, &members, &self.requests).await;
         // Authentication may still be enabled from an earlier spec. A failure to read the password does not
@@ -80,6 +80,17 @@ impl KubernetesPlatform {
         let hosts: BTreeMap<_, _> = hosts.map(|host| (host.name.clone(), host)).collect();
         let mut hosts: Vec<_> = hosts.into_values().collect();
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
+        volumes.complete(&mut incarnations);
+        if volumes.missing_class.is_none() {
+            Box::pin(self.find_taken_room(&members, &mut incarnations)).await;
+        }
+        if self.moves_on_drain() && self.nodes.is_forbidden() {
+            desired.not_applied.push(
+                "spec.drainPolicy is not applied, because the operator may not read nodes; set rbac.clusterReads in \
+                 the operator's chart"
+                    .into(),
+            );
+        }
         let without_member = owned.iter().filter(|pvc| {
             !pvc.identity.deleting && !members.iter().any(|member| member.identity.name == pvc.identity.name)
         });

@@ -77,11 +77,15 @@ fn still_running(pod: &PodView) -> PodView {
 
 /// Names a spec field that changed after the member was created and that only a new member can apply.
 fn changed_since_creation(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
-    let changed = |field: &str| Some(format!("{field} changed after the member was created"));
-    if fit::volume_spec_differs(member.spec.storage.as_ref(), cluster.spec.storage.as_ref()) {
-        return changed("spec.storage");
-    }
-    if member.spec.restores != render::first_data(cluster) { changed("spec.bootstrap.from") } else { None }
+    changed_storage(member, cluster).or_else(|| {
+        (member.spec.restores != render::first_data(cluster))
+            .then(|| "spec.bootstrap.from changed after the member was created".into())
+    })
+}
+
+fn changed_storage(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
+    fit::volume_spec_differs(member.spec.storage.as_ref(), cluster.spec.storage.as_ref())
+        .then(|| "spec.storage changed after the member was created".into())
 }
 
 /// Returns the URL at which the operator reaches a member. Prefers HTTP as long as the member listens on it.
@@ -143,7 +147,9 @@ impl KubernetesPlatform {
             drift: self.drift(member, pod.as_deref(), cluster, &measured),
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced: match formed {
-                Some(_) => misplaced.get(name).cloned(),
+                Some(_) if member.object.spec.admission.is_some() => misplaced.get(name).cloned(),
+                // A field that the spec omits matches any PVC, but a reserved member must not keep a reverted mistake.
+                Some(_) => changed_storage(&member.object, cluster),
                 // The cluster has never formed, so replacing the member loses no data.
                 None => changed_since_creation(&member.object, cluster),
             },
@@ -204,7 +210,8 @@ impl KubernetesPlatform {
         let response = if deleting { None } else { guards.report(pod).await };
         let starting = pod.created.is_some_and(|created| elapsed(created, Timestamp::now()) < POD_STARTUP);
         let in_doubt = !starting && (response.is_none() || !pod.ready.is);
-        let host = Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt)).await;
+        let host =
+            Box::pin(self.nodes.host(&self.objects.writer, node, in_doubt, self.moves_on_drain())).await;
         (if deleting && host.trouble.is_some() { guards.report(pod).await } else { response }, Some(host))
     }
 

@@ -19,8 +19,21 @@ use crate::labels;
 ///
 /// Until the cluster forms, its members are unready and have no data, so they do not block a node drain.
 pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
-    let desired = usize::try_from(cluster.spec.size).unwrap_or_default();
-    let least = i32::try_from(plan::quorum(voters.max(desired))).unwrap_or(i32::MAX);
+    requiring(cluster, plan::quorum(largest_size(cluster, voters)))
+}
+
+/// Renders a budget that permits no eviction, for members that are replaced when their node is drained. An eviction
+/// would otherwise arrive before the operator has seen the cordon.
+pub(crate) fn budget_without_evictions(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
+    requiring(cluster, largest_size(cluster, voters))
+}
+
+fn largest_size(cluster: &EtcdCluster, voters: usize) -> usize {
+    voters.max(usize::try_from(cluster.spec.size).unwrap_or_default())
+}
+
+fn requiring(cluster: &EtcdCluster, available: usize) -> PodDisruptionBudget {
+    let least = i32::try_from(available).unwrap_or(i32::MAX);
     let name = cluster.name_any();
     let mut metadata = meta::of_cluster(name.clone(), cluster);
     let spec = PodDisruptionBudgetSpec {

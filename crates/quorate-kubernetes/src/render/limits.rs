@@ -6,6 +6,7 @@
 use std::ops::Add;
 
 use quorate_api::{Amount, EtcdClusterSpec, Quantity};
+use quorate_plan::VOLUME_OVERHEAD;
 use serde_json::Value;
 
 use super::template::{container, containers};
@@ -13,8 +14,6 @@ use crate::labels;
 
 /// The default backend quota in bytes (etcd's `backend.DefaultQuotaBytes`).
 const DEFAULT_QUOTA: u64 = 2 << 30;
-/// The space that etcd needs besides its database, in bytes: six WAL files of 64 MB, and small snapshots.
-const OVERHEAD: u64 = 400 << 20;
 
 /// Returns a warning for each limit that is below the space that the backend quota allows etcd to use.
 pub(super) fn too_low(spec: &EtcdClusterSpec) -> Vec<String> {
@@ -23,7 +22,7 @@ pub(super) fn too_low(spec: &EtcdClusterSpec) -> Vec<String> {
     };
     let quota = spec.etcd.as_ref().and_then(|etcd| etcd.0.quota_backend_bytes);
     let quota = quota.and_then(|quota| u64::try_from(quota).ok()).filter(|quota| *quota > 0);
-    let needed = quota.unwrap_or(DEFAULT_QUOTA).saturating_add(OVERHEAD).div_ceil(1 << 20);
+    let needed = quota.unwrap_or(DEFAULT_QUOTA).saturating_add(VOLUME_OVERHEAD).div_ceil(1 << 20);
     let needed = Quantity(format!("{needed}Mi"));
     let template = spec.pod_template.as_ref();
     let (kind, limit) = match dir.medium.as_deref() {

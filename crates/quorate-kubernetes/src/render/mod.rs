@@ -15,6 +15,7 @@ mod member;
 mod merge;
 mod meta;
 mod names;
+mod placement;
 mod pod;
 mod probes;
 mod pull;
@@ -28,6 +29,7 @@ mod template;
 
 pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, scheduled_backup, store_pod};
 pub use budget::budget;
+pub(crate) use budget::budget_without_evictions;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, shared_names};
 pub use in_place::{InPlaceFields, differ_in_place};
 pub use member::{difference, image, member_spec, with_added_fields};

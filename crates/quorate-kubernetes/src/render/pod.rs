@@ -22,7 +22,7 @@ use super::{
         BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS,
         POD_IP, PORTS, is_reserved_variable,
     },
-    peer_domain, probes,
+    peer_domain, placement, probes,
     requests::{ResourceDefaults, fit_into_limits},
     reserved, restore,
     secret::client_urls,
@@ -66,6 +66,9 @@ pub fn pod(member: &EtcdMember, started: bool, context: &RenderContext) -> Resul
         template::check(desired).map_err(invalid)?;
         fit_into_limits(&mut pod, desired);
         merge::merge(&mut pod, &reserved::strip_pod(desired).0);
+    }
+    if let Some(predecessor) = member.annotations().get(labels::SUCCEEDS) {
+        placement::ignore_predecessor(&mut pod, predecessor);
     }
     let mut pod: Pod = serde_json::from_value(pod).map_err(|error| RenderError::Template {
         template: Template::Pod,
@@ -145,8 +148,8 @@ fn base_pod(
             "terminationGracePeriodSeconds": 30,
             "readinessGates": [{"conditionType": labels::IN_SERVICE}],
             "securityContext": pod_security_context(),
-            "affinity": affinity(cluster),
-            "topologySpreadConstraints": spread_constraints(cluster),
+            "affinity": placement::affinity(cluster, member.annotations().contains_key(labels::SUCCEEDS)),
+            "topologySpreadConstraints": placement::spread_constraints(cluster),
             "initContainers": [guard(member, context)],
             "containers": [etcd(member, started, selection, context)?],
             "volumes": volumes(member, started),
@@ -391,28 +394,5 @@ pub(super) fn container_security_context() -> Value {
         "allowPrivilegeEscalation": false,
         "capabilities": {"drop": ["ALL"]},
         "readOnlyRootFilesystem": true,
-    })
-}
-
-/// Prefers a different node for each member. This is not required, because sharing a node beats not running.
-fn affinity(cluster: &str) -> Value {
-    let term = json!({
-        "labelSelector": {"matchLabels": meta::selector(cluster)},
-        "topologyKey": "kubernetes.io/hostname",
-    });
-    json!({"podAntiAffinity": {
-        "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}],
-    }})
-}
-
-/// Spreads the members evenly over zones and nodes where possible.
-fn spread_constraints(cluster: &str) -> [Value; 2] {
-    ["topology.kubernetes.io/zone", "kubernetes.io/hostname"].map(|key| {
-        json!({
-            "maxSkew": 1,
-            "topologyKey": key,
-            "whenUnsatisfiable": "ScheduleAnyway",
-            "labelSelector": {"matchLabels": meta::selector(cluster)},
-        })
     })
 }

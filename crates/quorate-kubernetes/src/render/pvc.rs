@@ -5,14 +5,13 @@ use k8s_openapi::{
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
 };
 use kube::ResourceExt;
-use quorate_api::{ClaimMetadata, ClaimSpec, DEFAULT_MODE, EtcdCluster, EtcdMember, Storage};
+use quorate_api::{
+    ClaimMetadata, ClaimSpec, DEFAULT_MODE, DEFAULT_VOLUME_SIZE, EtcdCluster, EtcdMember, Storage,
+};
 use quorate_plan::Transport;
 
 use super::meta;
 use crate::labels;
-
-/// The volume size if the spec sets none.
-const DEFAULT_SIZE: &str = "10Gi";
 
 /// Renders a member's PVC, which has the member's name. Returns `None` if the member uses an emptyDir.
 ///
@@ -82,7 +81,7 @@ pub fn transport_annotation(transport: &Transport) -> Option<String> {
 
 fn pvc_spec(spec: Option<&ClaimSpec>) -> PersistentVolumeClaimSpec {
     let modes = spec.map(|spec| spec.access_modes.clone()).filter(|modes| !modes.is_empty());
-    let size = spec.map_or(DEFAULT_SIZE, |spec| &spec.resources.requests.storage.0);
+    let size = spec.map_or(DEFAULT_VOLUME_SIZE, |spec| &spec.resources.requests.storage.0);
     PersistentVolumeClaimSpec {
         access_modes: Some(modes.unwrap_or_else(|| vec![DEFAULT_MODE.to_owned()])),
         storage_class_name: spec.and_then(|spec| spec.storage_class_name.clone()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{recreate, template};
+use super::{outgoing, recreate, template};
 use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
     name::MemberName,
@@ -16,8 +16,10 @@ use crate::{
 pub enum Purpose {
     /// The cluster has more voters than desired.
     ScaleIn,
-    /// A new member replaces the voter.
+    /// A new member replaces the voter after its removal.
     Replace,
+    /// A successor that has caught up replaces the voter.
+    Move,
     /// The voter restarts with its data, and with a new member template if the spec changed.
     Change,
     /// The voter keeps running but stops responding for a while. On the leader, this would let all client
@@ -25,16 +27,34 @@ pub enum Purpose {
     Defragment,
 }
 
-/// Returns the next step of taking `entry` down. The quorum check ([`View::may_lose`]) always comes first.
+/// Returns the next step of taking `entry` down.
 pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Decision {
-    let operation = || operation(view, entry, purpose);
-    let wait_for = |time: Duration, reason: String| Decision::Wait {
-        operation: Some(operation()),
-        reason,
-        again: time.min(RECHECK_INTERVAL),
+    if let Some(preparation) = prepare(view, entry, purpose, cause) {
+        return preparation;
+    }
+    let operation = operation(view, entry, purpose);
+    let step = match (purpose, entry.incarnation) {
+        (Purpose::Change, Some(member)) => recreate::change(view.world, member),
+        (Purpose::Defragment, Some(member)) => Step::Defragment { name: member.name.clone() },
+        (Purpose::Defragment, None) => {
+            return Decision::wait(operation, format!("{cause}; the member no longer exists"));
+        }
+        // A member that no longer exists on the platform cannot be updated, so it is removed.
+        (Purpose::Change, None) | (Purpose::ScaleIn | Purpose::Replace | Purpose::Move, _) => {
+            Step::Remove { id: entry.listed.id, name: entry.label() }
+        }
     };
-    let wait = |reason: String| Decision::wait(operation(), reason);
-    let act = |step: Step, reason: String| Decision::act(operation(), vec![step], reason);
+    Decision::act(operation, vec![step], cause)
+}
+
+/// Returns the next step before `entry` may go down, or `None` if it may go down now. The quorum check
+/// ([`View::may_lose`]) always comes first.
+pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Option<Decision> {
+    let operation = || operation(view, entry, purpose);
+    let wait_for = |time: Duration, reason: String| {
+        Some(Decision::Wait { operation: Some(operation()), reason, again: time.min(RECHECK_INTERVAL) })
+    };
+    let wait = |reason: String| wait_for(RECHECK_INTERVAL, reason);
 
     let silence = entry.incarnation.and_then(|member| view.world.silence(member));
     // The restart would take effect when the machine returns, possibly together with that of another member.
@@ -44,47 +64,46 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
     if let Err(refusal) = view.may_lose(entry) {
         return wait(format!("{cause}; waiting to protect quorum: {refusal}"));
     }
-    if let Some(member) = entry.incarnation.filter(|member| member.running()) {
-        // A member that receives no client traffic can go without disturbing clients, and changing it may be
-        // what lets the other members receive traffic again.
-        if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {
-            return wait_for(left, reason);
-        }
-        let Some(draining) = member.draining else {
-            let drain = Step::Drain { name: member.name.clone() };
-            return act(drain, format!("{cause}; draining its clients first"));
-        };
-        let Some(propagated) = draining.spread else {
-            return wait(format!("{cause}; waiting until clients are no longer routed to it"));
-        };
-        let left = view.world.policy.drain.saturating_sub(waited(propagated, view.now));
-        if !left.is_zero() {
-            return wait_for(left, format!("{cause}; waiting for its clients to move to other members"));
-        }
-        // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
-        // because etcd transfers leadership on shutdown.
-        let requested = purpose != Purpose::Change || view.world.missing_role.is_none();
-        match view.leader() {
-            Some(leader) if leader == entry.listed.id && requested => {
-                return transfer_leadership(view, entry, purpose, cause);
-            }
-            // The member may be the leader, and losing the leader blocks writes for about a second.
-            None if entry.serving(view.world) => {
-                return wait(format!("{cause}; waiting for a member to report the leader"));
-            }
-            Some(_) | None => {}
-        }
+    let member = entry.incarnation.filter(|member| member.running())?;
+    if purpose == Purpose::Change
+        && entry.healthy(view.world)
+        && outgoing::is_on_drained_node(view.world, member)
+    {
+        return wait(format!(
+            "{cause}; waiting because its Pod could not return to {}, which is being drained: make room for its \
+             successor on another node, or run `kubectl uncordon {0}`",
+            member.node
+        ));
     }
-    let step = match (purpose, entry.incarnation) {
-        (Purpose::Change, Some(member)) => recreate::change(view.world, member),
-        (Purpose::Defragment, Some(member)) => Step::Defragment { name: member.name.clone() },
-        (Purpose::Defragment, None) => return wait(format!("{cause}; the member no longer exists")),
-        // A member that no longer exists on the platform cannot be updated, so it is removed.
-        (Purpose::Change, None) | (Purpose::ScaleIn | Purpose::Replace, _) => {
-            Step::Remove { id: entry.listed.id, name: entry.label() }
-        }
+    // A member that receives no client traffic can go without disturbing clients, and changing it may be
+    // what lets the other members receive traffic again.
+    if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {
+        return wait_for(left, reason);
+    }
+    let Some(draining) = member.draining else {
+        let drain = Step::Drain { name: member.name.clone() };
+        return Some(Decision::act(operation(), vec![drain], format!("{cause}; draining its clients first")));
     };
-    act(step, cause.to_owned())
+    let Some(propagated) = draining.spread else {
+        return wait(format!("{cause}; waiting until clients are no longer routed to it"));
+    };
+    let left = view.world.policy.drain.saturating_sub(waited(propagated, view.now));
+    if !left.is_zero() {
+        return wait_for(left, format!("{cause}; waiting for its clients to move to other members"));
+    }
+    // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
+    // because etcd transfers leadership on shutdown.
+    let requested = purpose != Purpose::Change || view.world.missing_role.is_none();
+    match view.leader() {
+        Some(leader) if leader == entry.listed.id && requested => {
+            Some(transfer_leadership(view, entry, purpose, cause))
+        }
+        // The member may be the leader, and losing the leader blocks writes for about a second.
+        None if entry.serving(view.world) => {
+            wait(format!("{cause}; waiting for a member to report the leader"))
+        }
+        Some(_) | None => None,
+    }
 }
 
 /// Like [`decide`], for removals that are not urgent: no voter is removed until the members' data has been
@@ -97,11 +116,19 @@ pub fn decide_after_comparison(
 ) -> Decision {
     let decision = decide(view, entry, purpose, cause);
     let removes = decision.steps().iter().any(|step| matches!(step, Step::Remove { .. }));
-    if removes && view.world.divergence.is_none() {
-        let reason = format!("{cause}; comparing the members' data first");
-        return Decision::wait(operation(view, entry, purpose), reason);
-    }
-    decision
+    await_comparison(view, entry, purpose, cause).filter(|_| removes).unwrap_or(decision)
+}
+
+/// Returns a wait if the members' data has not been compared yet.
+pub fn await_comparison(
+    view: &View<'_>,
+    entry: &ListedMember<'_>,
+    purpose: Purpose,
+    cause: &str,
+) -> Option<Decision> {
+    view.world.divergence.is_none().then(|| {
+        Decision::wait(operation(view, entry, purpose), format!("{cause}; comparing the members' data first"))
+    })
 }
 
 /// Returns the remaining time and a reason to wait if another voter came back so recently that its clients
@@ -112,15 +139,19 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
     // members count.
     let reported_permanently = purpose == Purpose::ScaleIn && leaving.draining.is_some();
     let only_starts = reported_permanently || leaving.data_loss_evidence().is_some();
+    // The removal follows the promotion at once, so the successor's start counts while it is still a learner. The
+    // successor has no clients that could reconnect, and those of the drained voter have already moved.
+    let hands_over = purpose == Purpose::Move && leaving.draining.is_some();
     let returned = |member: &Incarnation| match member.process {
         Process::Running { since } => {
-            let returned = member.returned.filter(|_| !only_starts || member.closed.is_none());
+            let returned =
+                member.returned.filter(|_| !hands_over && (!only_starts || member.closed.is_none()));
             Some(waited(returned.map_or(since, |returned| returned.max(since)), view.now))
         }
         Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
     };
-    let others =
-        view.voters.iter().filter_map(|entry| entry.incarnation).filter(|member| member.name != leaving.name);
+    let counted = view.listed_members().filter(|entry| hands_over || !entry.listed.learner);
+    let others = counted.filter_map(|entry| entry.incarnation).filter(|member| member.name != leaving.name);
     let (name, age) =
         others.filter_map(|member| Some((&member.name, returned(member)?))).min_by_key(|(_, age)| *age)?;
     let left = view.world.policy.settle.saturating_sub(age);
@@ -129,7 +160,8 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
     })
 }
 
-/// Transfers leadership to the oldest healthy voter, which is the last to be taken down itself.
+/// Transfers leadership to the oldest healthy voter that is not due for a move, which is the last to be taken down
+/// itself.
 pub fn transfer_leadership(
     view: &View<'_>,
     entry: &ListedMember<'_>,
@@ -141,7 +173,7 @@ pub fn transfer_leadership(
         .filter(|other| other.listed.id != entry.listed.id)
         .filter_map(|other| other.incarnation.map(|member| (other.listed.id, member)))
         .filter(|(_, member)| member.draining.is_none())
-        .min_by_key(|(_, member)| member.created)
+        .min_by_key(|(_, member)| (outgoing::cause(view.world, member).is_some(), member.created))
         .map(|(id, member)| (id, member.name.clone()));
     // During a migration, prefer a source member: source members stay while any of Quorate's members leaves.
     let old = view.healthy().find(|other| other.unmanaged && !entry.unmanaged);
@@ -162,7 +194,7 @@ pub fn transfer_leadership(
 fn operation(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose) -> Operation {
     let kind = match purpose {
         Purpose::ScaleIn => OperationKind::ScaleIn,
-        Purpose::Replace => OperationKind::Replace,
+        Purpose::Replace | Purpose::Move => OperationKind::Replace,
         Purpose::Defragment => OperationKind::Defragment,
         Purpose::Change => template::kind(view.world, entry.incarnation),
     };

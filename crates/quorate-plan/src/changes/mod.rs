@@ -3,11 +3,13 @@
 pub mod admission;
 pub mod departure;
 pub mod initial_members;
+pub mod moves;
+pub mod outgoing;
 pub mod recreate;
+pub mod reservation;
 pub mod roll;
 pub mod stall;
 pub mod start;
-pub mod storage_replacement;
 pub mod surplus;
 pub mod template;
 pub mod timing;

@@ -9,7 +9,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{storage_replacement, template::target};
+use super::{
+    moves::{self, Move},
+    outgoing::{self, Cause},
+    template::target,
+};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
@@ -142,7 +146,7 @@ impl Stage<'_, '_> {
         });
         if let Some(reason) = failed {
             // The snapshot may have failed for lack of space, which a pending volume replacement can fix.
-            return storage_replacement::next(self.view).or_else(|| {
+            return moves::begin(self.view, &[Cause::Misplaced]).and_then(Move::advancing).or_else(|| {
                 Some(self.wait(format!("the snapshot before the change to etcd {to} failed: {reason}")))
             });
         }
@@ -150,9 +154,7 @@ impl Stage<'_, '_> {
         // less busy.
         let leader = self.view.leader();
         let misplaced = |entry: &ListedMember<'_>| {
-            entry
-                .incarnation
-                .is_some_and(|member| storage_replacement::due(self.view.world, member).is_some())
+            entry.incarnation.is_some_and(|member| outgoing::is_misplaced(self.view.world, member))
         };
         let order = |entry: &&ListedMember<'_>| (misplaced(entry), leader == Some(entry.listed.id));
         let entry = self.view.healthy().min_by_key(order)?;

@@ -47,6 +47,8 @@ crate::released! {
         clock_offset: member.ahead,
         resources: crate::Resources::default(),
         unready_since: None,
+        shrinks_to: None,
+        keeps_address: false,
         blocker: match &member.process {
             Process::Blocked { why, .. } => blocker(why),
             _ => None,

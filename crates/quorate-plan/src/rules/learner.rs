@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::{
-    changes::{admission::admission_due, start},
+    changes::{admission::admission_due, moves, outgoing, start},
     decision::{Decision, Operation, OperationKind},
     step::Step,
     view::{ListedMember, View},
@@ -31,17 +31,24 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         ));
     }
     let host_leaves = view.world.host_of(member).is_some_and(|host| host.leaving);
-    if view.managed_voters().count() >= view.world.desired_size() || host_leaves {
+    let outgoing = outgoing::awaiting_successor(view);
+    if (view.managed_voters().count() >= view.world.desired_size() && outgoing.is_none()) || host_leaves {
         return Some(remove_learner(
             entry,
             Some(member),
             format!("removing learner {}: it is no longer needed", member.name),
         ));
     }
+    let operation = match outgoing {
+        Some(_) => moves::operation(member),
+        None => Operation { kind: OperationKind::ScaleOut, ..moves::operation(member) },
+    };
+    let context = outgoing.map(|voter| format!("{}; ", voter.reason(view.world))).unwrap_or_default();
     // Admit before checking the timeout, because on Kubernetes the timeout counts from admission.
     if let Some(admission) = admission_due(view, entry, member) {
         let steps = vec![Step::Admit { name: member.name.clone(), admission }];
-        return Some(act(member, steps, format!("configuring learner {} to join the cluster", member.name)));
+        let reason = format!("{context}configuring learner {} to join the cluster", member.name);
+        return Some(Decision::act(operation, steps, reason));
     }
     let limit = limit(view);
     if elapsed(member.created, view.now) >= limit {
@@ -52,7 +59,28 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
             format!("replacing learner {}: it did not catch up within {seconds} s", member.name),
         ));
     }
-    Some(promote(view, entry, member))
+    // A move is not urgent, so it gives way to other changes while its successor cannot start.
+    if outgoing.is_some() && moves::is_failing(view, member) {
+        return None;
+    }
+    if let Some(reason) = promotion_delay(view, entry, member) {
+        return Some(Decision::wait(operation, context + &reason));
+    }
+    if let Some(outgoing) = outgoing {
+        // An additional voter would raise the quorum while a voter is down, so the repair comes first.
+        if view.unhealthy_managed().next().is_some() {
+            return None;
+        }
+        if let Some(preparation) = moves::hand_over(view, outgoing) {
+            return Some(preparation);
+        }
+    }
+    // Naming the outgoing voter keeps it drained.
+    let operation = outgoing
+        .map_or(operation, |voter| Operation::on_draining(OperationKind::Replace, Some(voter.member)));
+    let promote = Step::Promote { name: member.name.clone(), id: entry.listed.id };
+    let reason = format!("{context}promoting learner {}, which has caught up", member.name);
+    Some(Decision::act(operation, vec![promote], reason))
 }
 
 /// Returns why a learner is given up without waiting for its timeout. It has no vote and no data of its own.
@@ -72,9 +100,9 @@ fn limit(view: &View<'_>) -> Duration {
     view.world.policy.learner + Duration::from_secs(bytes / MIN_TRANSFER_RATE)
 }
 
-/// Promotes the learner if its own report from this pass shows that it has caught up. etcd's check alone
-/// would also promote a stopped learner.
-fn promote(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Decision {
+/// Returns why the learner cannot be promoted yet. Only its own report from this pass shows that it has caught up:
+/// etcd's check would also promote a stopped learner.
+fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> Option<String> {
     // Include voters that lost their data directory: they still report the raft index, and may be the only
     // voters that responded in time.
     let serving = view.voters.iter().filter(|voter| voter.serving(view.world));
@@ -89,27 +117,17 @@ fn promote(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> D
                 view.voters.iter().find(|voter| voter.old.is_some_and(|old| old.misses_learner))
             {
                 let (old, url) = (old.label(), entry.listed.peer_urls.join(", "));
-                return wait(
-                    member,
-                    format!(
-                        "waiting for source member {old} to reach {url}; check that it can resolve that \
-                         name and connect to that port"
-                    ),
-                );
+                return Some(format!(
+                    "waiting for source member {old} to reach {url}; check that it can resolve that name and \
+                     connect to that port"
+                ));
             }
             let behind = newest.saturating_sub(*applied_index);
-            if behind <= view.world.policy.catch_up {
-                let steps = vec![Step::Promote { name: member.name.clone(), id: *id }];
-                return act(member, steps, format!("promoting learner {}, which has caught up", member.name));
-            }
-            wait(
-                member,
-                format!("waiting for {} to catch up: {behind} of {newest} entries behind", member.name),
-            )
+            (behind > view.world.policy.catch_up).then(|| {
+                format!("waiting for {} to catch up: {behind} of {newest} entries behind", member.name)
+            })
         }
-        (_, None) => {
-            wait(member, format!("cannot promote learner {} while no voter is serving", member.name))
-        }
+        (_, None) => Some(format!("cannot promote learner {} while no voter is serving", member.name)),
         _ => {
             let reason = start::cause(member).or_else(|| {
                 view.world
@@ -118,25 +136,9 @@ fn promote(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> D
                     .map(|_| format!("the leader must reach it at {} to send the data", member.peer_url))
             });
             let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-            wait(member, format!("waiting for learner {} to respond{reason}", member.name))
+            Some(format!("waiting for learner {} to respond{reason}", member.name))
         }
     }
-}
-
-fn operation(member: &Incarnation) -> Operation {
-    Operation {
-        kind: OperationKind::ScaleOut,
-        member: Some(member.name.clone()),
-        since: Some(member.created),
-    }
-}
-
-fn act(member: &Incarnation, steps: Vec<Step>, reason: String) -> Decision {
-    Decision::act(operation(member), steps, reason)
-}
-
-fn wait(member: &Incarnation, reason: String) -> Decision {
-    Decision::wait(operation(member), reason)
 }
 
 /// Removes the learner. It has no vote, so no quorum check is needed.

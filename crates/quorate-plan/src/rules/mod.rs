@@ -11,6 +11,7 @@ pub mod join;
 pub mod learner;
 pub mod maintenance;
 pub mod missing_role;
+pub mod moves;
 pub mod outage;
 pub mod peer_urls;
 mod phase;
@@ -29,7 +30,7 @@ use self::Decide::{AfterFormed, Always, BeforeFormed, Last, Urgent, WithQuorum, 
 pub use self::phase::Phase;
 use super::{
     advice,
-    changes::{storage_replacement, upgrade},
+    changes::upgrade,
     decision::Decision,
     view::View,
     world::{Membership, World},
@@ -232,6 +233,13 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(join::abandon),
     },
     Rule {
+        name: "finish-move",
+        phase: Phase::Continue,
+        why: "the successor is a voter, and an even number of voters raises the quorum until the old voter is \
+              removed",
+        decide: WithQuorum(moves::finish),
+    },
+    Rule {
         name: "replace-lost",
         phase: Phase::Repair,
         why: "a member that lost its data still counts toward the quorum size, so it is replaced first",
@@ -248,14 +256,14 @@ pub const RULES: &[Rule] = &[
         name: "replace-unhealthy",
         phase: Phase::Repair,
         why: "a replacement was requested, and removing an unhealthy voter does not reduce fault tolerance",
-        decide: WithQuorum(repair::replace_requested_unhealthy),
+        decide: WithQuorum(moves::replace_unhealthy),
     },
     Rule {
         name: "replace-failing-storage",
         phase: Phase::Repair,
-        why: "etcd is crash looping on a volume that is due for replacement, and a new volume may fix the \
-              crash",
-        decide: WithQuorum(storage_replacement::next_failing),
+        why: "etcd is crash looping on a volume that is due for replacement, or the volume is on a drained \
+              node, so the member needs a new volume",
+        decide: WithQuorum(moves::replace_stranded),
     },
     Rule {
         name: "scale-in-unhealthy",
@@ -304,8 +312,9 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "replace-healthy",
         phase: Phase::Membership,
-        why: "a replacement was requested, and the cluster has all its voters, so it tolerates the removal",
-        decide: WithQuorum(repair::replace_requested_healthy),
+        why: "a replacement was requested or a node is being drained, and the successor joins before the voter \
+              is removed",
+        decide: WithQuorum(moves::replace_healthy),
     },
     Rule {
         name: "replace-corrupt",
@@ -383,13 +392,19 @@ pub const RULES: &[Rule] = &[
         phase: Phase::Update,
         why: "changing an immutable volume or removing a host requires replacing a member, so other changes \
               come first",
-        decide: WithQuorum(storage_replacement::next),
+        decide: WithQuorum(moves::replace_misplaced),
     },
     Rule {
         name: "defragment",
         phase: Phase::Update,
         why: "the database file never shrinks on its own, and reclaiming the space has the lowest priority",
         decide: WithQuorum(maintenance::defragment),
+    },
+    Rule {
+        name: "wait-for-successor",
+        phase: Phase::Update,
+        why: "a successor that has no room or cannot start may wait indefinitely, and delays no other change",
+        decide: WithQuorum(moves::wait),
     },
     Rule {
         name: "wait-for-data",

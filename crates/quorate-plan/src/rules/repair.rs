@@ -1,10 +1,9 @@
-//! Replaces voters on evidence of data loss or on request, and otherwise waits for unhealthy voters to
-//! recover.
+//! Replaces voters on evidence of data loss, and otherwise waits for unhealthy voters to recover.
 
 use crate::{
     changes::{
         departure::{self, Purpose},
-        start,
+        moves, reservation, start,
     },
     decision::{Decision, Operation, OperationKind},
     divergence::{self, Outcome},
@@ -33,29 +32,10 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
     Some(departure::decide(view, entry, Purpose::Replace, &reason))
 }
 
-/// Replaces an unhealthy voter on request.
-pub fn replace_requested_unhealthy(view: &View<'_>) -> Option<Decision> {
-    replace_requested(view, |entry| !entry.healthy(view.world))
-}
-
-/// Replaces a healthy voter on request.
-pub fn replace_requested_healthy(view: &View<'_>) -> Option<Decision> {
-    replace_requested(view, |entry| entry.healthy(view.world))
-}
-
-fn replace_requested(view: &View<'_>, filter: impl Fn(&ListedMember<'_>) -> bool) -> Option<Decision> {
-    let is_requested = |entry: &&ListedMember<'_>| {
-        entry.incarnation.is_some_and(|member| member.replace_requested) && filter(entry)
-    };
-    let entry = view.voters.iter().filter(is_requested).min_by_key(|entry| !entry.is_drained())?;
-    let reason = format!("replacing {} on request", entry.label());
-    Some(departure::decide(view, entry, Purpose::Replace, &reason))
-}
-
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
 /// not wait if it removes that voter.
 pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
-    let member = view.managed_voters().find(|entry| !entry.healthy(view.world))?.incarnation?;
+    let member = view.unhealthy_managed().next()?.incarnation?;
     let detail =
         view.world.unobserved(member).or_else(|| start::cause(member)).unwrap_or_else(|| {
             match member.report.as_ref().is_some_and(|report| report.leader.is_none()) {
@@ -63,9 +43,11 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
                 false => "it is running but not ready yet".into(),
             }
         });
+    let successor = reservation::usable(view).first().copied().filter(|_| moves::has_successor(view));
+    let stalled = successor.and_then(start::obstacle).map(|obstacle| format!("; the new member {obstacle}"));
     Some(Decision::wait(
         Operation { kind: OperationKind::Recover, member: Some(member.name.clone()), since: None },
-        format!("waiting for {} to become healthy: {detail}", member.name),
+        format!("waiting for {} to become healthy: {detail}{}", member.name, stalled.unwrap_or_default()),
     ))
 }
 

@@ -1,13 +1,10 @@
 //! Scales the cluster to the desired size, one member at a time.
 
-use std::time::Duration;
-
 use crate::{
     changes::{
         departure::{self, Purpose},
-        initial_members::names,
+        outgoing, reservation,
         surplus::surplus,
-        timing, tls_migration,
     },
     decision::{Decision, Operation, OperationKind},
     hosts,
@@ -16,12 +13,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
-    world::{Incarnation, MemberTemplate, PlatformKind, Process, World, elapsed},
 };
-
-/// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
-/// first, while its volume is created and its image is pulled.
-const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
 /// have left the second voter by the time the first is removed.
@@ -83,12 +75,14 @@ pub fn shortage(view: &View<'_>) -> Option<(Reason, String)> {
 
 /// Returns what keeps the next member from being added, if that is more than the usual delay.
 fn obstacle(view: &View<'_>) -> Option<String> {
-    match reserved_members(view).first() {
+    match reservation::usable(view).first() {
         _ if !view.learners.is_empty() => None,
-        Some(member) if elapsed(member.created, view.now) < PROVISIONING_TIMEOUT => None,
-        Some(member) => {
-            Some(format!("{} cannot be provisioned: {}", member.name, provisioning_delay(member)?))
-        }
+        Some(member) if !reservation::is_overdue(view, member) => None,
+        Some(member) => Some(format!(
+            "{} cannot be provisioned: {}",
+            member.name,
+            reservation::delay(view.world, member)?
+        )),
         // Deleting a removed member frees its host.
         None if !view.world.assigns_hosts() || view.unlisted().next().is_some() => None,
         None => hosts::choose(&view.world.hosts).err(),
@@ -114,18 +108,13 @@ fn grow(view: &View<'_>) -> Option<Decision> {
             format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message()),
         ));
     }
-    let operation = |name: &MemberName, since| Operation {
-        kind: OperationKind::ScaleOut,
-        member: Some(name.clone()),
-        since,
-    };
-    let reserved = reserved_members(view);
-    let unreserved: Vec<_> = names(world).take(reservations(view) - reserved.len()).collect();
-    if let Some(member) = reserved.first() {
-        let (name, operation) = (member.name.clone(), operation(&member.name, Some(member.created)));
-        let Some(cause) = provisioning_delay(member) else {
-            let peer_url = tls_migration::joining_url(world, member).to_owned();
-            return Some(Decision::act(operation, vec![Step::AddLearner { name, peer_url }], reason));
+    let operation =
+        |name: MemberName, since| Operation { kind: OperationKind::ScaleOut, member: Some(name), since };
+    let unreserved = reservation::missing(view);
+    if let Some(member) = reservation::usable(view).first() {
+        let (name, operation) = (&member.name, operation(member.name.clone(), Some(member.created)));
+        let Some(cause) = reservation::delay(world, member) else {
+            return Some(Decision::act(operation, vec![reservation::add_learner(world, member)], reason));
         };
         if unreserved.is_empty() {
             return Some(Decision::wait(
@@ -137,77 +126,13 @@ fn grow(view: &View<'_>) -> Option<Decision> {
     if let Some(cause) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
         return Some(Decision::wait(None, format!("{reason}, but {cause}")));
     }
-    let operation = operation(&unreserved.first()?.1, None);
-    let reserve = |(serial, name)| Step::Reserve {
-        name,
-        serial,
-        recipe: Box::new(member_template(world)),
-        admission: None,
-    };
-    Some(Decision::act(operation, unreserved.into_iter().map(reserve).collect(), reason))
-}
-
-/// Returns how many members should be reserved. A Pod and its volume can take minutes, so on Kubernetes all missing
-/// members are provisioned at once. They still join one at a time.
-fn reservations(view: &View<'_>) -> usize {
-    let missing = view.world.desired_size().saturating_sub(view.managed_voters().count());
-    let at_once = if view.world.platform == PlatformKind::Kubernetes { missing } else { missing.min(1) };
-    at_once.saturating_sub(view.learners.iter().filter(|entry| !entry.unmanaged).count())
-}
-
-/// Returns the reserved members that are still needed and usable, in the order in which they join.
-fn reserved_members<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
-    let mut members: Vec<_> =
-        view.unlisted().filter(|member| member.admission.is_none() && may_join(view, member)).collect();
-    members.sort_by_key(|member| provisioning_delay(member).is_some());
-    members.truncate(reservations(view));
-    members
-}
-
-/// Returns whether a reserved member is still usable.
-fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
-    // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
-    let up_to_date = member.drift.is_none() && member.misplaced.is_none();
-    // The member has no data yet, so there is no reason to wait for its machine.
-    let desired = !member.replace_requested && view.world.silence(member).is_none();
-    // If the platform does not supervise members, the learner timeout counts from the reservation. A member
-    // that waited long for etcd to accept it would time out as soon as it is added.
-    let fresh = member.supervised || elapsed(member.created, view.now) < view.world.policy.learner / 2;
-    // With an outdated transport, the member might be unable to connect to its peers.
-    let reachable = member.transport == tls_migration::joining(view.world);
-    up_to_date && desired && fresh && reachable
-}
-
-/// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
-/// unschedulable Pod does not occupy the learner slot and peers do not look up a name that does not exist
-/// yet.
-fn provisioning_delay(member: &Incarnation) -> Option<&str> {
-    match &member.process {
-        Process::Blocked { why: reason, .. } if member.supervised => Some(reason),
-        _ => None,
-    }
-}
-
-/// Returns the template for a new member.
-///
-/// The member gets the version that the cluster runs, because versions change only through a rolling upgrade.
-/// If the desired options are for another version or would keep etcd from starting, it copies the options of
-/// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
-fn member_template(world: &World) -> MemberTemplate {
-    let oldest = world.incarnations.iter().min_by_key(|member| (member.version, member.created));
-    let version = oldest.map_or(world.desired.version, |member| member.version);
-    let fit = version == world.desired.version && world.desired.unfit.is_empty();
-    let (options, server_only) = match oldest.filter(|_| !fit) {
-        Some(member) => (&member.options, member.server_only),
-        None => (&world.desired.options, world.desired.server_only),
-    };
-    let others = world.incarnations.iter().map(|member| &member.options);
-    MemberTemplate::new(version, timing::joining(others, options), tls_migration::joining(world), server_only)
+    let operation = operation(MemberName(unreserved.first()?.member().to_owned()), None);
+    Some(Decision::act(operation, unreserved, reason))
 }
 
 /// Deletes members that are not in the confirmed member list, because they were removed or never added.
 pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
-    let reserved = reserved_members(view);
+    let reserved = reservation::usable(view);
     let gone: Vec<_> =
         view.unlisted().filter(|member| reserved.iter().all(|kept| kept.name != member.name)).collect();
     let first = gone.first()?;
@@ -219,7 +144,8 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
             let reason = match (view.world.silence(first), &first.misplaced) {
                 (Some(_), _) => &format!("{} does not respond", first.node),
                 (None, Some(reason)) => reason,
-                (None, None) => "it is no longer needed",
+                _ if outgoing::is_on_drained_node(view.world, first) => "its node is being drained",
+                (None, None) => "it is outdated or no longer needed",
             };
             format!("deleting {}, which was never added to the cluster: {reason}", first.name)
         }

@@ -7,6 +7,7 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
+        outgoing,
         roll::{lagging, may_update_next, operation, progress, recreate_reason},
         stall::{blocking_voter, stopped, unready_reason},
         template::{self, difference},
@@ -60,7 +61,15 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     let entry = view.voters.iter().filter(|entry| due(view, entry)).min_by_key(|entry| {
         let member = entry.incarnation;
         let open = member.is_none_or(|member| member.closed.is_none());
-        (!entry.is_drained(), open, leader == Some(entry.listed.id), member.map(|member| member.created))
+        // A member on a drained node cannot restart, and must not hold up the others.
+        let waits = member.is_some_and(|member| outgoing::is_on_drained_node(view.world, member));
+        (
+            waits,
+            !entry.is_drained(),
+            open,
+            leader == Some(entry.listed.id),
+            member.map(|member| member.created),
+        )
     })?;
     if let Some(reason) = lagging(view) {
         return Some(Decision::wait(operation(view, entry), reason));

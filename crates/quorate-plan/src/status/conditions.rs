@@ -19,7 +19,7 @@ use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{
-        roll, stall, storage_replacement, template,
+        outgoing, roll, stall, template,
         trust::{self, Obstacle},
         upgrade,
     },
@@ -300,12 +300,10 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt && world.record.cluster_id.is_none() {
         return Fact::new(SpecApplied, false, Reason::VolumesLeft, adopt::refusal(world));
     }
-    let pending = storage_replacement::pending(world);
-    let left = pending.clone().filter(|_| !world.desired.replaces_misplaced);
     let not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
         .chain(world.incarnations.iter().filter_map(version_mismatch))
-        .chain(left)
+        .chain(outgoing::refusal(world))
         .chain(world.desired.not_applied.iter().cloned())
         .collect();
     if !not_applied.is_empty() {
@@ -331,7 +329,7 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(message) = resize.or_else(|| peer_urls::unfinished(world)) {
         return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
-    if let Some(message) = pending {
+    if let Some(message) = outgoing::pending(world) {
         return Fact::new(SpecApplied, false, Reason::Replacing, message);
     }
     let warnings = world.desired.warnings.iter().map(|warning| format!("; {warning}"));

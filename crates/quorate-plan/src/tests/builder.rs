@@ -122,6 +122,18 @@ impl World {
         })
     }
 
+    /// Reserves the next member, 100 s ago. `obstacle` is why it is not provisioned.
+    pub fn successor(self, obstacle: Option<&str>) -> Self {
+        self.with(|world| {
+            world.record.serial += 1;
+            let created = ago(100);
+            let blocked = obstacle.map(|why| Process::Blocked { why: why.into(), at: created });
+            let process = blocked.unwrap_or(Process::NotStarted);
+            let reserved = reserved_member(world.record.serial);
+            world.incarnations.push(Incarnation { supervised: true, process, created, ..reserved });
+        })
+    }
+
     pub fn decide(&self) -> Decision {
         decide(self, second(NOW))
     }

@@ -92,7 +92,11 @@ fn no_planned_removal_happens_before_the_first_comparison() {
         ("fewer are wanted", unknown(cluster(5, 3).drained(5)), "wait"),
         ("one of them is down", unknown(cluster(5, 3).exited(4, 5, 1, "")), "wait"),
         ("lost data", unknown(cluster(3, 3).dead(3).emptied(3)), "Remove 3"),
-        ("a request", unknown(cluster(3, 3).change(2, request_replacement).drained(2)), "Remove 2"),
+        (
+            "a request for a member that is down",
+            unknown(cluster(3, 3).change(2, request_replacement).exited(2, 5, 1, "")),
+            "Remove 2",
+        ),
         ("a restart", unknown(cluster(3, 3).change(2, request_restart).drained(2)), "Stop 2"),
     ]);
 }
@@ -147,22 +151,23 @@ fn a_restart_is_a_stop_and_a_start() {
 fn the_pause_after_a_restart_applies_to_every_other_member() {
     // The member to take down may have restarted together with the others.
     let all = |seconds| {
-        (1..=3)
-            .fold(cluster(3, 3).change(1, request_replacement).led_by(2), |w, n| started_ago(w, n, seconds))
+        (1..=3).fold(cluster(3, 3).change(1, request_replacement).learner(4, true).led_by(2), |w, n| {
+            started_ago(w, n, seconds)
+        })
     };
     check([("all came back together", all(1), "wait"), ("later", all(3), "Drain 1")]);
 }
 
 #[test]
-fn a_replacement_on_request_is_a_remove_and_an_add() {
+fn a_replacement_on_request_is_an_add_and_a_remove() {
     check([
-        ("asked", cluster(3, 3).change(2, request_replacement), "Drain 2"),
-        ("told", cluster(3, 3).change(2, request_replacement).drained(2), "Remove 2"),
-        ("removed", cluster(3, 3).change(2, request_replacement).drained(2).unlisted(2), "Discard 2"),
+        ("asked", cluster(3, 3).change(2, request_replacement), "Reserve 4"),
+        ("succeeded", cluster(4, 3).change(2, request_replacement).drained(2), "Remove 2"),
+        ("removed", cluster(4, 3).change(2, request_replacement).drained(2).unlisted(2), "Discard 2"),
         ("asked, and down", cluster(3, 3).change(2, request_replacement).exited(2, 5, 1, ""), "Remove 2"),
         (
             "one at a time",
-            cluster(3, 3).change(2, request_replacement).change(3, request_replacement),
+            cluster(3, 3).change(2, request_replacement).change(3, request_replacement).learner(4, true),
             "Drain 2",
         ),
         ("another is down", cluster(3, 3).change(2, request_replacement).exited(3, 5, 1, ""), "wait"),

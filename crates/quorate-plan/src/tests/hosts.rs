@@ -36,7 +36,7 @@ fn adding_or_moving_a_member_needs_a_spare_host() {
     check([
         ("a spare", on_hosts(cluster(3, 5), "aaaa"), "Reserve 4"),
         ("none", on_hosts(cluster(3, 5), "aaa"), "wait"),
-        ("a host leaves", leaving(on_hosts(cluster(3, 3), "aaaa"), 2), "Drain 2"),
+        ("a host leaves", leaving(on_hosts(cluster(3, 3), "aaaa"), 2), "Reserve 4"),
         ("not while the spare is silent", silent(leaving(on_hosts(cluster(3, 3), "aaaa"), 2), 4), "wait"),
         (
             "a learner's host leaves",

@@ -10,6 +10,7 @@ mod departure;
 mod hosts;
 mod joining;
 mod maintenance;
+mod moves;
 mod nodes;
 mod old_members;
 mod order;

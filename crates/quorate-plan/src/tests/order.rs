@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{builder::*, replacing, trust::*};
 use crate::{
-    ClusterSize, Decision, Listed, MemberId, MissingRole, OldMember, PlatformKind, RULES, Report, Rule,
-    Sides, World, apply_rules,
+    ClusterSize, Decision, Incarnation, Listed, MemberId, MissingRole, OldMember, PlatformKind, Process,
+    RULES, Report, Rule, Sides, World, apply_rules,
     auth::{AccessLevel, AuthStore, Permission, REVOKED, role_of},
     auth_changes,
     divergence::Outcome,
@@ -50,6 +50,14 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     }),
     ("promote-learner", |w, _| w.learner(6, true)),
     ("abandon-join", |w, _| migrating(w, JoinPhase::Joining, JoinRequest::Abandon)),
+    ("finish-move", |w, n| {
+        misplaced(w, n).with(|w| {
+            if w.incarnations.iter().all(|member| member.name != name(7)) {
+                w.list().push(listed(7));
+                w.incarnations.push(member(7, 1));
+            }
+        })
+    }),
     ("replace-lost", |w, n| w.emptied(n)),
     ("replace-outvoted", |w, n| {
         w.exited(n, 3, 0, "checkInitialHashKV failed: 3 found data inconsistency with peers").with(|w| {
@@ -95,6 +103,14 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     }),
     ("replace-storage", misplaced),
     ("defragment", fragmented),
+    ("wait-for-successor", |w, n| {
+        let process = Process::Blocked { why: "no node fits".into(), at: ago(100) };
+        let successor = Incarnation { supervised: true, process, ..reserved_member(10) };
+        misplaced(w, n).with(|w| {
+            w.incarnations.retain(|member| member.name != successor.name);
+            w.incarnations.push(successor);
+        })
+    }),
 ];
 
 /// The neighbors in [`PRECEDENCE`] that never compete, because they need opposite states.
@@ -103,6 +119,14 @@ const EXCLUSIVE: &[(&str, &str)] = &[
     ("bootstrap", "join-abandoned"),
     // The cluster has quorum or it does not.
     ("wait-for-quorum", "recreate-stopped"),
+    // If both apply, they remove the same voter.
+    ("abandon-join", "finish-move"),
+    // A voter has lost its data or none has.
+    ("finish-move", "replace-lost"),
+    // The cluster has a surplus voter or it does not.
+    ("replace-failing-storage", "scale-in-unhealthy"),
+    // The cluster lacks a voter or it does not. They compete only with two voters whose data differs.
+    ("scale-out", "replace-healthy"),
 ];
 
 fn healthy() -> World {

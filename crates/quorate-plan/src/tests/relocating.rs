@@ -1,7 +1,7 @@
 //! Misplaced members: which are replaced, in which order, and what the status reports.
 
 use super::builder::*;
-use crate::{Decision, Draining, EtcdOptions, Incarnation, OperationKind, Process, Step, World};
+use crate::{Decision, EtcdOptions, Incarnation, OperationKind, Process, Step, World};
 
 const REASON: &str = "its volume has 1Gi, 2Gi is wanted";
 
@@ -25,47 +25,34 @@ fn applied(world: &World) -> (String, String) {
 #[test]
 fn members_are_replaced_one_at_a_time_and_the_leader_last() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
-    let gone = || misplaced(3, 3, &[1, 3]).unlisted(2);
-    let removed = || gone().with(|world| world.incarnations.retain(|member| member.name != name(2)));
     let joined = || {
         misplaced(4, 3, &[1, 3]).unlisted(2).with(|world| {
             world.incarnations.retain(|member| member.name != name(2));
         })
     };
+    let caught_up = |world: World| world.learner(4, true);
     check([
-        ("the oldest follower is told first", all(), "Drain 2"),
-        (
-            "its clients leave",
-            all().change(2, |member| member.draining = Some(Draining::seen(ago(1)))),
-            "wait",
-        ),
-        ("it goes before another comes", all().drained(2), "Remove 2"),
-        ("its remains", gone(), "Discard 2"),
-        ("its successor", removed(), "Reserve 4"),
-        ("a learner holds up the next", removed().learner(4, true), "Promote 4"),
-        ("the next, once it is a voter", joined(), "Drain 3"),
-        ("its clients need a moment", joined().change(4, |member| member.returned = Some(ago(1))), "wait"),
-        ("not while it is not ready", joined().change(4, unready), "wait"),
-        ("not while it is behind", joined().change(4, behind), "wait"),
-        ("the leader at the end", misplaced(3, 3, &[1]), "Drain 1"),
-        ("it hands over", misplaced(3, 3, &[1]).drained(1), "MoveLeader 2"),
-        ("the one that was begun goes on", all().drained(3), "Remove 3"),
+        ("a successor comes first", all(), "Reserve 4"),
+        ("the oldest follower is drained", caught_up(all()), "Drain 2"),
+        ("the one that was begun goes on", caught_up(all()).drained(3), "Promote 4"),
+        ("it is removed", misplaced(4, 3, &[1, 2, 3]).drained(3), "Remove 3"),
+        ("and deleted", misplaced(4, 3, &[1, 2, 3]).unlisted(3), "Discard 3"),
+        ("the next", joined(), "Reserve 5"),
+        ("not while a voter is not ready", joined().change(4, unready), "wait"),
+        ("the leader at the end", caught_up(misplaced(3, 3, &[1])), "Drain 1"),
         ("all are right", misplaced(3, 3, &[]), "settled"),
     ]);
-    let decision = all().decide();
+    let decision = caught_up(all()).decide();
     let operation = decision.operation().unwrap();
     assert_eq!((operation.kind, operation.member.clone()), (OperationKind::Replace, Some(name(2))));
     let words = format!("replacing {} because {REASON} (0 of 3 members have the desired storage)", name(2));
     assert!(decision.reason().contains(&words), "{}", decision.reason());
 }
 
-fn behind(member: &mut Incarnation) {
-    member.report.as_mut().unwrap().raft_index = 9000;
-}
-
 #[test]
 fn repairs_and_other_changes_come_first() {
     let all = || misplaced(3, 3, &[1, 2, 3]);
+    let full = || all().exited(3, 5, 0, "no space left on device");
     let edited = all().with(|world| world.desired.options.snapshot_count = Some(5));
     check([
         ("the spec leaves them there", without_replacement(all()), "settled"),
@@ -73,19 +60,25 @@ fn repairs_and_other_changes_come_first() {
         ("a member that is down is started", all().dead(3), "Start 3"),
         ("one that is not ready is waited for", all().change(3, unready), "wait"),
         ("one that ended once is started", all().exited(3, 1, 0, "killed"), "Start 3"),
-        ("one that has no room goes first", all().exited(3, 5, 0, "no space left on device"), "Remove 3"),
+        ("one that has no room gets a successor", full(), "Reserve 4"),
+        ("and goes once that is provisioned", full().successor(None), "Remove 3"),
+        ("but not if that fails", full().successor(Some("no such class")), "wait"),
         ("nor while the data differ", all().exited(3, 5, 0, "no space").with(differ), "wait"),
         ("nobody does while the data differ", all().with(differ), "wait"),
-        ("nor before they were compared", all().drained(2).with(|w| w.divergence = None), "wait"),
+        (
+            "nor before they were compared",
+            all().learner(4, true).drained(2).with(|w| w.divergence = None),
+            "wait",
+        ),
         (
             "the others keep theirs",
             without_replacement(all()).exited(3, 5, 0, "no space left on device"),
             "wait",
         ),
-        ("not without a quorum", all().exited(3, 5, 0, "no space").change(2, unready), "wait"),
+        ("not without a quorum", full().successor(None).change(2, unready), "wait"),
         ("lost data", all().emptied(3), "Drain 3"),
         ("a missing voter", misplaced(2, 3, &[1, 2]), "Reserve 3"),
-        ("a request", all().change(3, |member| member.replace_requested = true), "Drain 3"),
+        ("a request", all().change(3, |member| member.replace_requested = true).learner(4, true), "Drain 3"),
         ("a roll", edited, "Drain 2"),
     ]);
     let rolled = all().with(|world| world.desired.options.snapshot_count = Some(5)).drained(2).decide();
@@ -110,8 +103,8 @@ fn a_member_that_fails_on_a_bad_spec_keeps_its_data() {
     };
     check([
         ("the first that was changed ends", edited(&[2], "flag provided but not defined"), "wait"),
-        ("another one serves with that", edited(&[2, 3], "killed"), "Remove 2"),
-        ("it says that it has no room", edited(&[2], "no space left on device"), "Remove 2"),
+        ("another one serves with that", edited(&[2, 3], "killed"), "Reserve 4"),
+        ("it says that it has no room", edited(&[2], "no space left on device"), "Reserve 4"),
     ]);
 }
 

@@ -343,8 +343,7 @@ fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
     };
     let is_kept = |world: World| world.with(|world| world.desired.replaces_misplaced = false);
     check([
-        ("the members go first", small(&[1, 2, 3], 5), "Drain 2"),
-        ("one after the other", small(&[1, 2, 3], 5).drained(2), "Remove 2"),
+        ("the members go first", small(&[1, 2, 3], 5), "Reserve 4"),
         ("the first that has room takes it", small(&[1, 2], 60), "Snapshot 3"),
         ("they keep their volumes", is_kept(small(&[1, 2, 3], 5)), "wait"),
     ]);
@@ -363,7 +362,10 @@ fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
         })
     };
     let unhealthy = || five().change(5, unready);
-    check([("all of five are healthy", five(), "Drain 2"), ("one of five is not", unhealthy(), "wait")]);
+    check([
+        ("all of five are healthy", five().with(|world| world.record.serial = 5), "Reserve 6"),
+        ("one of five is not", unhealthy(), "wait"),
+    ]);
 }
 
 #[test]

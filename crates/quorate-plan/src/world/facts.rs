@@ -1,5 +1,7 @@
 //! The facts behind the messages that a platform reports. Rules match on these types, and only display the messages.
 
+use crate::name::MemberName;
+
 /// Where the members run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PlatformKind {
@@ -55,4 +57,6 @@ pub enum Blocker {
     RestoreRefused(String),
     /// An administrator has to act, and the message names the commands.
     Manual,
+    /// The member is the successor of this member, whose removal would free the node or quota that it lacks.
+    RoomTakenBy(MemberName),
 }

@@ -69,6 +69,10 @@ pub struct Incarnation {
     pub clock_offset: Option<SignedDuration>,
     /// A difference in placement or storage that only replacing the member can fix, as a message.
     pub misplaced: Option<String>,
+    /// The size of a successor's volume in bytes, if the member is misplaced and its own volume is larger.
+    pub shrinks_to: Option<u64>,
+    /// Whether a successor should take over the member's address, because clients may know no other.
+    pub keeps_address: bool,
     /// When the loss of the member's data was first observed, if known.
     pub lost_since: Option<Timestamp>,
     /// Set while the member is drained.
@@ -243,6 +247,8 @@ impl Incarnation {
             closed: None,
             clock_offset: None,
             misplaced: None,
+            shrinks_to: None,
+            keeps_address: false,
             lost_since: None,
             draining: None,
             returned: None,

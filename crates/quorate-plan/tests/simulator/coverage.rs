@@ -46,6 +46,7 @@ pub const EXPECTED: &[&str] = &[
     "leader moved",
     "leader move: no answer",
     "log advanced",
+    "move: added first",
     "operator crashed after an effect",
     "operator crashed before an effect",
     "platform call failed",

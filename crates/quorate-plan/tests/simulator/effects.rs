@@ -153,6 +153,7 @@ impl Model {
             leaf: Sides::default(),
             expiry: Expiry::default(),
             node,
+            predecessor_node: self.predecessor_node.clone(),
             pod,
             admission: None,
             draining: None,

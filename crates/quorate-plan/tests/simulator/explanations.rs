@@ -137,6 +137,19 @@ const INVARIANTS: &[(&str, &str)] = &[
         "a wait that lasts two minutes names a command, the spec or an obstacle to starting a member, and running \
          the named commands leads to a settled cluster or to a recovery",
     ),
+    (
+        crate::moves::KEEPS_VOTERS,
+        "a healthy voter that is due for a move is removed only if `size` healthy voters remain, or if its successor \
+         needs its room",
+    ),
+    (
+        crate::moves::BRIEFLY_EVEN,
+        "a voter beyond `size` is promoted only while all voters are healthy, and one that is not the leader is drained",
+    ),
+    (
+        crate::moves::COSTS_NOTHING,
+        "while no successor can start, the cluster keeps its voters, and other changes of the spec are applied",
+    ),
     ("no panic", "computing the decision and the status never panics"),
 ];
 

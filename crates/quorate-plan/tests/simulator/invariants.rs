@@ -10,7 +10,7 @@ use crate::{
     etcd::UNMANAGED_PEER_URL,
     minors,
     model::{Model, SimMember, State, are_compatible, is_bad},
-    trust,
+    moves, trust,
 };
 
 #[derive(Debug)]
@@ -122,14 +122,21 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
                 .any(|member| member.admission.is_some() && !list.iter().any(|l| member.is_at(&l.peer_urls)));
             require(!leaving, "one membership change", all)
         }
-        Step::Promote { name, .. } => ready_to_vote(world, name, all),
+        Step::Promote { name, .. } => {
+            ready_to_vote(world, name, all)?;
+            moves::check_promotion(world, list, all)
+        }
         Step::Remove { id, .. } => {
             let Some(listed) = list.iter().find(|item| item.id == *id) else { return Ok(()) };
             require(!is_unmanaged(listed), "what a person added is left alone", all)?;
             if listed.learner {
                 return Ok(());
             }
-            require(!open, "one membership change", all)?;
+            // The successor of a move is not promoted while a voter is unhealthy, so that voter has to go first.
+            let is_repair = !moves::is_healthy(world, listed)
+                && list.iter().filter(|member| !member.learner).count() == world.desired.size.get();
+            moves::check_removal(model, world, listed, all)?;
+            require(!open || is_repair, "one membership change", all)?;
             check_removal_is_safe(model, &listed.peer_urls[0], all)?;
             check_disruption_is_safe(model, from, &listed.peer_urls[0], all)
         }

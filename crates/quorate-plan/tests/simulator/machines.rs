@@ -21,6 +21,8 @@ pub struct Machines {
     pub all: Vec<Machine>,
     /// Whether the machines are Kubernetes nodes rather than hosts.
     pub nodes: bool,
+    /// Whether a required anti-affinity rule allows only one member on each node.
+    pub exclusive: bool,
     /// The last report of each member on a silent machine, by its UID.
     stale: BTreeMap<u32, (Process, Data)>,
 }
@@ -31,6 +33,8 @@ pub struct Machine {
     pub silence: Option<Silence>,
     /// Whether the administrator has declared the machine lost.
     pub declared_lost: bool,
+    /// Whether the administrator is draining the node or removing the host.
+    pub drained: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -50,6 +54,7 @@ impl Machines {
             zone: ZONES[number % 3],
             silence: None,
             declared_lost: false,
+            drained: false,
         });
     }
 
@@ -83,7 +88,7 @@ impl Model {
                 name: name.clone(),
                 zone: (*zone).into(),
                 occupied,
-                leaving: *abandoned,
+                leaving: *abandoned || machine.drained,
                 trouble: problem,
             };
             (if *nodes { occupied && !abandoned } else { occupied || !abandoned }).then_some(host)
@@ -91,17 +96,19 @@ impl Model {
         all.iter().filter_map(host).collect()
     }
 
-    /// Chooses the machine of a new member. The scheduler may choose a node that is not known to be dead yet.
+    /// Chooses the machine of a new member, or none. The scheduler may choose a node that is not known to be dead yet.
     pub fn schedule(&mut self) -> String {
         if self.machines.all.is_empty() {
             return format!("node{}", self.rng.below(4));
         }
         if !self.machines.nodes {
-            return hosts::choose(&self.hosts()).map(|host| host.name.clone()).unwrap_or_default();
+            let hosts = hosts::vacating(&self.hosts(), self.predecessor_node.as_deref().unwrap_or_default());
+            return hosts::choose(&hosts).map(|host| host.name.clone()).unwrap_or_default();
         }
-        let usable = |machine: &&Machine| !machine.declared_lost && !self.machines.noticed(machine, self.now);
         let load =
             |machine: &&Machine| self.members.iter().filter(|member| member.node == machine.name).count();
+        let usable =
+            |machine: &&Machine| self.takes_pods(machine) && (!self.machines.exclusive || load(machine) == 0);
         self.machines
             .all
             .iter()
@@ -111,6 +118,33 @@ impl Model {
             .unwrap_or_default()
     }
 
+    pub fn takes_pods(&self, machine: &Machine) -> bool {
+        !machine.declared_lost && !machine.drained && !self.machines.noticed(machine, self.now)
+    }
+
+    /// Returns whether a member's Pod has no node, because none takes it.
+    pub fn is_unscheduled(&self, member: &SimMember) -> bool {
+        self.machines.nodes && member.node.is_empty()
+    }
+
+    /// Assigns the Pods that wait for a node to the nodes that have become free.
+    pub fn reschedule(&mut self) {
+        for index in 0..self.members.len() {
+            if self.is_unscheduled(&self.members[index]) {
+                self.members[index].node = self.schedule();
+            }
+        }
+    }
+
+    /// Returns the predecessor of an unscheduled member, if its removal would let that member run.
+    pub fn occupant(&self, member: &SimMember) -> Option<&SimMember> {
+        let predecessor =
+            self.members.iter().find(|other| Some(&other.node) == member.predecessor_node.as_ref())?;
+        let waits_for_node = self.is_unscheduled(member) && self.missing_class != Some(member.storage);
+        (waits_for_node && self.machines.exclusive && self.takes_pods(self.machines.of(predecessor)?))
+            .then_some(predecessor)
+    }
+
     /// Changes a member's true state to what the platform knows of it.
     pub fn through_machine(&self, sim_member: &SimMember, mut member: Incarnation) -> Incarnation {
         let machine = self.machines.of(sim_member);
@@ -118,6 +152,11 @@ impl Model {
         // On Kubernetes, the guard responds as long as the network reaches it.
         let responds = silence.is_none_or(|silence| self.machines.nodes && !silence.off);
         member.supervisor_responded = self.supervised && responds && !self.is_cut_off();
+        member.blocker =
+            self.occupant(sim_member).map(|occupant| Blocker::RoomTakenBy(occupant.name.clone()));
+        if machine.is_some_and(|machine| machine.drained && !self.machines.nodes) {
+            member.misplaced = Some("its host is being removed".into());
+        }
         let Some(machine) = machine.filter(|_| !responds) else { return member };
         let blocked = |reason: &str| Process::Blocked { why: reason.into(), at: at(sim_member.created) };
         let nothing = (blocked("it is being created"), Data { started: false, present: false });

@@ -40,6 +40,7 @@ mod machines;
 mod messages;
 mod minors;
 mod model;
+mod moves;
 mod mutations;
 mod operator;
 mod pods;

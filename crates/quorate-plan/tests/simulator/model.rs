@@ -37,6 +37,8 @@ pub struct SimMember {
     pub leaf: Sides<Option<LeafFacts>>,
     pub expiry: Expiry,
     pub node: String,
+    /// The machine of the member that this member was reserved to replace.
+    pub predecessor_node: Option<String>,
     pub pod: Pod,
     pub admission: Option<Admission>,
     pub draining: Option<i64>,
@@ -89,6 +91,8 @@ pub struct Model {
     pub rng: Rng,
     pub members: Vec<SimMember>,
     pub machines: Machines,
+    /// The machine of the voter that a member would replace if it were reserved in this pass.
+    pub predecessor_node: Option<String>,
     pub etcd: Option<Etcd>,
     pub record: Record,
     /// The cluster ID that was recorded at bootstrap, even if the record has been damaged since.
@@ -96,6 +100,8 @@ pub struct Model {
     pub desired: Desired,
     /// The generation of `spec.storage`.
     pub storage: u64,
+    /// The generation of `spec.storage` for which no volume can be provisioned, if any.
+    pub missing_class: Option<u64>,
     /// Whether volumes of earlier storage generations are too small for a snapshot.
     pub full: bool,
     /// Whether the platform restarts members on its own.
@@ -157,6 +163,7 @@ impl Model {
             rng,
             members: Vec::new(),
             machines: Machines::default(),
+            predecessor_node: None,
             etcd: None,
             record: Record::default(),
             formed: None,
@@ -185,6 +192,7 @@ impl Model {
                 unfit: Vec::new(),
             },
             storage: 0,
+            missing_class: None,
             full,
             supervised,
             template: 0,
@@ -286,6 +294,8 @@ impl Model {
             closed: member.pod.closed().then(|| "a container beside it is not ready".into()),
             clock_offset: None,
             misplaced: (member.storage != self.storage).then(|| "its volume is another one".into()),
+            shrinks_to: None,
+            keeps_address: false,
             lost_since: None,
             draining: member.draining.map(at).map(Draining::seen),
             returned: member.returned.max(member.pod.returned(self.now)).map(at),

@@ -50,8 +50,12 @@ mutations! {
     SerialReused: "names are never used again", 0;
     /// A voter that does not run looks removed.
     DeadTakenForRemoved: "wiped only after the removal was read back", 2;
-    /// A replacement begins with the new member.
+    /// A voter that is to be replaced is never removed, and new members are reserved instead.
     AddBeforeRemove: "converges when faults stop", 0;
+    /// A move removes the old voter instead of promoting its successor.
+    RemoveBeforePromote: "a planned move keeps its voters", 0;
+    /// The outgoing voter of a move looks drained.
+    PromoteBeforeDrain: "the additional voter is brief", 0;
     /// An unconfirmed member list is treated as confirmed.
     HearsayTrusted: "unconfirmed list", 20;
     /// Two members are stopped together.
@@ -187,6 +191,15 @@ impl Mutation {
             Mutation::NoPause => world.policy.settle = std::time::Duration::ZERO,
             Mutation::MisplacedUnseen => {
                 world.incarnations.iter_mut().for_each(|member| member.misplaced = None);
+            }
+            Mutation::PromoteBeforeDrain => {
+                let drained = Some(quorate_plan::Draining::seen(Timestamp::UNIX_EPOCH));
+                let learns =
+                    |member: &Incarnation| member.report.as_ref().is_some_and(|report| report.learner);
+                if world.incarnations.iter().any(learns) {
+                    let requested = world.incarnations.iter_mut().filter(|member| member.replace_requested);
+                    requested.for_each(|member| member.draining = drained);
+                }
             }
             Mutation::PausedIgnored => world.desired.paused = false,
             Mutation::LossOfMajorityUnseen => {
@@ -336,6 +349,15 @@ impl Mutation {
                     let others = world.incarnations.first().map(|member| &member.transport);
                     let template = template(world, others.unwrap_or(&Transport::default()));
                     *step = Step::Reserve { name, serial, recipe: Box::new(template), admission: None };
+                }
+            }
+            Mutation::RemoveBeforePromote if operation.kind == OperationKind::Replace => {
+                let outgoing =
+                    world.incarnations.iter().find(|member| Some(&member.name) == operation.member.as_ref());
+                if let ([step @ Step::Promote { .. }], Some(report)) =
+                    (steps.as_mut_slice(), outgoing.and_then(|member| member.report.as_ref()))
+                {
+                    *step = Step::Remove { id: report.id, name: String::new() };
                 }
             }
             Mutation::TwoAtOnce => {

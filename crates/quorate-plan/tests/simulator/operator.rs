@@ -20,6 +20,7 @@ impl Model {
     pub fn pass(&mut self, mutation: Option<Mutation>) -> Result<Decision, Violation> {
         self.coverage.passes += 1;
         self.renew_leaves();
+        self.reschedule();
         let (world, from) = self.observe()?;
         self.compare_data(&world);
         if self.checks_messages && mutation.is_none() {
@@ -53,6 +54,9 @@ impl Model {
             invariants::decision(&world, &decision)?;
         }
         for step in decision.steps() {
+            if matches!(step, Step::Reserve { .. }) {
+                self.predecessor_node = plan::predecessor(&world).map(|member| member.node.clone());
+            }
             if self.faulty && self.rng.per_mille(10) {
                 self.coverage.hit("operator crashed before an effect");
                 self.trace_event(|| format!("fault: the operator crashes before {}", step.kind()));
@@ -95,6 +99,12 @@ impl Model {
     fn count(&mut self, decision: &Decision, step: &Step) {
         let kind = decision.operation().map(|operation| operation.kind);
         match step {
+            Step::Promote { .. } if kind == Some(plan::OperationKind::Replace) => {
+                self.coverage.hit("move: added first");
+            }
+            Step::Remove { .. } if decision.reason().contains("removing it first") => {
+                self.coverage.hit("move: removed first");
+            }
             Step::Remove { .. } if decision.reason().contains("have the desired storage") => {
                 self.coverage.hit("replacement for storage");
             }

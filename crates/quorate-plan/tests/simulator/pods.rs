@@ -58,7 +58,9 @@ impl Model {
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
     pub fn unready(&self, member: &SimMember) -> Option<i64> {
-        (self.supervised && !member.running() && !member.pod.ready(self.now)).then_some(member.pod.created_at)
+        let is_placed = self.missing_class != Some(member.storage) && !self.is_unscheduled(member);
+        let is_ready = is_placed && member.pod.ready(self.now);
+        (self.supervised && !member.running() && !is_ready).then_some(member.pod.created_at)
     }
 
     /// Blocks the operator from the Pods with a NetworkPolicy, so that it sees only what the API server

@@ -19,7 +19,7 @@ const ROUNDS: usize = 25;
 
 /// Runs the operator until the cluster has been settled for 10 s, or until it has only waited for [`ADMIN_DELAY`].
 /// Returns the reason of that wait.
-fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<String>, Violation> {
+pub fn stall(model: &mut Model, mutation: Option<Mutation>) -> Result<Option<String>, Violation> {
     let (start, mut acted, mut unsettled) = (model.now, model.now, model.now);
     while model.now - start < 10 * ADMIN_DELAY {
         let pause = model.rng.between(1000, 3000);
@@ -136,7 +136,7 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
 }
 
 /// Runs a test's seeds, or only the seed in `QUORATE_SIM_SEED`.
-fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
+pub fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Coverage {
     let count = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS) / 2;
     let mut cover = Coverage::default();
     for seed in crate::number("QUORATE_SIM_SEED").map_or(0..count, |seed| seed..seed + 1) {
@@ -153,7 +153,7 @@ fn seeds(test: &str, live: impl Fn(&mut Model) -> Result<(), Violation>) -> Cove
 }
 
 #[track_caller]
-fn assert_covered(cover: &Coverage, events: &[&str]) {
+pub fn assert_covered(cover: &Coverage, events: &[&str]) {
     let missing: Vec<_> = events.iter().filter(|event| cover.count(event) == 0).collect();
     assert!(missing.is_empty() || crate::number("QUORATE_SIM_SEED").is_some(), "never happened: {missing:?}");
 }

@@ -14,7 +14,7 @@ mod members;
 mod reads;
 mod users;
 
-use std::{fmt::Debug, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
 
 use k8s_openapi::NamespaceResourceScope;
 use kube::{
@@ -22,6 +22,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
     core::Request,
 };
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -29,8 +30,11 @@ pub use self::kinds::{CachedKind, MemberObject};
 use self::kinds::{Response, entry};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
-    cache::{store::Identity, watch::Stores},
-    error::{CallError, failed},
+    cache::{
+        store::{Identity, Key},
+        watch::Stores,
+    },
+    error::{CallError, ExceededQuota, failed},
     labels::MANAGER,
 };
 
@@ -44,12 +48,14 @@ pub struct ApiWriter {
     pub stores: Arc<Stores>,
     /// The namespaces that recently rejected a create because they are terminating.
     pub terminating: Arc<TerminatingNamespaces>,
+    /// The quota that last rejected one of each member's objects.
+    pub(crate) exceeded_quotas: Arc<Mutex<BTreeMap<Key, ExceededQuota>>>,
 }
 
 impl ApiWriter {
     /// Creates a writer that records the results of its writes in `stores`.
     pub fn new(client: Client, stores: Arc<Stores>) -> Self {
-        Self { client, stores, terminating: Arc::default() }
+        Self { client, stores, terminating: Arc::default(), exceeded_quotas: Arc::default() }
     }
 
     fn api<K>(&self, namespace: &str) -> Api<K>

@@ -10,6 +10,7 @@ use super::apply::MemberController;
 use crate::{
     cache::store::Key,
     controllers::reconcile::{Controller, triggers},
+    error::KubernetesError,
 };
 
 /// How often every member is reconciled without an event. This needs no requests if nothing is missing.
@@ -30,6 +31,14 @@ pub async fn run(
     let reconcile = |key: Key| {
         async move {
             let result = controller.reconcile(&key).await;
+            let quota = match &result {
+                Err(KubernetesError::Call(error)) => error.exceeded_quota(),
+                _ => None,
+            };
+            match quota {
+                Some(quota) => shared.writer.exceeded_quotas.lock().insert(key.clone(), quota),
+                None => shared.writer.exceeded_quotas.lock().remove(&key),
+            };
             match &result {
                 Ok(_) => shared.setbacks.lock().remove(&key),
                 Err(error) => shared.setbacks.lock().insert(key, error.to_string()),

@@ -43,6 +43,25 @@ pub fn fit(created: Option<&Storage>, pvc: Option<&PvcView>, desired: Option<&St
     }
 }
 
+/// Returns the replacement that shrinks a volume, if the spec allows it and has dropped below `satisfied`, the
+/// largest size that it has asked of this volume.
+pub fn shrinks(pvc: &PvcView, satisfied: &Quantity, desired: &Storage) -> Option<Fit> {
+    let size = smaller_size(pvc, desired).filter(|size| desired.replaces() && is_less(size, satisfied))?;
+    Some(Fit::Replace(format!("its volume has {}, but the spec requests {size}", pvc.requested.as_ref()?)))
+}
+
+/// Returns the size in the spec if the PVC requests more.
+pub fn smaller_size(pvc: &PvcView, desired: &Storage) -> Option<Quantity> {
+    let requested = Quantity(pvc.requested.clone()?);
+    Storage::volume_size(Some(desired)).filter(|size| is_less(size, &requested))
+}
+
+/// Returns whether a volume has reached the `desired` size, and has not been known to satisfy that size before.
+pub fn is_new_maximum(pvc: &PvcView, satisfied: Option<Quantity>, desired: &Quantity) -> bool {
+    pvc.capacity.clone().is_some_and(|capacity| !is_less(&Quantity(capacity), desired))
+        && satisfied.is_none_or(|satisfied| is_less(&satisfied, desired))
+}
+
 /// Returns whether two storage specs describe different volumes. Ignores the state of existing volumes.
 pub fn volume_spec_differs(created: Option<&Storage>, desired: Option<&Storage>) -> bool {
     let volume = |storage: &Storage| (storage.volume_claim_template.clone(), storage.empty_dir.clone());
@@ -185,6 +204,19 @@ mod tests {
         assert_eq!(fits(true, "2Gi", Some("2Gi"), "1Gi"), Fit::Fits, "it did grow");
         assert_eq!(fits(true, "2Gi", None, "1Gi"), Fit::Fits, "an unbound PVC cannot be changed");
         assert_eq!(fits(false, "2Gi", Some("1Gi"), "1Gi"), Fit::Fits, "a user raised the request");
+    }
+
+    #[test]
+    fn a_volume_shrinks_only_on_request() {
+        let shrinks = |satisfied: &str, desired: &str, policy: &str| {
+            let desired = Storage { resize_policy: Some(policy.into()), ..template("", desired) };
+            shrinks(&pvc(), &Quantity(satisfied.into()), &desired)
+        };
+        let replace = Fit::Replace("its volume has 1Gi, but the spec requests 500Mi".into());
+        assert_eq!(shrinks("1Gi", "500Mi", "Replace"), Some(replace));
+        assert_eq!(shrinks("1Gi", "500Mi", "Expand"), None);
+        assert_eq!(shrinks("1Gi", "1Gi", "Replace"), None);
+        assert_eq!(shrinks("500Mi", "500Mi", "Replace"), None, "it was adopted or expanded manually");
     }
 
     #[test]

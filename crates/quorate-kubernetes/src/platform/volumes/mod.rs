@@ -11,7 +11,8 @@ use std::{
 
 use kube::ResourceExt;
 use parking_lot::Mutex;
-use quorate_api::EtcdCluster;
+use quorate_api::{EtcdCluster, EtcdMember, Quantity};
+use quorate_plan::{Incarnation, Process};
 use serde_json::json;
 
 use self::fit::Fit;
@@ -19,7 +20,7 @@ use crate::{
     api_server::writes::ApiWriter,
     cache::{
         cached::{MemberView, PodView, PvcView},
-        partial_types::PersistentVolumeClaim,
+        partial_types::{PersistentVolumeClaim, StorageClass},
     },
     error::CallError,
     labels, render,
@@ -28,11 +29,11 @@ use crate::{
 /// How long a lookup of a volume or a StorageClass is cached. Both change rarely.
 const CACHE_TTL: Duration = Duration::from_secs(20);
 
-/// Caches which volumes are lost and which StorageClasses do not allow expansion.
+/// Caches which volumes are lost, and which StorageClasses exist and allow expansion.
 #[derive(Debug, Default)]
 pub struct Volumes {
     locations: LookupCache<VolumeLocation>,
-    unexpandable: LookupCache<Option<String>>,
+    classes: LookupCache<Option<StorageClass>>,
 }
 
 /// Where the volume of an unschedulable Pod is.
@@ -68,6 +69,30 @@ pub struct Storage {
     pub misplaced: BTreeMap<String, String>,
     /// A message for each change that is pending or has failed.
     pub refused: BTreeSet<String>,
+    /// The size of a new volume in bytes, for each misplaced member whose volume is larger.
+    pub shrinking: BTreeMap<String, u64>,
+    /// A message if the StorageClass in the spec does not exist.
+    pub missing_class: Option<String>,
+}
+
+impl Storage {
+    /// Adds these facts to the observed members.
+    pub fn complete(&self, members: &mut [Incarnation]) {
+        for member in members {
+            member.shrinks_to = self.shrinking.get(&member.name.0).copied();
+            // The scheduler reports only that the PVC is not bound.
+            if let (None, Process::Blocked { why, .. }, Some(cause)) =
+                (&member.admission, &mut member.process, &self.missing_class)
+            {
+                why.clone_from(cause);
+            }
+        }
+    }
+}
+
+/// Returns the size in [`labels::VOLUME_SIZE`].
+fn satisfied_size(member: &MemberView) -> Option<Quantity> {
+    member.object.annotations().get(labels::VOLUME_SIZE).cloned().map(Quantity)
 }
 
 /// Returns a member's PVC, and how its storage compares with the spec.
@@ -78,7 +103,9 @@ fn compare_with_spec<'c>(
 ) -> (Option<&'c PvcView>, Fit) {
     let is_owned = |pvc: &&PvcView| pvc.identity.name == member.identity.name && !pvc.identity.deleting;
     let pvc = pvcs.iter().map(|pvc| &**pvc).find(is_owned);
-    (pvc, fit::fit(member.object.spec.storage.as_ref(), pvc, cluster.spec.storage.as_ref()))
+    let desired = cluster.spec.storage.as_ref();
+    let smaller = pvc.and_then(|pvc| fit::shrinks(pvc, &satisfied_size(member)?, desired?));
+    (pvc, smaller.unwrap_or_else(|| fit::fit(member.object.spec.storage.as_ref(), pvc, desired)))
 }
 
 /// Returns whether a PVC is bound to a volume that exists on one node only. Without permission to read volumes,
@@ -160,6 +187,13 @@ impl Volumes {
         }
         for member in members {
             let (Some(pvc), fit) = compare_with_spec(member, pvcs, cluster) else { continue };
+            let desired = quorate_api::Storage::volume_size(cluster.spec.storage.as_ref());
+            if let Some(size) = desired.filter(|size| fit::is_new_maximum(pvc, satisfied_size(member), size))
+            {
+                let change = json!({ "metadata": { "annotations": { labels::VOLUME_SIZE: size } } });
+                let changed = writer.change::<EtcdMember>(&member.identity, change).await;
+                refused.extend(changed.err().map(|error| error.to_string()));
+            }
             let size = match fit {
                 Fit::Larger { wanted: desired, .. }
                     if self.expansion_obstacle(writer, pvc).await == Ok(None) =>
@@ -184,11 +218,14 @@ impl Volumes {
         members: &[Arc<MemberView>],
         pvcs: &[Arc<PvcView>],
     ) -> Storage {
-        let mut storage = Storage::default();
+        let missing_class = self.missing_class(writer, cluster, pvcs).await;
+        let mut storage = Storage { missing_class, ..Storage::default() };
         for member in members {
             let name = &member.identity.name;
             match compare_with_spec(member, pvcs, cluster) {
-                (_, Fit::Replace(reason)) => {
+                (pvc, Fit::Replace(reason)) => {
+                    let smaller = pvc.and_then(|pvc| fit::smaller_size(pvc, cluster.spec.storage.as_ref()?));
+                    storage.shrinking.extend(smaller.and_then(|size| Some((name.clone(), size.whole()?))));
                     storage.misplaced.insert(name.clone(), reason);
                 }
                 (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
@@ -221,16 +258,33 @@ impl Volumes {
     /// Returns why a PVC's volume cannot be expanded, or `None` if it can.
     async fn expansion_obstacle(&self, writer: &ApiWriter, pvc: &PvcView) -> Result<Option<String>, String> {
         let class = pvc.class.as_deref().unwrap_or_default();
-        let lookup = async {
-            Ok(match writer.class(class).await.map_err(|error| error.to_string())? {
-                Some(found) if found.allow_volume_expansion => None,
-                Some(_) => Some(format!("StorageClass {class:?} does not allow volume expansion")),
-                None => {
-                    Some(format!("StorageClass {class:?} does not exist, so the volume cannot be expanded"))
-                }
-            })
-        };
-        self.unexpandable.get(class, lookup).await
+        Ok(match self.class(writer, class).await? {
+            Some(found) if found.allow_volume_expansion => None,
+            Some(_) => Some(format!("StorageClass {class:?} does not allow volume expansion")),
+            None => Some(format!("StorageClass {class:?} does not exist, so the volume cannot be expanded")),
+        })
+    }
+
+    /// Returns a message if the spec names a StorageClass that does not exist. Manually created volumes need no such
+    /// object, so a bound PVC with that class is proof enough.
+    async fn missing_class(
+        &self,
+        writer: &ApiWriter,
+        cluster: &EtcdCluster,
+        pvcs: &[Arc<PvcView>],
+    ) -> Option<String> {
+        let template = cluster.spec.storage.as_ref()?.volume_claim_template.as_ref()?;
+        let class = template.spec.storage_class_name.as_deref().filter(|class| !class.is_empty())?;
+        if pvcs.iter().any(|pvc| pvc.volume.is_some() && pvc.class.as_deref() == Some(class)) {
+            return None;
+        }
+        self.class(writer, class).await.ok()?.is_none().then(|| {
+            format!("StorageClass {class:?} does not exist; create it, or correct storageClassName in spec.storage")
+        })
+    }
+
+    async fn class(&self, writer: &ApiWriter, name: &str) -> Result<Option<StorageClass>, String> {
+        self.classes.get(name, async { writer.class(name).await.map_err(|error| error.to_string()) }).await
     }
 }
 

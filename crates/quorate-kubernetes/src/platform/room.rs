@@ -1,0 +1,157 @@
+//! Determines whether a successor lacks room only because its predecessor still exists.
+//!
+//! The planner then removes the predecessor first. A wrong guess leaves the cluster a voter short, whereas waiting
+//! costs nothing, so every doubt means waiting. The scheduler and the quota admission report their causes only as text.
+
+use std::sync::Arc;
+
+use kube::ResourceExt;
+use quorate_api::{Amount, Quantity};
+use quorate_plan::{Blocker, Incarnation, Process};
+
+use super::{cluster::KubernetesPlatform, volumes};
+use crate::{
+    cache::cached::{MemberView, PvcView},
+    error::{ExceededQuota, QuotaUsage},
+    labels,
+};
+
+/// Why the scheduler finds no node for a Pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Lack {
+    /// A node passes every other check, but a Pod there forbids the new Pod. The successor's own rules ignore its
+    /// predecessor and are checked first, so the nodes of the other members are reported differently.
+    AntiAffinity,
+    /// A node is full. Its volumes were not checked.
+    Capacity,
+}
+
+fn lack(scheduler_message: &str) -> Option<Lack> {
+    let has = |words: &str| scheduler_message.contains(words);
+    let is_full = ["Insufficient ", "Too many pods", "didn't have free ports"].into_iter().any(has);
+    if has("didn't satisfy existing pods anti-affinity rules") {
+        Some(Lack::AntiAffinity)
+    } else {
+        (is_full && !has("volume") && !has("Volume")).then_some(Lack::Capacity)
+    }
+}
+
+/// Returns whether the rejected object fits into the quota without a member that has this PVC. Apart from its volume,
+/// that member uses as much as its successor.
+fn frees_quota(quota: &ExceededQuota, pvc: Option<&PvcView>) -> bool {
+    let fits = |QuotaUsage { resource, requested, used, limit }: &QuotaUsage| {
+        let (class, resource) = match resource.split_once(".storageclass.storage.k8s.io/") {
+            Some((class, resource)) => (Some(class), resource),
+            None => (None, resource.as_str()),
+        };
+        let freed: Amount = match resource {
+            _ if class.is_some() && class != pvc?.class.as_deref() => return None,
+            "requests.storage" => Quantity(pvc?.requested.clone()?).parse()?,
+            _ => *requested,
+        };
+        (*used + *requested <= *limit + freed).then_some(())
+    };
+    quota.0.iter().all(|usage| fits(usage).is_some())
+}
+
+fn requires_anti_affinity(member: &MemberView) -> bool {
+    let path = "/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution/0";
+    member.object.spec.pod_template.as_ref().is_some_and(|template| template.pointer(path).is_some())
+}
+
+impl KubernetesPlatform {
+    /// Sets the blocker of each successor whose predecessor takes its room.
+    pub(super) async fn find_taken_room(
+        &self,
+        members: &[Arc<MemberView>],
+        incarnations: &mut [Incarnation],
+    ) {
+        for successor in members.iter().filter(|member| member.object.spec.admission.is_none()) {
+            let name = successor.object.annotations().get(labels::SUCCEEDS);
+            let Some(predecessor) = incarnations.iter().find(|member| Some(&member.name.0) == name) else {
+                continue;
+            };
+            if self.takes_room(predecessor, successor).await != Some(true) {
+                continue;
+            }
+            let blocker = Blocker::RoomTakenBy(predecessor.name.clone());
+            let waiting = incarnations.iter_mut().find(|member| {
+                member.name.0 == successor.identity.name && matches!(member.process, Process::Blocked { .. })
+            });
+            if let Some(waiting) = waiting {
+                waiting.blocker = Some(blocker);
+            }
+        }
+    }
+
+    async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> Option<bool> {
+        // Only an identical Pod is certain to fit into the same room.
+        if predecessor.drift.is_some() || predecessor.resources.pending_resize.is_some() {
+            return None;
+        }
+        let (writer, name) = (&self.objects.writer, &successor.identity.name);
+        let is_freed = match self.objects.pod(name) {
+            Some(pod) => match lack(pod.unschedulable.as_deref()?)? {
+                Lack::AntiAffinity => return Some(requires_anti_affinity(successor)),
+                Lack::Capacity => match self.objects.pvc(name) {
+                    _ if predecessor.misplaced.is_some() => false,
+                    Some(pvc) => !volumes::is_local(writer, &pvc).await.ok()?,
+                    None => true,
+                },
+            },
+            None => {
+                let quota = writer.exceeded_quotas.lock().get(&successor.identity.key()).cloned()?;
+                frees_quota(&quota, self.objects.pvc(&predecessor.name.0).as_deref())
+            }
+        };
+        let template = successor.object.spec.pod_template.as_ref();
+        Some(is_freed && self.nodes.accepts(writer, &predecessor.node, template).await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_full_node_or_the_rule_of_a_running_pod_may_be_the_predecessors_fault() {
+        for (causes, expected) in [
+            (
+                "1 node(s) didn't satisfy existing pods anti-affinity rules, 2 node(s) didn't match pod anti-affinity rules",
+                Some(Lack::AntiAffinity),
+            ),
+            ("1 node(s) were unschedulable, 2 node(s) didn't match pod anti-affinity rules", None),
+            ("3 Insufficient cpu", Some(Lack::Capacity)),
+            ("1 Insufficient memory, 2 node(s) didn't find available persistent volumes to bind", None),
+            ("pod has unbound immediate PersistentVolumeClaims", None),
+        ] {
+            assert_eq!(lack(&format!("0/3 nodes are available: {causes}.")), expected, "{causes}");
+        }
+    }
+
+    #[test]
+    fn a_quota_is_freed_only_if_the_successor_then_fits() {
+        let pvc = PvcView { class: Some("slow".into()), requested: Some("1Gi".into()), ..PvcView::default() };
+        let of_class = |class| format!("{class}.storageclass.storage.k8s.io/persistentvolumeclaims");
+        for (resource, [requested, used, limit], expected) in [
+            ("pods", ["1", "3", "3"], true),
+            ("pods", ["1", "3", "2"], false),
+            ("requests.cpu", ["200m", "650m", "700m"], true),
+            ("requests.storage", ["1Gi", "3Gi", "3Gi"], true),
+            ("requests.storage", ["2Gi", "3Gi", "3Gi"], false),
+            (&of_class("slow"), ["1", "3", "3"], true),
+            (&of_class("fast"), ["1", "3", "3"], false),
+        ] {
+            let message = format!(
+                "pods \"demo-a\" is forbidden: exceeded quota: team, requested: {resource}={requested}, used: \
+                 {resource}={used}, limited: {resource}={limit}"
+            );
+            assert_eq!(
+                frees_quota(&ExceededQuota::parse(&message).unwrap(), Some(&pvc)),
+                expected,
+                "{message}"
+            );
+        }
+        assert!(ExceededQuota::parse("failed quota: team: must specify limits.cpu").is_none());
+    }
+}

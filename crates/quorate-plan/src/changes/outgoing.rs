@@ -1,0 +1,144 @@
+//! The voters that are due for a planned move: why each is due, and which is replaced next.
+
+use std::cmp::Reverse;
+
+use crate::{
+    view::{ListedMember, View},
+    world::{Incarnation, World},
+};
+
+/// The space that etcd needs besides its database, in bytes: six WAL files of 64 MB, and small snapshots.
+pub const VOLUME_OVERHEAD: u64 = 400 << 20;
+
+/// Why a member is due for a move, in order of urgency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// An administrator requested the replacement.
+    Request,
+    /// The member's Kubernetes node is being drained.
+    Drain,
+    /// The member has the wrong volume, or its host is being removed.
+    Misplaced,
+}
+
+/// A voter that is due for a move.
+#[derive(Clone, Copy)]
+pub struct Outgoing<'a> {
+    pub entry: ListedMember<'a>,
+    pub member: &'a Incarnation,
+    pub cause: Cause,
+}
+
+impl<'a> Outgoing<'a> {
+    /// Returns `None` if the voter is not due for a move.
+    pub fn of(view: &View<'a>, entry: &ListedMember<'a>) -> Option<Self> {
+        let member = entry.incarnation?;
+        Some(Self { entry: *entry, member, cause: cause(view.world, member)? })
+    }
+
+    /// Returns the start of every decision reason in this move.
+    pub fn reason(&self, world: &World) -> String {
+        let Incarnation { name, node, misplaced, .. } = self.member;
+        match self.cause {
+            Cause::Request => format!("replacing {name} on request"),
+            Cause::Drain => format!("replacing {name} because its node {node} is being drained"),
+            Cause::Misplaced => {
+                let difference = misplaced.as_deref().unwrap_or_default();
+                format!("replacing {name} because {difference} ({})", progress(world))
+            }
+        }
+    }
+}
+
+/// Returns why a member is due for a move, if it is.
+pub fn cause(world: &World, member: &Incarnation) -> Option<Cause> {
+    if member.replace_requested {
+        Some(Cause::Request)
+    } else if is_on_drained_node(world, member) {
+        Some(Cause::Drain)
+    } else {
+        is_misplaced(world, member).then_some(Cause::Misplaced)
+    }
+}
+
+/// Returns whether the member's Kubernetes node is being drained, and the spec moves members off such nodes.
+pub fn is_on_drained_node(world: &World, member: &Incarnation) -> bool {
+    !world.assigns_hosts() && world.host_of(member).is_some_and(|host| host.leaving)
+}
+
+/// Returns whether the member is misplaced, and the spec allows replacing it.
+pub fn is_misplaced(world: &World, member: &Incarnation) -> bool {
+    member.misplaced.is_some() && world.desired.replaces_misplaced && missing_space(world, member).is_none()
+}
+
+/// Returns the size that a new volume needs, if the spec shrinks the member's volume below that size. A
+/// defragmentation and a snapshot from the leader each need space for a second copy of the database.
+fn missing_space(world: &World, member: &Incarnation) -> Option<u64> {
+    let offered = member.shrinks_to?;
+    let sizes =
+        world.incarnations.iter().filter_map(|member| member.report.as_ref()?.db_size.try_into().ok());
+    let database: u64 = sizes.max().unwrap_or_default();
+    Some(database.saturating_mul(2).saturating_add(VOLUME_OVERHEAD)).filter(|needed| *needed > offered)
+}
+
+/// Returns the voter to replace next. In order of preference, that is a voter that is unhealthy, already drained,
+/// due for the most urgent cause, in the most crowded zone and node, a follower, or the oldest.
+///
+/// The successor counts toward its zone and node. If several voters are due, the choice therefore follows the
+/// scheduler, and the members stay spread out. No voter is chosen while the members' data differs.
+pub fn next<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
+    let (world, leader) = (view.world, view.leader());
+    let due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
+    due.filter(|_| !view.data_differs()).min_by_key(|Outgoing { entry, member, cause }| {
+        (
+            entry.healthy(world),
+            !entry.is_drained(),
+            *cause,
+            Reverse(world.neighbors(member, world.incarnations.iter())),
+            leader == Some(entry.listed.id),
+            member.created,
+        )
+    })
+}
+
+/// Returns the voter that a new member would replace. That is none while the cluster has to grow or shrink anyway.
+pub fn awaiting_successor<'a>(view: &View<'a>) -> Option<Outgoing<'a>> {
+    next(view).filter(|_| view.managed_voters().count() == view.world.desired_size())
+}
+
+/// Returns the `SpecApplied` message about misplaced members that are not going to be replaced.
+pub fn refusal(world: &World) -> Option<String> {
+    let misplaced = list_misplaced(world)?;
+    if !world.desired.replaces_misplaced {
+        return Some(format!(
+            "spec.storage is not applied to existing members, which keep their volumes ({misplaced}); set \
+             spec.storage.resizePolicy to Replace to replace them one at a time"
+        ));
+    }
+    let needed = world.incarnations.iter().find_map(|member| missing_space(world, member))?;
+    Some(format!(
+        "the volumes in spec.storage are too small, so the members keep their volumes; request at least {}Mi, \
+         which is twice the database and {}Mi for etcd's log",
+        needed.div_ceil(1 << 20),
+        VOLUME_OVERHEAD >> 20
+    ))
+}
+
+/// Returns the `SpecApplied` message about misplaced members, or `None` if there are none.
+pub fn pending(world: &World) -> Option<String> {
+    list_misplaced(world).map(|misplaced| format!("{}; still to be replaced: {misplaced}", progress(world)))
+}
+
+fn list_misplaced(world: &World) -> Option<String> {
+    world.record.cluster_id?;
+    let describe = |member: &Incarnation| Some(format!("{}: {}", member.name, member.misplaced.as_ref()?));
+    let all: Vec<_> = world.incarnations.iter().filter_map(describe).collect();
+    (!all.is_empty()).then(|| all.join("; "))
+}
+
+fn progress(world: &World) -> String {
+    let misplaced = world.incarnations.iter().filter(|member| member.misplaced.is_some()).count();
+    let description = if world.assigns_hosts() { "stay on their hosts" } else { "have the desired storage" };
+    let size = world.desired_size();
+    format!("{} of {size} members {description}", size.saturating_sub(misplaced))
+}

@@ -1,0 +1,119 @@
+//! Reserves new members for a scale-out or a move, and selects those that may join.
+
+use std::time::Duration;
+
+use super::{initial_members::names, outgoing, timing, tls_migration};
+use crate::{
+    step::Step,
+    view::View,
+    world::{Blocker, Incarnation, MemberTemplate, PlatformKind, Process, World, elapsed},
+};
+
+/// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
+/// first, while its volume is created and its image is pulled.
+const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Returns a step for each member that is needed but not reserved yet.
+pub fn missing(view: &View<'_>) -> Vec<Step> {
+    let reserve = |(serial, name)| Step::Reserve {
+        name,
+        serial,
+        recipe: Box::new(member_template(view.world, None)),
+        admission: None,
+    };
+    names(view.world).take(needed(view) - usable(view).len()).map(reserve).collect()
+}
+
+/// Returns the step that adds a reserved member to etcd.
+pub fn add_learner(world: &World, member: &Incarnation) -> Step {
+    let peer_url = tls_migration::joining_url(world, member).to_owned();
+    Step::AddLearner { name: member.name.clone(), peer_url }
+}
+
+/// Returns how many members should be reserved. A Pod and its volume can take minutes, so on Kubernetes all missing
+/// members are provisioned at once. They still join one at a time.
+fn needed(view: &View<'_>) -> usize {
+    let successors = usize::from(outgoing::awaiting_successor(view).is_some());
+    let missing = view.world.desired_size().saturating_sub(view.managed_voters().count()) + successors;
+    let at_once = if view.world.platform == PlatformKind::Kubernetes { missing } else { missing.min(1) };
+    at_once.saturating_sub(view.learners.iter().filter(|entry| !entry.unmanaged).count())
+}
+
+/// Returns the reserved members that are still needed and usable, in the order in which they join.
+pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
+    let mut members: Vec<_> =
+        view.unlisted().filter(|member| member.admission.is_none() && may_join(view, member)).collect();
+    members.sort_by_key(|member| delay(view.world, member).is_some());
+    members.truncate(needed(view));
+    members
+}
+
+/// Returns whether a reserved member is still usable.
+fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
+    let world = view.world;
+    // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
+    let up_to_date = member.drift.is_none() && member.misplaced.is_none();
+    // The member has no data yet, so there is no reason to wait for its machine.
+    let desired = !member.replace_requested && world.silence(member).is_none();
+    // The delay avoids a tight loop if new Pods tolerate the drain and land on the same node.
+    let stranded = outgoing::is_on_drained_node(world, member) && is_overdue(view, member);
+    // If the platform does not supervise members, the learner timeout counts from the reservation. A member
+    // that waited long for etcd to accept it would time out as soon as it is added.
+    let fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner / 2;
+    let compatible = match outgoing::awaiting_successor(view) {
+        Some(_) => is_current_successor(view, member),
+        // With an outdated transport, the member might be unable to connect to its peers.
+        None => member.transport == tls_migration::joining(world),
+    };
+    up_to_date && desired && !stranded && fresh && compatible
+}
+
+/// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.
+fn is_current_successor(view: &View<'_>, successor: &Incarnation) -> bool {
+    let is_due = |name| {
+        view.voters.iter().any(|entry| entry.is(name) && outgoing::Outgoing::of(view, entry).is_some())
+    };
+    if matches!(&successor.blocker, Some(Blocker::RoomTakenBy(name)) if !is_due(name)) {
+        return false;
+    }
+    // A successor that waits keeps its predecessor from being removed, also while that member restarts.
+    view.unhealthy_managed().next().is_some()
+        || successor.template() == member_template(view.world, Some(successor))
+}
+
+/// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
+/// unschedulable Pod does not occupy the learner slot and peers do not look up a name that does not exist
+/// yet.
+pub fn delay(world: &World, member: &Incarnation) -> Option<String> {
+    match &member.process {
+        _ if outgoing::is_on_drained_node(world, member) => {
+            Some(format!("its node {} is being drained", member.node))
+        }
+        Process::Blocked { why: reason, .. } if member.supervised => Some(reason.clone()),
+        _ => None,
+    }
+}
+
+/// Returns whether a new member has had the usual time to be provisioned.
+pub fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
+    elapsed(member.created, view.now) >= PROVISIONING_TIMEOUT
+}
+
+/// Returns the template for a new member, or the template that `reserved` would get now.
+///
+/// The member gets the version that the cluster runs, because versions change only through a rolling upgrade.
+/// If the desired options are for another version or would keep etcd from starting, it copies the options of
+/// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
+fn member_template(world: &World, reserved: Option<&Incarnation>) -> MemberTemplate {
+    let others =
+        || world.incarnations.iter().filter(|member| reserved.is_none_or(|own| own.name != member.name));
+    let oldest = others().min_by_key(|member| (member.version, member.created));
+    let version = oldest.map_or(world.desired.version, |member| member.version);
+    let fit = version == world.desired.version && world.desired.unfit.is_empty();
+    let (options, server_only) = match oldest.filter(|_| !fit) {
+        Some(member) => (&member.options, member.server_only),
+        None => (&world.desired.options, world.desired.server_only),
+    };
+    let options = timing::joining(others().map(|member| &member.options), options);
+    MemberTemplate::new(version, options, tls_migration::joining(world), server_only)
+}

@@ -1,0 +1,105 @@
+//! Replaces voters on request, for other storage, or to vacate a host or node. `changes::moves` has the steps.
+
+use std::time::Duration;
+
+use crate::{
+    changes::{
+        departure::{self, Purpose},
+        moves::{self, Move},
+        outgoing::{self, Cause, Outgoing},
+        roll,
+    },
+    decision::{Decision, Operation, OperationKind},
+    evidence,
+    view::{ListedMember, View},
+    world::{Incarnation, Process, elapsed},
+};
+
+/// How long a drained voter waits for its promoted successor to serve. After that, it gets its clients back, and the
+/// successor is removed instead.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Removes the outgoing voter once its successor serves as a voter.
+pub fn finish(view: &View<'_>) -> Option<Decision> {
+    let world = view.world;
+    let outgoing =
+        outgoing::next(view).filter(|_| view.managed_voters().count() == world.desired_size() + 1)?;
+    let Some(unhealthy) = view.unhealthy_managed().next() else {
+        let reason = outgoing.reason(world);
+        return Some(departure::decide_after_comparison(view, &outgoing.entry, Purpose::Move, &reason));
+    };
+    // A member needs a moment after its promotion until it serves.
+    let may_recover = |entry: &ListedMember<'_>| {
+        entry.incarnation.is_some_and(Incarnation::running) && entry.data_loss_evidence().is_none()
+    };
+    let drained = view.healthy().filter_map(|entry| Outgoing::of(view, entry)).find(|voter| {
+        voter.member.draining_since().is_some_and(|since| elapsed(since, view.now) < HANDOVER_TIMEOUT)
+    })?;
+    view.unhealthy_managed().all(may_recover).then(|| {
+        Decision::wait(
+            Operation::on_draining(OperationKind::Replace, Some(drained.member)),
+            format!("{}; waiting for {} to serve", drained.reason(world), unhealthy.label()),
+        )
+    })
+}
+
+/// Replaces an unhealthy voter on request. It is removed at once, unless its move has already begun.
+pub fn replace_unhealthy(view: &View<'_>) -> Option<Decision> {
+    let outgoing = requested(view, view.unhealthy_managed())?;
+    if moves::has_successor(view) {
+        moves::replace_down(view, outgoing)
+    } else {
+        Some(remove(view, outgoing))
+    }
+}
+
+/// Replaces a voter that cannot run where it is: it is crash looping on a volume that is due for replacement, or its
+/// Pod cannot return to a drained node.
+///
+/// Does nothing while the members' data diverges, because this voter may hold the correct copy. Also does
+/// nothing if the spec may be the cause of the crash, because the replacement would fail too.
+pub fn replace_stranded(view: &View<'_>) -> Option<Decision> {
+    let world = view.world;
+    let is_stranded = |Outgoing { member, .. }: &Outgoing<'_>| {
+        let for_its_place = |log: &str| evidence::reports_full_disk(log) || !roll::is_unproven(view, member);
+        let is_evicted = matches!(member.process, Process::Blocked { .. }) && world.silence(member).is_none();
+        (outgoing::is_misplaced(world, member) && member.crash_loop_log().is_some_and(for_its_place))
+            || (outgoing::is_on_drained_node(world, member) && is_evicted)
+    };
+    let mut due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
+    moves::replace_down(view, due.find(is_stranded).filter(|_| !view.data_differs())?)
+}
+
+/// Moves a healthy voter on request or off a drained node. While the members' data differs, a request names the
+/// voter with the wrong data. That voter is removed first, so that no successor copies from it.
+pub fn replace_healthy(view: &View<'_>) -> Option<Decision> {
+    if view.data_differs() {
+        return requested(view, view.healthy()).map(|outgoing| remove(view, outgoing));
+    }
+    moves::begin(view, &[Cause::Request, Cause::Drain])?.advancing()
+}
+
+/// Moves the next misplaced voter.
+pub fn replace_misplaced(view: &View<'_>) -> Option<Decision> {
+    moves::begin(view, &[Cause::Misplaced])?.advancing()
+}
+
+/// Reports a move that has stalled.
+pub fn wait(view: &View<'_>) -> Option<Decision> {
+    match moves::begin(view, &[Cause::Request, Cause::Drain, Cause::Misplaced])? {
+        Move::Stalled(decision) => Some(decision),
+        Move::Advancing(_) => None,
+    }
+}
+
+fn requested<'v, 'a: 'v>(
+    view: &View<'a>,
+    voters: impl Iterator<Item = &'v ListedMember<'a>>,
+) -> Option<Outgoing<'a>> {
+    let due = voters.filter_map(|entry| Outgoing::of(view, entry));
+    due.filter(|voter| voter.cause == Cause::Request).min_by_key(|voter| !voter.entry.is_drained())
+}
+
+fn remove(view: &View<'_>, outgoing: Outgoing<'_>) -> Decision {
+    departure::decide(view, &outgoing.entry, Purpose::Replace, &outgoing.reason(view.world))
+}
