@@ -26,6 +26,8 @@ mod common;
 #[allow(dead_code, reason = "the end-to-end tests use more of this module")]
 mod machines;
 mod members;
+#[path = "../moves/mod.rs"]
+mod moves;
 #[path = "../../tests/e2e/namespace.rs"]
 #[allow(dead_code, reason = "the end-to-end tests use more of this module")]
 mod namespace;
@@ -46,7 +48,7 @@ use report::{Report, process::mib};
 
 type Section = fn(&mut Report);
 
-const SECTIONS: [(&str, Section); 9] = [
+const SECTIONS: [(&str, Section); 10] = [
     ("footprint", footprint),
     ("start", members::start),
     ("pods", members::deleted_pods),
@@ -55,6 +57,7 @@ const SECTIONS: [(&str, Section); 9] = [
     ("limit", resources::memory_limit),
     ("sizing", resources::sizing),
     ("nodes", nodes::measure),
+    ("moves", nodes::moves),
     ("users", users::measure),
 ];
 

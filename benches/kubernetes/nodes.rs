@@ -9,7 +9,7 @@ use crate::{
         SECONDS,
         load::{Load, connect},
     },
-    machines::{NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
+    machines::{LOCAL, NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
     members::STATEFUL_SET,
     namespace::TestNamespace,
     report::{Report, format_durations, ms, quantile, s},
@@ -43,6 +43,28 @@ pub fn measure(report: &mut Report) {
         format!("{ratio:.2}"),
     ];
     report.table(&["gap", "Quorate", "StatefulSet", "ratio of medians (target: 1.5)"], &[row]);
+}
+
+/// Measures moves between nodes with local volumes.
+pub fn moves(report: &mut Report) {
+    if std::env::var_os("QUORATE_NODES").is_none() {
+        return report.paragraph("QUORATE_NODES is not set: no move was measured.");
+    }
+    let namespace = cluster("quorate-moves", 3, &format!("drainPolicy: Replace\n{LOCAL}"));
+    prepare(&namespace, &NODES);
+    let replace = || _ = namespace.quorate(&["replace", &namespace.leader(), "--wait"]);
+    let drain = || {
+        let node = leading_node(&namespace);
+        namespace.kubectl.must(&["drain", &node, "--ignore-daemonsets", "--delete-emptydir-data"], "");
+        namespace.kubectl.must(&["uncordon", &node], "");
+        namespace.wait_ready("demo", 3);
+    };
+    crate::moves::compare(
+        report,
+        "move on several nodes",
+        &|| namespace.load(RATE),
+        &[("replace the leader", &replace), ("drain the leader's node", &drain)],
+    );
 }
 
 /// Measures how long the status takes to name a node that Kubernetes has marked as not ready.
@@ -92,9 +114,6 @@ fn planned(report: &mut Report, namespace: &TestNamespace) {
         (0..3).map(|_| change("drain the leader's node (target: 250 ms)", 3, &drain)).collect();
     rows.push(change("3 → 5", 5, &|| namespace.scale(5)));
     rows.push(change("5 → 3", 3, &|| namespace.scale(3)));
-    rows.push(change("replace the leader", 3, &|| {
-        _ = namespace.quorate(&["replace", &namespace.leader(), "--wait"])
-    }));
     report.table(
         &["change on several nodes", "longest gap", "load stalled", "disk stalled", "failed after a retry"],
         &rows,

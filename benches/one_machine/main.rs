@@ -45,6 +45,8 @@ mod join;
 mod machine;
 mod maintenance;
 mod measurements;
+#[path = "../moves/mod.rs"]
+mod moves;
 mod planned;
 mod prefix;
 #[path = "../report/mod.rs"]
@@ -80,10 +82,11 @@ fn main() {
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
-const SECTIONS: [(&str, Section); 11] = [
+const SECTIONS: [(&str, Section); 12] = [
     ("beside", compare_builds::measure),
     ("start", start::measure),
     ("planned", planned::measure),
+    ("moves", planned::moves),
     ("upgrades", planned::upgrade),
     ("unplanned", unplanned::measure),
     ("footprint", footprint::measure),

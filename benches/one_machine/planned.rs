@@ -35,15 +35,13 @@ struct Change {
 }
 
 /// The changes run in this order on one cluster, and each starts with the size that the previous change left.
-const CHANGES: [Change; 14] = [
+const CHANGES: [Change; 12] = [
     Change { name: "3 → 5", prepare: |_| {}, apply: |up| scale(up, 5) },
     Change { name: "5 → 3, followers removed", prepare: lead_by_oldest, apply: |up| scale(up, 3) },
     Change { name: "3 → 5", prepare: |_| {}, apply: |up| scale(up, 5) },
     Change { name: "5 → 3, leader removed first", prepare: lead_by_youngest, apply: |up| scale(up, 3) },
     Change { name: "3 → 7", prepare: |_| {}, apply: |up| scale(up, 7) },
     Change { name: "7 → 3, leader removed first", prepare: lead_by_youngest, apply: |up| scale(up, 3) },
-    Change { name: "replace a follower", prepare: |_| {}, apply: |up| replace(up, &up.follower()) },
-    Change { name: "replace the leader", prepare: |_| {}, apply: |up| replace(up, &up.leader()) },
     Change { name: "restart a follower", prepare: |_| {}, apply: |up| restart(up, &up.follower()) },
     Change { name: "restart the leader", prepare: |_| {}, apply: |up| restart(up, &up.leader()) },
     Change { name: "rolling update of a flag", prepare: |_| {}, apply: roll },
@@ -76,6 +74,22 @@ fn report_rows(report: &mut Report, title: &str, rows: Rows, budget: &mut Budget
     rows.write(report, title);
     budget.planned.extend(rows.changes.into_iter().map(|(_, tally)| tally));
     budget.baseline.push(rows.baseline);
+}
+
+/// Measures replacements with the newest etcd version.
+pub fn moves(report: &mut Report, versions: &[Binary], _: &mut Budget) {
+    let up = Up::start(versions.last().expect("an etcd binary"), 3);
+    up.wait_ready(3);
+    sleep(PAUSE);
+    super::moves::compare(
+        report,
+        "move in local mode",
+        &|| Load::start(&up.dir(), RATE),
+        &[
+            ("replace a follower", &|| replace(&up, &up.follower())),
+            ("replace the leader", &|| replace(&up, &up.leader())),
+        ],
+    );
 }
 
 /// Measures the upgrade from each etcd version to the next.
