@@ -37,7 +37,7 @@ test-all: setup ## run every test, or one suite of tests/suites.txt with SUITE=N
 	@scripts/test $(or $(SUITE),all)
 
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
-	@scripts/robustness $(SCENARIO)
+	@$(if $(SCENARIO),scripts/robustness $(SCENARIO),scripts/test robustness e2e-robustness)
 
 lint: setup ## check formatting, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check

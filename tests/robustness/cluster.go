@@ -3,34 +3,48 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.uber.org/zap"
-	"sigs.k8s.io/yaml"
 )
 
 const (
 	// The limit of a wait only detects a hang.
 	waitLimit    = 5 * time.Minute
 	pollInterval = 100 * time.Millisecond
-	firstPort    = "31000"
 )
 
-// A cluster is a cluster in local mode, with the relays that lead to its members.
+// A platform runs Quorate and the members of one cluster.
+type platform interface {
+	// create creates the cluster. Its background work ends with ctx.
+	create(ctx context.Context, background *sync.WaitGroup) error
+	// shutDown stops the members. Once the background work has ended, the raft log of every past and present member
+	// is in a subdirectory of wal/.
+	shutDown() error
+	// status returns the last status that Quorate wrote, or an empty status if there is none yet.
+	status() status
+	// address returns the host and port at which a member serves clients, or "".
+	address(m memberStatus) string
+	// credentials returns the current TLS configuration for clients.
+	credentials() (*tls.Config, error)
+	// process identifies the process of a member, or returns "" if it has none.
+	process(name string) string
+	// quorate runs a command of Quorate on the cluster.
+	quorate(args ...string) error
+}
+
+// A cluster is a cluster on a platform, with the relays that lead to its members.
 type cluster struct {
-	dir  string
-	spec spec
-	up   *exec.Cmd
+	platform
 	// The addresses of the relays.
 	endpoints []string
 	// A client whose requests are not recorded. It must not write.
@@ -61,62 +75,22 @@ spec:
     autoCompactionRetention: "0"
     snapshotCount: 50
     extraArgs: {max-wals: "0", %s}
-`
+%s`
 
-func (c *cluster) path(parts ...string) string {
-	return filepath.Join(c.dir, "cluster", filepath.Join(parts...))
-}
-
-func (c *cluster) start() (err error) {
-	background, cancel := context.WithCancel(context.Background())
-	c.stopBackground = cancel
-	c.background.Go(func() { c.keepLogs(background) })
-	if err := c.startRelays(background); err != nil {
-		return err
-	}
-	if c.observer, err = clientv3.New(clientv3.Config{Endpoints: c.endpoints, Context: background, Logger: zap.NewNop()}); err != nil {
-		return err
-	}
-	if err := errors.Join(os.Mkdir(c.path(), 0o700), c.apply()); err != nil {
-		return err
-	}
-	return c.startQuorate()
-}
-
-// stop stops Quorate, the members and the relays. The members keep their data.
-func (c *cluster) stop() error {
-	err := c.quorate("down")
-	c.killQuorate()
-	if c.observer != nil {
-		c.observer.Close()
-	}
-	c.stopBackground()
-	c.background.Wait()
-	return err
-}
-
-// apply replaces the manifest with that of c.spec.
-func (c *cluster) apply() error {
-	version, err := etcdVersion(c.spec.minor)
-	if err != nil {
-		return err
-	}
-	text := fmt.Sprintf(manifest, version, cmp.Or(c.spec.auth, "Disabled"), cmp.Or(c.spec.defragment, "Automatic"), c.spec.extraArgs)
-	draft := filepath.Join(c.dir, "draft.yaml")
-	if err := os.WriteFile(draft, []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(draft, c.path("cluster.yaml"))
+// manifest returns the EtcdCluster. more holds additional lines of its spec.
+func (s spec) manifest(more string) (string, error) {
+	version, err := etcdVersion(s.minor)
+	return fmt.Sprintf(manifest, version, cmp.Or(s.auth, "Disabled"), cmp.Or(s.defragment, "Automatic"), s.extraArgs, more), err
 }
 
 func etcdVersion(minor string) (string, error) {
 	for _, binary := range filepath.SplitList(*etcdBinaries) {
-		output, err := exec.Command(binary, "--version").Output()
+		text, err := output(exec.Command(binary, "--version"))
 		if err != nil {
-			return "", fmt.Errorf("cannot run %s: %w", binary, err)
+			return "", err
 		}
 		var version string
-		fmt.Sscanf(string(output), "etcd Version: %s", &version)
+		fmt.Sscanf(string(text), "etcd Version: %s", &version)
 		if strings.HasPrefix(version, minor+".") {
 			return version, nil
 		}
@@ -124,62 +98,48 @@ func etcdVersion(minor string) (string, error) {
 	return "", fmt.Errorf("-etcd names no binary of etcd %s", minor)
 }
 
-func (c *cluster) command(args ...string) *exec.Cmd {
-	command := exec.Command(*quorateBinary, args...)
-	command.Env = append(os.Environ(), "QUORATE_DIR="+c.path(), "QUORATE_ETCD="+*etcdBinaries)
-	return command
-}
-
-func (c *cluster) quorate(args ...string) error {
-	if output, err := c.command(args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("quorate %s: %w: %s", strings.Join(args, " "), err, output)
+func (c *cluster) start() (err error) {
+	background, cancel := context.WithCancel(context.Background())
+	c.stopBackground = cancel
+	if err := c.startRelays(background); err != nil {
+		return err
 	}
-	return nil
+	if c.observer, err = clientv3.New(clientv3.Config{Endpoints: c.endpoints, Context: background, Logger: zap.NewNop()}); err != nil {
+		return err
+	}
+	return c.create(background, &c.background)
 }
 
-func (c *cluster) startQuorate() error {
-	logFile, err := os.OpenFile(filepath.Join(c.dir, "quorate.log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+// stop stops the clients and the members.
+func (c *cluster) stop() error {
+	if c.observer != nil {
+		c.observer.Close()
+	}
+	err := c.shutDown()
+	c.stopBackground()
+	c.background.Wait()
+	return err
+}
+
+// output runs a command, and returns its standard output.
+func output(command *exec.Cmd) ([]byte, error) {
+	var stderr strings.Builder
+	command.Stderr = &stderr
+	stdout, err := command.Output()
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("%s: %w: %s%s", strings.Join(command.Args, " "), err, stdout, &stderr)
 	}
-	defer logFile.Close()
-	up := c.command("up", "--port", firstPort)
-	up.Stdout, up.Stderr = logFile, logFile
-	// If the driver panics, Quorate stops the members.
-	up.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := up.Start(); err != nil {
-		return err
-	}
-	c.up = up
-	return nil
-}
-
-// killQuorate sends SIGKILL, which leaves the members running. It reports whether Quorate was still running.
-func (c *cluster) killQuorate() bool {
-	up := c.up
-	if up == nil {
-		return false
-	}
-	c.up = nil
-	up.Process.Kill()
-	up.Wait()
-	return up.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGKILL
+	return stdout, nil
 }
 
 // status is the part of Quorate's status that the driver reads.
 type status struct {
-	Members      []struct{ Role, ClientURL string }
+	Members      []memberStatus
 	Conditions   []struct{ Type, Status, Reason, Message string }
 	Certificates struct{ Peer struct{ Authority string } }
 }
 
-// status returns the last status that Quorate wrote, or an empty status if there is none yet.
-func (c *cluster) status() (s status) {
-	if text, err := os.ReadFile(c.path("status.yaml")); err == nil {
-		yaml.Unmarshal(text, &s)
-	}
-	return s
-}
+type memberStatus struct{ Name, Role, ClientURL, Node string }
 
 // unsettled returns why Quorate has not finished its work, or nil.
 func (s status) unsettled() error {

@@ -22,6 +22,7 @@ import (
 var (
 	quorateBinary = flag.String("quorate", "quorate", "the quorate binary")
 	etcdBinaries  = flag.String("etcd", "", "an etcd binary of each minor version, separated by colons")
+	kubectlBinary = flag.String("kubectl", "kubectl", "the kubectl binary, for the scenarios on Kubernetes")
 	workDir       = flag.String("dir", "", "an empty directory for the clusters; only those of failed scenarios are kept")
 
 	// The results. os.Stdout itself is redirected, because the validator prints long diffs there.
@@ -62,12 +63,17 @@ func main() {
 	out.Printf("test result: ok. %d passed; 0 failed", passed)
 }
 
+// selectScenarios returns the scenarios for local mode by default. The name "kubernetes" stands for all of its scenarios.
 func selectScenarios(names []string) ([]scenario, error) {
 	if len(names) == 0 {
 		return scenarios, nil
 	}
+	if slices.Equal(names, []string{"kubernetes"}) {
+		return kubernetesScenarios, nil
+	}
+	all := slices.Concat(scenarios, kubernetesScenarios)
 	var known []string
-	for _, s := range scenarios {
+	for _, s := range all {
 		known = append(known, s.name)
 	}
 	var selected []scenario
@@ -76,7 +82,7 @@ func selectScenarios(names []string) ([]scenario, error) {
 		if i < 0 {
 			return nil, fmt.Errorf("unknown scenario %q; the scenarios are %v", name, known)
 		}
-		selected = append(selected, scenarios[i])
+		selected = append(selected, all[i])
 	}
 	return selected, nil
 }
@@ -94,7 +100,7 @@ func run(ctx context.Context, s scenario, dir string) error {
 	os.Stdout = logFile
 	lg := zap.New(zapcore.NewCore(zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig()), logFile, zap.InfoLevel))
 
-	c := &cluster{dir: dir, spec: s.spec}
+	c := &cluster{platform: s.platform(dir, s.spec)}
 	var h *history
 	if err = c.start(); err == nil {
 		h, err = record(ctx, lg, c, s)

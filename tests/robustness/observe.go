@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
-	"strings"
 )
 
 // A member is a voter as etcd and the operating system report it. Quorate's status is no evidence of an operation.
@@ -39,13 +37,6 @@ func (c *cluster) observe(ctx context.Context) (members, error) {
 		return nil, fmt.Errorf("%d of %d members are voters that respond", len(now), len(list.Members))
 	}
 	return now, nil
-}
-
-// process returns the line with the process ID of a member, or "" if it has no process.
-func (c *cluster) process(name string) string {
-	text, _ := os.ReadFile(c.path("members", name, "pid"))
-	pid, _, _ := strings.Cut(string(text), "\n")
-	return pid
 }
 
 // settle waits until Quorate has finished its work, and the members are as done demands.
@@ -100,6 +91,11 @@ func (ms members) restarted(before members) int {
 	return ms.count(func(id uint64, m member) bool {
 		return before.has(id) && m.process != "" && m.process != before[id].process
 	})
+}
+
+// replaced reports whether a new member has taken the place of the member id, and all others have stayed.
+func (ms members) replaced(before members, id uint64) bool {
+	return len(ms) == len(before) && !ms.has(id) && ms.kept(before) == len(before)-1
 }
 
 func (ms members) has(id uint64) bool {

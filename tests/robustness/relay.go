@@ -3,13 +3,8 @@ package main
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 )
@@ -51,8 +46,8 @@ func (c *cluster) startRelays(ctx context.Context) error {
 		for ; ctx.Err() == nil; time.Sleep(pollInterval) {
 			var voters []string
 			for _, m := range c.status().Members {
-				if m.Role == "leader" || m.Role == "voter" {
-					voters = append(voters, strings.TrimPrefix(m.ClientURL, "https://"))
+				if address := c.address(m); address != "" && (m.Role == "leader" || m.Role == "voter") {
+					voters = append(voters, address)
 				}
 			}
 			for i := 0; i < len(relays) && len(voters) > 0; i++ {
@@ -86,7 +81,7 @@ func (r *relay) forward(c *cluster, client net.Conn) {
 		return
 	}
 	config.NextProtos = []string{"h2"}
-	server, err := (&tls.Dialer{Config: config}).DialContext(session, "tcp", address)
+	server, err := (&tls.Dialer{NetDialer: &net.Dialer{Timeout: requestTimeout}, Config: config}).DialContext(session, "tcp", address)
 	if err != nil {
 		return
 	}
@@ -95,19 +90,4 @@ func (r *relay) forward(c *cluster, client net.Conn) {
 	c.background.Go(func() { io.Copy(server, client); closeBoth() })
 	io.Copy(client, server)
 	closeBoth()
-}
-
-// credentials reads the current files for clients.
-func (c *cluster) credentials() (*tls.Config, error) {
-	// The files are links into a directory that Quorate replaces as a whole.
-	ca, err := filepath.EvalSymlinks(c.path("tls", "ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	dir := filepath.Dir(ca)
-	certificate, err := tls.LoadX509KeyPair(filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key"))
-	trusted, readErr := os.ReadFile(ca)
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(trusted)
-	return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{certificate}}, errors.Join(err, readErr)
 }

@@ -15,8 +15,9 @@ import (
 
 // A scenario is a sequence of operations on a new cluster of three members.
 type scenario struct {
-	name string
-	spec spec
+	name     string
+	platform func(dir string, s spec) platform
+	spec     spec
 	// Only traffic.Kubernetes works before etcd 3.7, because the other kinds call RangeStream.
 	traffic    traffic.Traffic
 	operations []operation
@@ -35,14 +36,14 @@ type proof func(now members) bool
 const shortLog = `snapshot-catchup-entries: "10", `
 
 var scenarios = []scenario{
-	{"scale", spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{scale(5), scale(3)}},
-	{"replace-leader", spec{minor: "3.6", extraArgs: shortLog}, traffic.Kubernetes, []operation{replaceLeader}},
-	{"roll", spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{roll}},
-	{"upgrade", spec{minor: "3.5"}, traffic.Kubernetes, []operation{moveTo("3.6"), moveTo("3.7")}},
-	{"downgrade", spec{minor: "3.7"}, traffic.Kubernetes, []operation{moveTo("3.6"), moveTo("3.5")}},
-	{"defragment", spec{minor: "3.6", defragment: "Never"}, traffic.Kubernetes, []operation{fragment, defragment}},
-	{"rotate-certificates", spec{minor: "3.6", auth: "Enabled"}, traffic.Kubernetes, []operation{rotateCertificates}},
-	{"kill", spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{
+	{"scale", inLocalMode, spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{scale(5), scale(3)}},
+	{"replace-leader", inLocalMode, spec{minor: "3.6", extraArgs: shortLog}, traffic.Kubernetes, []operation{replaceLeader}},
+	{"roll", inLocalMode, spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{roll}},
+	{"upgrade", inLocalMode, spec{minor: "3.5"}, traffic.Kubernetes, []operation{moveTo("3.6"), moveTo("3.7")}},
+	{"downgrade", inLocalMode, spec{minor: "3.7"}, traffic.Kubernetes, []operation{moveTo("3.6"), moveTo("3.5")}},
+	{"defragment", inLocalMode, spec{minor: "3.6", defragment: "Never"}, traffic.Kubernetes, []operation{fragment, defragment}},
+	{"rotate-certificates", inLocalMode, spec{minor: "3.6", auth: "Enabled"}, traffic.Kubernetes, []operation{rotateCertificates}},
+	{"kill", inLocalMode, spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{
 		killDuring(replaceLeader, membershipIsHalfChanged), killDuring(roll, someAreRestarted),
 	}},
 }
@@ -57,23 +58,21 @@ func scale(size int) operation {
 
 var replaceLeader = operation{"replace the leader", func(_ context.Context, c *cluster, before members) (proof, error) {
 	leader := before.leader()
-	return func(now members) bool {
-		return len(now) == len(before) && !now.has(leader) && now.kept(before) == len(before)-1
-	}, c.quorate("replace", before[leader].name)
+	return func(now members) bool { return now.replaced(before, leader) }, c.quorate("replace", before[leader].name)
 }}
 
 var roll = operation{"roll out a flag", func(_ context.Context, c *cluster, before members) (proof, error) {
-	c.spec.extraArgs += `max-txn-ops: "256"`
-	return func(now members) bool { return now.restarted(before) == len(before) }, c.apply()
+	c.local().spec.extraArgs += `max-txn-ops: "256"`
+	return func(now members) bool { return now.restarted(before) == len(before) }, c.local().apply()
 }}
 
 func moveTo(minor string) operation {
 	return operation{"move to etcd " + minor, func(_ context.Context, c *cluster, before members) (proof, error) {
 		moved := func(_ uint64, m member) bool { return strings.HasPrefix(m.version, minor+".") }
-		c.spec.minor = minor
+		c.local().spec.minor = minor
 		return func(now members) bool {
 			return before.count(moved) == 0 && now.count(moved) == len(before) && now.kept(before) == len(before)
-		}, c.apply()
+		}, c.local().apply()
 	}}
 }
 
@@ -104,11 +103,11 @@ var fragment = operation{"write and delete 105 MB", func(ctx context.Context, c 
 
 // Only a defragmentation makes the database of a running member shrink.
 var defragment = operation{"defragment", func(_ context.Context, c *cluster, before members) (proof, error) {
-	c.spec.defragment = "Automatic"
+	c.local().spec.defragment = "Automatic"
 	return func(now members) bool {
 		return before.count(isLarge) == len(before) && now.count(isLarge) == 0 &&
 			now.kept(before) == len(before) && now.restarted(before) == 0
-	}, c.apply()
+	}, c.local().apply()
 }}
 
 var rotateCertificates = operation{"rotate the CAs", func(_ context.Context, c *cluster, before members) (proof, error) {
@@ -150,16 +149,16 @@ func killDuring(o operation, halfDone func(context.Context, *cluster, members) e
 		if err := wait(ctx, isHalfDone); err != nil {
 			return nil, fmt.Errorf("found no moment for the kill: %w", err)
 		}
-		if !c.killQuorate() {
+		if !c.local().killQuorate() {
 			return nil, errors.New("Quorate exited before the kill")
 		}
 		if err := c.advance(ctx); err != nil {
-			return nil, errors.Join(fmt.Errorf("without Quorate: %w", err), c.startQuorate())
+			return nil, errors.Join(fmt.Errorf("without Quorate: %w", err), c.local().startQuorate())
 		}
 		if err := wait(ctx, isHalfDone); err != nil {
-			return nil, errors.Join(fmt.Errorf("the kill came too late: %w", err), c.startQuorate())
+			return nil, errors.Join(fmt.Errorf("the kill came too late: %w", err), c.local().startQuorate())
 		}
-		return done, c.startQuorate()
+		return done, c.local().startQuorate()
 	}}
 }
 

@@ -1,12 +1,10 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
@@ -17,26 +15,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 )
-
-// keepLogs makes a hard link to each WAL file until ctx ends. The validator needs the raft log from its first entry,
-// but a member that joins starts at a snapshot, and Quorate deletes the data of a member that leaves.
-func (c *cluster) keepLogs(ctx context.Context) {
-	for last := false; !last; time.Sleep(pollInterval) {
-		last = ctx.Err() != nil
-		entries, _ := os.ReadDir(c.path("members"))
-		for _, entry := range entries {
-			from := datadir.ToWALDir(c.path("members", entry.Name(), "data"))
-			to := datadir.ToWALDir(filepath.Join(c.dir, "wal", entry.Name()))
-			files, _ := os.ReadDir(from)
-			for _, file := range files {
-				// Most links exist already. A missing link is a gap, which fails persistedRequests.
-				if filepath.Ext(file.Name()) == ".wal" && os.MkdirAll(to, 0o700) == nil {
-					os.Link(filepath.Join(from, file.Name()), filepath.Join(to, file.Name()))
-				}
-			}
-		}
-	}
-}
 
 // persistedRequests returns the requests in the merged raft logs of all past and present members.
 func persistedRequests(lg *zap.Logger, dir string) ([]model.EtcdRequest, error) {
