@@ -113,6 +113,16 @@ impl CallError {
         self.status().is_some_and(|status| status.message.contains("any security context constraint"))
     }
 
+    /// Returns whether a container's requests or limits were rejected. A request above a LimitRange's default limit
+    /// fails validation. The LimitRange's own checks have no status cause.
+    pub(crate) fn breaks_limit_range(&self) -> bool {
+        self.status().is_some_and(|status| {
+            let mut causes = status.details.iter().flat_map(|details| &details.causes);
+            causes.any(|cause| cause.field.contains(".resources.requests"))
+                || (status.code == 403 && status.message.contains(" per Container is "))
+        })
+    }
+
     /// Returns whether the API server rejected the request itself (a 4xx status other than 409 and 429).
     pub fn refused(&self) -> bool {
         self.status()

@@ -121,7 +121,7 @@ impl<'s> StorePod<'s> {
         for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
             container.command.get_or_insert_default().extend_from_slice(&self.extra_arguments);
         }
-        let name = self.name.insert(writer.create_backup_pod(&pod).await?.name_any()).clone();
+        let name = self.name.insert(writer.create_backup_pod(&pod, template).await?.name_any()).clone();
         let start = Instant::now();
         on_progress(format!("reading the backup store in Pod {name}"));
         while let PodProgress::Starts(reason) = self.progress().await? {

@@ -33,7 +33,8 @@ impl ClusterObjects {
 impl ApiWriter {
     #[doc(hidden)]
     pub async fn make_backup_pod(&self, pod: &v1::Pod) -> Result<Pod, CallError> {
-        self.create_backup_pod(pod).await
+        // The caller chose all values, so the Pod is its own template.
+        self.create_backup_pod(pod, Some(&serde_json::json!(pod))).await
     }
 
     #[doc(hidden)]

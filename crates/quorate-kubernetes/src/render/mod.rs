@@ -10,6 +10,7 @@ mod backup;
 mod budget;
 mod certificate;
 mod in_place;
+mod limit_range;
 mod limits;
 mod member;
 mod merge;
@@ -30,6 +31,7 @@ pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, sched
 pub use budget::budget;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, shared_names};
 pub use in_place::{InPlaceFields, differ_in_place};
+pub(crate) use limit_range::{within_limits_of, without_default_resources};
 pub use member::{difference, image, member_spec, with_added_fields};
 pub use meta::{fingerprint, owners_to_wait};
 pub(super) use meta::{owner, waiting_owner};

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::{NamespaceResourceScope, api::core::v1};
+use k8s_openapi::NamespaceResourceScope;
 use kube::{
     Api, Resource, ResourceExt,
     api::{DeleteParams, ListParams, Patch, PatchParams},
@@ -14,7 +14,7 @@ use quorate_api::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
-use super::{ApiWriter, MemberObject, Result};
+use super::{ApiWriter, Result};
 use crate::{
     cache::{partial_types::Pod, store::Identity},
     error::failed,
@@ -24,17 +24,6 @@ use crate::{
 type Backup = Extended<EtcdBackup, added::Backup>;
 
 impl ApiWriter {
-    /// Creates a Pod that works with backups. The result is not added to the cache of member Pods.
-    pub async fn create_backup_pod(&self, pod: &v1::Pod) -> Result<Pod> {
-        match self.create::<Pod, _>(pod).await {
-            Err(refusal) => match Pod::otherwise(pod, &refusal) {
-                Some(other) => self.create::<Pod, _>(&other).await,
-                None => Err(refusal),
-            },
-            created => created,
-        }
-    }
-
     /// Creates an EtcdBackup unless it already exists.
     pub(crate) async fn create_backup(&self, backup: &Backup) -> Result<()> {
         match self.create::<EtcdBackup, _>(backup).await {

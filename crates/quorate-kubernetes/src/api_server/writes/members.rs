@@ -189,11 +189,11 @@ mod tests {
             let metadata = json!({ "name": "demo-a", "namespace": "a" });
             serde_json::from_value::<v1::Pod>(json!({ "metadata": metadata, "spec": spec })).unwrap()
         };
-        writer.create_for_member::<Pod>(&pod(&context)).await.unwrap();
+        writer.create_member_pod(&pod(&context), None).await.unwrap();
         assert!(writer.stores.pods.get("a", "demo-a").is_some());
         let security_context = json!({ "runAsUser": 5 });
         assert!(
-            writer.create_for_member::<Pod>(&pod(&security_context)).await.is_err(),
+            writer.create_member_pod(&pod(&security_context), None).await.is_err(),
             "an explicitly chosen user is kept"
         );
     }

@@ -11,6 +11,7 @@ mod certificates;
 mod clusters;
 mod kinds;
 mod members;
+mod pods;
 mod reads;
 mod users;
 
@@ -66,7 +67,16 @@ impl ApiWriter {
         K: Resource<DynamicType = ()> + DeserializeOwned,
         T: ResourceExt + Serialize,
     {
-        let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
+        self.post(object, false).await
+    }
+
+    /// Like [`Self::create`]. In a dry run, the API server admits the object but does not store it.
+    async fn post<K, T>(&self, object: &T, dry_run: bool) -> Result<K>
+    where
+        K: Resource<DynamicType = ()> + DeserializeOwned,
+        T: ResourceExt + Serialize,
+    {
+        let params = PostParams { field_manager: Some(MANAGER.to_owned()), dry_run };
         let send = async {
             let body = serde_json::to_vec(object).map_err(kube::Error::SerdeError)?;
             let path = K::url_path(&(), object.namespace().as_deref());

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1;
 use kube::ResourceExt;
-use quorate_api::{EtcdBackup, EtcdCluster};
+use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_plan::{ClusterId, elapsed};
 
 use crate::{
@@ -89,9 +89,15 @@ impl<'c> Caches<'c> {
         members
     }
 
-    /// Creates a Pod, adds it to `store`, and returns its name.
-    pub async fn create_pod(&self, store: &Store<WorkerView>, pod: &v1::Pod) -> Result<String, CallError> {
-        let view = WorkerView::of(self.shared.writer.create_backup_pod(pod).await?);
+    /// Creates a Pod that was rendered from `policy`, adds it to `store`, and returns its name.
+    pub async fn create_pod(
+        &self,
+        store: &Store<WorkerView>,
+        pod: &v1::Pod,
+        policy: Option<&BackupPolicy>,
+    ) -> Result<String, CallError> {
+        let template = policy.and_then(|policy| policy.pod_template.as_ref());
+        let view = WorkerView::of(self.shared.writer.create_backup_pod(pod, template).await?);
         let name = view.identity.name.clone();
         store.wrote(view);
         Ok(name)

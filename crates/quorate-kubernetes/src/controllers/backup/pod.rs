@@ -142,7 +142,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
         Some(Err(error)) => return Ok(Stage::Finished(Err(error.to_string()))),
         None => return Ok(Stage::Waiting(format!("EtcdCluster {name} is not available"))),
     };
-    match shared.writer.create_backup_pod(&pod).await {
+    match shared.writer.create_backup_pod(&pod, backup.spec.pod_template.as_ref()).await {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
             Ok(of_pod(&pod))

@@ -218,7 +218,11 @@ impl<'p> Policies<'p> {
             return Ok(Err("the cluster has no members".to_owned()));
         };
         let pod = pod.map_err(|error| error.to_string())?;
-        Ok(self.caches.create_pod(&self.caches.workers, &pod).await.map_err(|error| error.to_string()))
+        Ok(self
+            .caches
+            .create_pod(&self.caches.workers, &pod, Some(policy))
+            .await
+            .map_err(|error| error.to_string()))
     }
 
     /// Deletes the Pod of a `finished` check, abandoned Pods, and Pods that were restored without their owner.

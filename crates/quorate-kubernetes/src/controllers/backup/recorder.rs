@@ -81,7 +81,7 @@ pub(super) async fn reconcile(
         caches.delete_pod(store, &view).await?;
     }
     if let (Some(desired), None) = (&desired, &retained) {
-        let pod = caches.create_pod(store, desired).await?;
+        let pod = caches.create_pod(store, desired, policy).await?;
         info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
     }
     Ok(state(retained.as_deref()))

@@ -19,7 +19,7 @@ use super::{
     plan::{self, MemberPlan},
 };
 use crate::{
-    api_server::writes::{CachedKind, MemberObject},
+    api_server::writes::CachedKind,
     cache::{
         cached::{ClusterView, MemberView, PodView, PvcView},
         partial_types::{PersistentVolumeClaim, Pod},
@@ -166,7 +166,9 @@ impl MemberController {
             match act {
                 MemberPlan::MakeClaim => {
                     if let Some(pvc) = render::pvc(&member.object) {
-                        self.create::<PersistentVolumeClaim>(member, &pvc).await?;
+                        let created =
+                            self.shared.writer.create_for_member::<PersistentVolumeClaim>(&pvc).await;
+                        self.refresh_if_exists(member, created).await?;
                     }
                     let stores = &self.shared.writer.stores;
                     if !still_needs_volume(stores, member) {
@@ -184,7 +186,9 @@ impl MemberController {
                         continue;
                     }
                     let pod = render::pod(&member.object, *started, &self.shared.render_context(namespace))?;
-                    self.create::<Pod>(member, &pod).await?;
+                    let template = member.object.spec.pod_template.as_ref();
+                    let created = self.shared.writer.create_member_pod(&pod, template).await;
+                    self.refresh_if_exists(member, created).await?;
                     self.attempts.record_creation(key.clone(), Instant::now());
                     info!(member = name, namespace, "created member Pod");
                 }
@@ -259,14 +263,13 @@ impl MemberController {
         plan::time_to_bind(&mode?, since.elapsed())
     }
 
-    /// Creates one of a member's objects. If it already exists, reads it into the cache so that the next
-    /// reconciliation can check its owner.
-    async fn create<K: MemberObject>(
+    /// Returns the result of creating one of a member's objects. If the object already exists, reads it into the cache
+    /// so that the next reconciliation can check its owner.
+    async fn refresh_if_exists(
         &self,
         member: &MemberView,
-        object: &K::Whole,
+        created: Result<(), CallError>,
     ) -> Result<(), KubernetesError> {
-        let created = self.shared.writer.create_for_member::<K>(object).await;
         if created.as_ref().is_err_and(CallError::already_exists) {
             let Identity { namespace, name, .. } = &member.identity;
             self.shared.writer.refresh(namespace, &member.object.spec.cluster, name).await?;

@@ -1,0 +1,72 @@
+//! Creates Pods, and adapts the operator's defaults if the namespace does not admit them.
+
+use k8s_openapi::api::core::v1;
+use kube::{Resource, ResourceExt};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tracing::info;
+
+use super::{ApiWriter, MemberObject, Response, Result};
+use crate::{cache::partial_types::Pod, error::CallError, render};
+
+impl ApiWriter {
+    /// Creates a member's Pod and caches it. `template` is the user's template, which `pod` already includes.
+    pub(crate) async fn create_member_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<()> {
+        self.remember(self.create_pod::<Response<Pod>>(pod, template).await?);
+        Ok(())
+    }
+
+    /// Creates a Pod that works with backups. The result is not added to the cache of member Pods.
+    pub(crate) async fn create_backup_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<Pod> {
+        self.create_pod(pod, template).await
+    }
+
+    async fn create_pod<K>(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<K>
+    where
+        K: Resource<DynamicType = ()> + DeserializeOwned,
+    {
+        let mut refusal = match self.create(pod).await {
+            Err(refusal) => refusal,
+            created => return created,
+        };
+        let other = Pod::otherwise(pod, &refusal).map(Box::new);
+        if let Some(other) = other.as_deref() {
+            refusal = match self.create(other).await {
+                Err(refusal) => refusal,
+                created => return created,
+            };
+        }
+        if !refusal.breaks_limit_range() {
+            return Err(refusal);
+        }
+        // Boxed, because this rare path holds several copies of the Pod.
+        Box::pin(self.create_within_limit_range(other.as_deref().unwrap_or(pod), template, refusal)).await
+    }
+
+    /// A dry run shows which limits the namespace applies, so this needs no permission to read LimitRanges.
+    async fn create_within_limit_range<K>(
+        &self,
+        pod: &v1::Pod,
+        template: Option<&Value>,
+        refusal: CallError,
+    ) -> Result<K>
+    where
+        K: Resource<DynamicType = ()> + DeserializeOwned,
+    {
+        let bare = render::without_default_resources(pod, template);
+        if bare == *pod {
+            return Err(refusal);
+        }
+        let admitted: v1::Pod = self.post(&bare, true).await?;
+        info!(
+            pod = pod.name_any(),
+            namespace = pod.namespace(),
+            "adapting the default requests and limits to the namespace's LimitRange"
+        );
+        match self.create(&render::within_limits_of(&admitted, pod, template)).await {
+            // The LimitRange also has a minimum, or a maximum ratio of limit to request.
+            Err(refusal) if refusal.breaks_limit_range() => self.create(&bare).await,
+            created => created,
+        }
+    }
+}
