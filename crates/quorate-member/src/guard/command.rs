@@ -51,6 +51,11 @@ pub(super) fn readyz(addresses: &Addresses) -> String {
     format!("{}/readyz?exclude=data_corruption", local(&addresses.listen_metrics_url))
 }
 
+/// Returns the URL of etcd's metrics.
+pub(super) fn metrics(addresses: &Addresses) -> String {
+    format!("{}/metrics", local(&addresses.listen_metrics_url))
+}
+
 /// Returns `addresses` with every wildcard listener restricted to loopback.
 pub(super) fn loopback_only(addresses: &Addresses) -> Addresses {
     Addresses {

@@ -34,6 +34,8 @@ pub(super) struct Sample {
     /// The bytes that the kernel cannot reclaim.
     pub memory: u64,
     pub memory_limit: Option<u64>,
+    /// Whether etcd's live heap has outgrown `GOMEMLIMIT`, so that its garbage collector runs constantly.
+    pub heap_is_full: bool,
     pub throttling: Throttling,
     /// How long etcd's threads were runnable without running.
     pub cpu_wait: Duration,
@@ -58,6 +60,7 @@ impl Pressure {
         let increase = |counter: fn(&Sample) -> u64| counter(&sample).saturating_sub(counter(&previous));
         let ratio = |part: u64, whole: u64| part.checked_div(whole).unwrap_or_default();
         let memory = ratio(100 * sample.memory, sample.memory_limit.unwrap_or_default());
+        let memory = if sample.heap_is_full { 100 } else { memory };
         let throttled =
             ratio(100 * increase(|of| of.throttling.throttled), increase(|of| of.throttling.periods));
         let wait = ratio(increase(|of| of.cpu_wait.as_millis() as u64), increase(|of| of.time_slices));
@@ -110,6 +113,13 @@ mod tests {
     }
 
     #[test]
+    fn a_full_heap_is_a_shortage_below_the_threshold_of_the_container() {
+        let mut pressure = Pressure::default();
+        let sample = Sample { memory: 80, memory_limit: Some(100), heap_is_full: true, ..Sample::default() };
+        assert_eq!([(); 3].map(|()| pressure.update(sample).len()), [0, 0, 1]);
+    }
+
+    #[test]
     fn waiting_for_a_cpu_is_attributed_to_the_limit_or_to_other_processes() {
         for (wait_ms, throttled, expected) in
             [(1, 2, None), (80, 0, Some(Shortage::Starved)), (80, 45, Some(Shortage::Throttled))]
@@ -118,6 +128,7 @@ mod tests {
             let sample = |n: u64| Sample {
                 memory: 1 << 40,
                 memory_limit: None,
+                heap_is_full: false,
                 throttling: Throttling { periods: 50 * n, throttled: throttled * n },
                 cpu_wait: Duration::from_millis(100 * wait_ms * n),
                 time_slices: 100 * n,

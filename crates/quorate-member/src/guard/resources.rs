@@ -2,6 +2,7 @@
 
 use std::{env, fs, process, time::Duration};
 
+use quorate_etcd::http::Http;
 use quorate_util::cgroup::Cgroup;
 
 use super::{
@@ -11,6 +12,8 @@ use super::{
 
 /// Go's soft memory limit. Without it, the heap grows to twice the live data before it is collected.
 pub(super) const GO_MEMORY_LIMIT: &str = "GOMEMLIMIT";
+/// The timeout for etcd's metrics. The guard does not react to a stop signal meanwhile.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Monitors the container of the guard.
 pub(super) struct Monitor {
@@ -18,6 +21,8 @@ pub(super) struct Monitor {
     /// The value of [`GO_MEMORY_LIMIT`] to start etcd with.
     pub go_memory_limit: Option<u64>,
     needs_restart: bool,
+    /// The last answer of etcd, which may be too busy to give another.
+    heap_is_full: bool,
     pressure: Pressure,
 }
 
@@ -25,16 +30,23 @@ impl Monitor {
     pub fn new() -> Self {
         let cgroup = Cgroup::of(process::id());
         let go_memory_limit = go_memory_limit(cgroup.as_ref().and_then(Cgroup::memory_limit));
-        Self { cgroup, go_memory_limit, needs_restart: false, pressure: Pressure::default() }
+        Self {
+            cgroup,
+            go_memory_limit,
+            needs_restart: false,
+            heap_is_full: false,
+            pressure: Pressure::default(),
+        }
     }
 
-    /// Takes a sample of the container and of the etcd process `pid`.
-    pub fn sample(&mut self, pid: u32) -> ResourceReport {
+    /// Takes a sample of the container and of the etcd process `pid`, which serves its metrics at `metrics_url`.
+    pub async fn sample(&mut self, pid: u32, metrics_url: &str) -> ResourceReport {
         let cgroup = self.cgroup.as_ref();
         let (cpu_wait, time_slices) = scheduler_statistics(pid);
-        let sample = Sample {
+        let mut sample = Sample {
             memory: cgroup.and_then(Cgroup::unreclaimable_memory).unwrap_or_default(),
             memory_limit: cgroup.and_then(Cgroup::memory_limit),
+            heap_is_full: false,
             throttling: cgroup.and_then(Cgroup::throttling).unwrap_or_default(),
             cpu_wait,
             time_slices,
@@ -44,6 +56,15 @@ impl Monitor {
         let is_reached = limits.iter().flatten().any(|limit| sample.memory >= *limit);
         let [current, desired] = limits;
         self.needs_restart = current != desired && (self.needs_restart || is_reached);
+        // The cgroup cannot tell garbage from live data. Only a member that has reached its limit is asked.
+        if let Some(limit) = current.filter(|_| current == desired && is_reached) {
+            let reply = Http::new().get(metrics_url, METRICS_TIMEOUT).await.ok();
+            let is_full = reply.and_then(|reply| heap_exceeds(&String::from_utf8_lossy(&reply.body), limit));
+            self.heap_is_full = is_full.unwrap_or(self.heap_is_full);
+        } else {
+            self.heap_is_full = false;
+        }
+        sample.heap_is_full = self.heap_is_full;
         ResourceReport { shortages: self.pressure.update(sample), needs_restart: self.needs_restart }
     }
 }
@@ -52,6 +73,13 @@ impl Monitor {
 fn go_memory_limit(container_limit: Option<u64>) -> Option<u64> {
     let percent: u64 = env::var(GO_MEMORY_PERCENT).ok()?.parse().ok()?;
     (container_limit? / 100).checked_mul(percent).filter(|_| env::var_os(GO_MEMORY_LIMIT).is_none())
+}
+
+/// Returns whether the live heap in etcd's `metrics` exceeds Go's memory limit. Go keeps the heap size for its next
+/// collection below that limit, unless the previous collection left more.
+fn heap_exceeds(metrics: &str, limit: u64) -> Option<bool> {
+    let goal = metrics.lines().find_map(|line| line.strip_prefix("go_memstats_next_gc_bytes "))?;
+    Some(goal.parse::<f64>().ok()? >= limit as f64)
 }
 
 /// Returns how long the threads of a process have waited for a CPU, and how often they got one. Unlike pressure stall

@@ -335,8 +335,10 @@ impl Guard {
                     *child = self.spawn(&self.flags(&again, &self.addresses), &monitor)?;
                 }
                 _ = samples.tick() => {
-                    let report = child.id().map(|pid| monitor.sample(pid));
-                    *self.state.resources.lock() = report.unwrap_or_default();
+                    if let Some(pid) = child.id() {
+                        let report = monitor.sample(pid, &command::metrics(&self.addresses)).await;
+                        *self.state.resources.lock() = report;
+                    }
                 }
                 () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
                     let now = self.state.markers.present();
