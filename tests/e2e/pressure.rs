@@ -2,12 +2,18 @@
 
 use std::path::Path;
 
+use etcd_client::Client;
 use serde_json::json;
 
 use crate::{
-    common::{HANG_TIMEOUT, SECONDS, kubectl::Namespace},
+    clients,
+    common::{HANG_TIMEOUT, SECONDS, kubectl::Namespace, load::connect_with},
     namespace::TestNamespace,
 };
+
+/// The line of a spec that enables backups and the recorder. The schedule stays out of the way.
+pub const WITH_BACKUPS: &str =
+    "backup: {store: {claimName: backups}, schedule: '0 0 1 1 *', continuous: true}";
 
 /// Returns the line of a spec that sets the `resources` of the etcd container.
 pub fn with_resources(resources: &str) -> String {
@@ -58,16 +64,36 @@ impl Drop for BusyPods {
     }
 }
 
-/// Writes up to `count` values of `bytes` each to the leader of the plain-text cluster `demo`, and stops at the first
-/// failure. Returns the number of acknowledged writes.
+/// Creates the PVC that [`WITH_BACKUPS`] names.
+pub fn create_backup_volume(namespace: &TestNamespace) {
+    let pvc = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    });
+    namespace.kubectl.must(&["apply", "--filename", "-"], &pvc.to_string());
+}
+
+/// Connects to the leader of the cluster `demo`, as its administrator if it has TLS. Returns `None` without a leader.
+pub fn leader_client(namespace: &TestNamespace) -> Option<Client> {
+    let status = namespace.status("demo");
+    let leader = status.members.iter().find(|member| status.leader.as_ref() == Some(&member.name))?;
+    let address = namespace.address(&leader.name);
+    if !leader.client_url.starts_with("https://") {
+        return namespace.wait_for(Client::connect([format!("http://{address}:2379")], None)).ok();
+    }
+    let dir = tempfile::tempdir().unwrap();
+    clients::fetch(namespace, dir.path());
+    namespace.wait_for(connect_with(&format!("https://{address}:2384"), dir.path()))
+}
+
+/// Writes up to `count` values of `bytes` each to the leader of the cluster `demo`, and stops at the first failure.
+/// Returns the number of acknowledged writes.
 pub fn write_values(namespace: &TestNamespace, count: usize, bytes: usize) -> usize {
-    let Some(leader) = namespace.status("demo").leader else { return 0 };
-    let url = format!("http://{}:2379", namespace.address(&leader));
+    let Some(mut client) = leader_client(namespace) else { return 0 };
     namespace.wait_for(async {
-        let options = etcd_client::ConnectOptions::new().with_timeout(SECONDS(15));
-        let mut client = etcd_client::Client::connect([url], Some(options)).await.unwrap();
         for written in 0..count {
-            if client.put(format!("large/{written}"), vec![b'x'; bytes], None).await.is_err() {
+            let put = client.put(format!("large/{written}"), vec![b'x'; bytes], None);
+            if !matches!(tokio::time::timeout(SECONDS(15), put).await, Ok(Ok(_))) {
                 return written;
             }
         }

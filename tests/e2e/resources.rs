@@ -9,8 +9,10 @@ use crate::{
     clients::{self, Direction},
     common::{SECONDS, load::RATE},
     load_report::planned,
-    namespace::{TestNamespace, until_all_gone},
-    pressure::{BusyPods, metric, with_resources, write_values},
+    namespace::{IN_PLAIN_TEXT, TestNamespace, until_all_gone},
+    pressure::{
+        BusyPods, WITH_BACKUPS, create_backup_volume, leader_client, metric, with_resources, write_values,
+    },
 };
 
 const MIB: f64 = (1 << 20) as f64;
@@ -57,7 +59,25 @@ fn go_memory_limits(namespace: &TestNamespace) -> Vec<f64> {
 
 #[test]
 fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
-    let namespace = cluster("quorate-oom", "limits: {memory: 200Mi}");
+    let namespace = TestNamespace::new("quorate-oom");
+    let apply = |limit: &str| {
+        let resources = with_resources(&format!("limits: {{memory: {limit}}}"));
+        namespace.apply(
+            "demo",
+            &format!("size: 3\ntls: {{}}\nauth: {{mode: Enabled}}\n{WITH_BACKUPS}\n{resources}"),
+        );
+        namespace.wait_applied();
+    };
+    let back_up = || {
+        assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
+        namespace.wait("demo", "authentication and backups work", SECONDS(90), |status| {
+            ["AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
+        });
+    };
+    create_backup_volume(&namespace);
+    apply("200Mi");
+    back_up();
+    let members = namespace.names();
     assert_eq!(go_memory_limits(&namespace), [150.0; 3]);
     let written = write_values(&namespace, 400, 1_000_000);
     assert!(written < 400, "the values must not fit");
@@ -75,14 +95,76 @@ fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
         Reason::OutOfMemory,
         "resources.limits.memory",
     );
-    assert_recovers(&namespace, "limits: {memory: 1Gi}");
-    let last = format!("large/{}", written - 1);
-    assert_eq!(etcdctl(&namespace, &["get", &last, "--keys-only"]), last);
+    apply("1Gi");
+    assert_eq!(namespace.names(), members);
+    let mut client = leader_client(&namespace).unwrap();
+    let last = namespace.wait_for(client.get(format!("large/{}", written - 1), None)).unwrap();
+    assert_eq!(last.count(), 1);
+    back_up();
 }
 
 #[test]
-fn members_near_their_memory_limit_are_reported_and_follow_a_higher_limit() {
-    let namespace = cluster("quorate-near", "limits: {memory: 400Mi}");
+fn a_limit_range_below_the_default_requests_lowers_them() {
+    let namespace = TestNamespace::with_default_requests("quorate-limit-range");
+    let restrict = |limits: Value| {
+        let range = json!({
+            "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"}, "spec": {"limits": [limits]},
+        });
+        namespace.kubectl.must(&["apply", "--filename", "-"], &range.to_string());
+    };
+    let requests = |pod: &str| {
+        let path = "--output=jsonpath={.spec.containers[0].resources.requests}";
+        serde_json::from_str::<Value>(&namespace.kubectl.must(&["get", "pod", pod, path], "")).unwrap()
+    };
+    let (max, small) = (json!({"cpu": "90m", "memory": "120Mi"}), json!({"cpu": "20m", "memory": "32Mi"}));
+    restrict(json!({"type": "Container", "max": max, "defaultRequest": small}));
+    create_backup_volume(&namespace);
+    namespace.apply("demo", &format!("size: 3\n{WITH_BACKUPS}"));
+    namespace.wait_applied();
+    for member in namespace.names() {
+        assert_eq!(requests(&member), max);
+    }
+    assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
+    namespace.wait("demo", "changes are recorded", SECONDS(60), |status| status.is("Recording"));
+
+    // The init container's default request is below this minimum, so the namespace's own defaults apply.
+    restrict(json!({"type": "Container", "max": max, "defaultRequest": small, "min": small}));
+    let follower = namespace.follower();
+    namespace.kubectl.must(&["delete", "pod", &follower], "");
+    until("the Pod is recreated", || namespace.pod_ready(&follower), |ready| *ready);
+    assert_eq!(requests(&follower), small);
+}
+
+#[test]
+fn a_heap_that_outgrows_gomemlimit_is_reported_before_the_container_is_full() {
+    let namespace = cluster("quorate-heap", "limits: {memory: 400Mi}");
+    // etcd keeps all these raft entries in memory.
+    assert_eq!(write_values(&namespace, 1200, 200_000), 1200);
+    let member = namespace.leader();
+    while metric(&namespace, &member, "go_memstats_next_gc_bytes") < 300.0 * MIB {
+        assert_eq!(write_values(&namespace, 20, 200_000), 20);
+    }
+    wait_for_reason(&namespace, ConditionType::MemoryPressure, Reason::NearMemoryLimit, &member);
+    assert!(metric(&namespace, &member, "go_memstats_sys_bytes") < 0.9 * 400.0 * MIB);
+    apply(&namespace, "limits: {memory: 2Gi}");
+    namespace.wait("demo", "etcd has the new limit", SECONDS(90), |status| {
+        status.is("Ready")
+            && !status.holds(ConditionType::MemoryPressure)
+            && go_memory_limits(&namespace) == [1536.0; 3]
+    });
+}
+
+#[test]
+fn members_near_their_memory_limit_are_reported_until_it_is_raised() {
+    let namespace = TestNamespace::new("quorate-near");
+    // With the user's own GOMEMLIMIT, only the container's memory counts.
+    let apply = |limit: &str| {
+        let resources = with_resources(&format!("limits: {{memory: {limit}}}"));
+        let etcd = "etcd: {extraEnv: {GOMAXPROCS: '1', GOMEMLIMIT: 300MiB}}";
+        namespace.apply_spec("demo", &format!("size: 3\n{IN_PLAIN_TEXT}\n{etcd}\n{resources}"));
+    };
+    apply("400Mi");
+    namespace.wait_applied();
     // etcd keeps all these raft entries in memory.
     assert_eq!(write_values(&namespace, 1500, 200_000), 1500);
     namespace.wait("demo", "memory gets scarce", SECONDS(180), |status| {
@@ -101,11 +183,9 @@ fn members_near_their_memory_limit_are_reported_and_follow_a_higher_limit() {
         Reason::NearMemoryLimit,
         "resources.limits.memory",
     );
-    apply(&namespace, "limits: {memory: 2Gi}");
-    namespace.wait("demo", "etcd has the new limit", SECONDS(90), |status| {
-        status.is("Ready")
-            && !status.holds(ConditionType::MemoryPressure)
-            && go_memory_limits(&namespace) == [1536.0; 3]
+    apply("2Gi");
+    namespace.wait("demo", "the shortage has ended", SECONDS(90), |status| {
+        status.is("Ready") && !status.holds(ConditionType::MemoryPressure)
     });
 }
 
@@ -202,10 +282,15 @@ fn on_a_busy_node_the_default_cluster_serves_and_a_starved_one_says_so() {
     until_all_gone();
     let (namespace, dir) =
         (TestNamespace::with_default_requests("quorate-busy"), tempfile::tempdir().unwrap());
-    for size in ["size: 5", "size: 3"] {
-        namespace.apply_spec("demo", size);
-        namespace.wait_applied();
-    }
+    namespace.apply_spec("demo", "size: 5");
+    namespace.wait_applied();
+    // The other core is for the operator, backups and the node's own Pods.
+    let cpu = "--output=jsonpath={.items[*].spec.containers[*].resources.requests.cpu}";
+    let requests = namespace.kubectl.must(&["get", "pods", cpu], "");
+    let millicores = requests.split(' ').map(|cpu| cpu.trim_end_matches('m').parse::<u32>().unwrap());
+    assert!(millicores.sum::<u32>() <= 1000, "five members must fit on a node with two cores: {requests}");
+    namespace.apply_spec("demo", "size: 3");
+    namespace.wait_applied();
     clients::fetch(&namespace, dir.path());
     let _neighbors = BusyPods::start();
     let load = clients::load(&namespace, RATE, Direction::Tls, &dir);
