@@ -1,5 +1,5 @@
 //! Measures the operator that is installed in the Kubernetes cluster of `KUBECONFIG`: memory, idle CPU,
-//! startup, write gaps, a busy node, memory limits and many users.
+//! startup, write gaps, a busy node, requests, memory limits and many users.
 //! The cluster's node must be this machine. Install the image from `make
 //! image`, because the image from `make e2e` is not optimized. The section `nodes` needs the added nodes that
 //! CONTRIBUTING.md describes, with the image loaded.
@@ -35,6 +35,7 @@ mod pressure;
 mod process;
 #[path = "../report/mod.rs"]
 mod report;
+mod requests;
 mod resources;
 mod users;
 
@@ -46,12 +47,13 @@ use report::{Report, process::mib};
 
 type Section = fn(&mut Report);
 
-const SECTIONS: [(&str, Section); 9] = [
+const SECTIONS: [(&str, Section); 10] = [
     ("footprint", footprint),
     ("start", members::start),
     ("pods", members::deleted_pods),
     ("drain", members::drain),
     ("busy", resources::busy_node),
+    ("requests", requests::measure),
     ("limit", resources::memory_limit),
     ("sizing", resources::sizing),
     ("nodes", nodes::measure),

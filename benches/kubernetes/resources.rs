@@ -1,6 +1,9 @@
 //! Measures members on a busy node and under a memory limit, and the memory that they need.
 
-use std::{thread::sleep, time::Instant};
+use std::{
+    thread::{scope, sleep},
+    time::Instant,
+};
 
 use crate::{
     clients::{self, Direction},
@@ -85,11 +88,17 @@ pub fn memory_limit(report: &mut Report) {
     report.table(&head, &rows);
 }
 
-/// Measures the memory of etcd without a limit, shortly before its first raft snapshot. A restart then loads the most.
+/// Measures the memory of etcd with TLS and without a limit, shortly before its first raft snapshot. A restart then loads the most.
 pub fn sizing(report: &mut Report) {
     let rows = [1, 10, 100].map(|kilobytes| {
-        let namespace = cluster("", "");
-        assert_eq!(write_values(&namespace, 9900, kilobytes * 1000), 9900);
+        let namespace = quiet_namespace();
+        namespace.apply_spec("demo", "size: 3");
+        namespace.wait_applied();
+        scope(|scope| {
+            for _ in 0..9 {
+                scope.spawn(|| assert_eq!(write_values(&namespace, 1100, kilobytes * 1000), 1100));
+            }
+        });
         let follower = namespace.follower();
         let memory = || {
             format!("{:.0} MiB", metric(&namespace, &follower, "go_memstats_sys_bytes") / f64::from(1 << 20))

@@ -17,7 +17,12 @@ pub fn try_peak_kib(pid: u32) -> Option<u64> {
 
 /// Returns a process's current resident memory.
 pub fn resident_kib(pid: u32) -> u64 {
-    status(pid, "VmRSS:").unwrap()
+    try_resident_kib(pid).unwrap()
+}
+
+/// Returns a process's current resident memory, or `None` if the process has exited.
+pub fn try_resident_kib(pid: u32) -> Option<u64> {
+    status(pid, "VmRSS:")
 }
 
 fn status(pid: u32, field: &str) -> Option<u64> {
@@ -28,11 +33,19 @@ fn status(pid: u32, field: &str) -> Option<u64> {
 
 /// Returns a process's CPU time in seconds.
 pub fn cpu(pid: u32) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+    try_cpu(pid).unwrap()
+}
+
+/// Returns a process's CPU time in seconds, or `None` if the process has exited.
+pub fn try_cpu(pid: u32) -> Option<f64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The command name is in parentheses and may contain any character. utime and stime are the 12th and 13th
     // fields after it.
     let (_, rest) = stat.rsplit_once(')').unwrap();
-    rest.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>() / TICKS
+    Some(
+        rest.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>()
+            / TICKS,
+    )
 }
 
 /// Returns the number of files and connections that a process has open.
