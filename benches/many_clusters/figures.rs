@@ -44,6 +44,7 @@ fn operator(all: &[Measured]) -> Vec<Vec<String>> {
         row("creation: reads per cluster", &|result| each(result.creation.reads, result)),
         row("creation: reconciles per cluster", &|result| each(result.creation.passes, result)),
         row("creation: CPU", &|result| format!("{:.2} s", result.creation.cpu)),
+        row("creation: CPU of the API server and its etcd", &|result| format!("{:.2} s", result.server_cpu)),
         row("creation: VmHWM", &|result| mib(result.created_kib)),
         row("idle: writes", &|result| result.idle.writes.to_string()),
         row("idle: reads", &|result| result.idle.reads.to_string()),

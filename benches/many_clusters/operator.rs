@@ -21,6 +21,11 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// The time that the operator may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns a command that runs the binary to measure.
+pub fn command() -> Command {
+    Command::new(std::env::var_os(BINARY).unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into()))
+}
+
 /// A running operator.
 pub struct Operator {
     child: Running,
@@ -50,9 +55,8 @@ impl Operator {
     pub async fn start(server: &Server) -> Self {
         let [port] = free_ports();
         let address = format!("127.0.0.1:{port}");
-        let binary = std::env::var_os(BINARY).unwrap_or_else(|| env!("CARGO_BIN_EXE_quorate").into());
         let child = spawn(
-            Command::new(binary)
+            command()
                 .args(["operator", "--image", "quorate:bench", "--cluster-domain", "cluster.local"])
                 .args(["--no-leader-election", "--identity", "bench", "--http", &address])
                 .env("KUBECONFIG", server.kubeconfig())

@@ -7,7 +7,8 @@ use k8s_openapi::{
     api::core::v1::Namespace, apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
 use kube::{Api, Client, api::PostParams};
-use quorate_api::{EtcdCluster, EtcdMember, crds};
+use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_util::yaml;
 use serde_json::json;
 use tokio::{sync::mpsc, task::JoinSet};
 
@@ -15,7 +16,7 @@ use super::{
     NAMESPACE,
     edits::Edits,
     kubelet,
-    operator::{Operator, Reading},
+    operator::{self, Operator, Reading},
     server::{Server, ServerBinaries},
     watches::Watches,
 };
@@ -37,6 +38,8 @@ pub struct Measured {
     pub ready: Duration,
     /// The operator's activity while it creates the clusters.
     pub creation: Reading,
+    /// The CPU time of the API server and its etcd meanwhile, in seconds.
+    pub server_cpu: f64,
     pub created_kib: u64,
     /// The operator's activity during the idle minute.
     pub idle: Reading,
@@ -62,7 +65,7 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
     let operator = Operator::start(&server).await;
     let names: Vec<_> = (1..=count).map(|number| format!("cluster-{number}")).collect();
 
-    let before = operator.reading().await;
+    let (before, server_before) = (operator.reading().await, server.cpu());
     let start = Instant::now();
     let applied = stream::iter(&names).map(|name| apply(&client, name)).buffer_unordered(CONCURRENT_APPLIES);
     applied.collect::<Vec<_>>().await;
@@ -73,8 +76,8 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
     let available = until("Available").await;
     let ready = until("Ready").await;
     let creation = operator.reading().await.since(before);
-    let created_kib = operator.peak_kib();
-    eprintln!("ready after {ready:.1?}, {created_kib} KiB, {creation:?}");
+    let (created_kib, server_cpu) = (operator.peak_kib(), server.cpu() - server_before);
+    eprintln!("ready after {ready:.1?}, {created_kib} KiB, {creation:?}, API server: {server_cpu:.1} s");
 
     tokio::time::sleep(SETTLE).await;
     let before = operator.reading().await;
@@ -99,6 +102,7 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
         available,
         ready,
         creation,
+        server_cpu,
         created_kib,
         idle,
         resident_kib,
@@ -112,7 +116,10 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
 /// Creates the CRDs and the namespace.
 async fn prepare(client: &Client) {
     let crd_api = Api::<CustomResourceDefinition>::all(client.clone());
-    for crd in crds::all_crds().unwrap() {
+    for plural in ["etcdbackups", "etcdclusters", "etcdmembers", "etcdusers"] {
+        // The binary's own CRDs, because their schemas and rules are part of the cost of each write.
+        let output = operator::command().args(["crds", plural]).output().unwrap();
+        let crd = yaml::from_str(&String::from_utf8(output.stdout).unwrap()).unwrap();
         crd_api.create(&PostParams::default(), &crd).await.unwrap();
     }
     let namespace: Namespace = serde_json::from_value(json!({ "metadata": { "name": NAMESPACE } })).unwrap();

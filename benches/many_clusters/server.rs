@@ -15,6 +15,8 @@ use kube::{
 };
 use tempfile::TempDir;
 
+use super::report::process;
+
 /// A token with full permissions. The server listens only on loopback and stops with the benchmark.
 const TOKEN: &str = "many-clusters";
 /// The time allowed for both processes to become ready. An idle machine needs only seconds.
@@ -57,7 +59,7 @@ impl Drop for Running {
 /// The API server and its etcd.
 pub struct Server {
     api_server: Running,
-    _etcd: Running,
+    etcd: Running,
     dir: TempDir,
 }
 
@@ -100,7 +102,7 @@ impl Server {
             "kube-apiserver",
         );
         fs::write(at.join("kubeconfig"), kubeconfig(port)).unwrap();
-        let mut server = Self { api_server, _etcd: etcd, dir };
+        let mut server = Self { api_server, etcd, dir };
         server.ready().await;
         server
     }
@@ -132,6 +134,11 @@ impl Server {
         config.proxy_url = None;
         config.read_timeout = None;
         Client::try_from(config).unwrap()
+    }
+
+    /// Returns the CPU time of the API server and its etcd in seconds.
+    pub fn cpu(&self) -> f64 {
+        process::cpu(self.api_server.0.id()) + process::cpu(self.etcd.0.id())
     }
 
     /// Returns the path of the kubeconfig file.
