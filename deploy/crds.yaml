@@ -746,6 +746,19 @@ spec:
                 x-kubernetes-validations:
                 - message: use Retain or Delete
                   rule: self in ['Retain', 'Delete']
+              drainPolicy:
+                description: >-
+                  What happens to a member when its node is drained. With Evict (the default),
+                  Kubernetes evicts the Pod, and a member on a local volume waits for its node. With
+                  Replace, the PodDisruptionBudget holds the eviction, and Quorate replaces the
+                  member with a new member on another node. A cordon alone starts that replacement
+                  too. Kubernetes only.
+                maxLength: 16
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: use Evict or Replace
+                  rule: self in ['Evict', 'Replace']
               etcd:
                 description: >-
                   etcd configuration. An unset option keeps etcd's default, except that a new
@@ -1093,7 +1106,7 @@ spec:
                     more failures; use 3, 5, 7 or 9
                   rule: self < 3 || self > 9 || self % 2 == 1
               storage:
-                description: "Storage for the members' data: a PVC for each member, or emptyDir volumes. After the cluster is created, you cannot add or remove this field, or switch between the two kinds. If unset, each member gets a 10Gi PVC of the default StorageClass. Kubernetes only."
+                description: "Storage for the members' data: a PVC for each member, or emptyDir volumes. After the cluster is created, you cannot switch between the two kinds. If unset, each member gets a 10Gi PVC of the default StorageClass. Kubernetes only."
                 nullable: true
                 properties:
                   emptyDir:
@@ -1128,9 +1141,9 @@ spec:
                       Controls how storage changes are applied to existing members. Expand (the
                       default) expands the PVCs if their StorageClass allows volume expansion, and applies
                       other changes only to new members. Replace also expands PVCs where possible. If
-                      expansion is not possible, or if the StorageClass, the access modes or the emptyDir
-                      settings changed, Replace replaces the members one at a time with members on new
-                      volumes.
+                      expansion is not possible, if the size was decreased, or if the StorageClass, the
+                      access modes or the emptyDir settings changed, Replace replaces the members one at
+                      a time with members on new volumes.
                     maxLength: 16
                     nullable: true
                     type: string
@@ -1181,8 +1194,8 @@ spec:
                                   storage:
                                     description: >-
                                       Size of each volume, such as 10Gi. Increasing the size expands the PVCs as
-                                      described in resizePolicy. The size cannot be decreased, except to revert an increase
-                                      that could not be applied.
+                                      described in resizePolicy. Decreasing the size requires the resizePolicy Replace,
+                                      except to revert an increase that could not be applied.
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
                                     - message: "not a valid size: use a positive quantity such as 10Gi"
@@ -1216,10 +1229,6 @@ spec:
                 x-kubernetes-validations:
                 - message: set exactly one of volumeClaimTemplate and emptyDir
                   rule: has(self.volumeClaimTemplate) != has(self.emptyDir)
-                - message: >-
-                    cannot switch between volumeClaimTemplate and emptyDir after creation; restore
-                    the previous value or create a new cluster
-                  rule: has(self.emptyDir) == has(oldSelf.emptyDir)
               tls:
                 description: >-
                   TLS configuration for peer and client connections. A new cluster uses TLS for
@@ -1450,9 +1459,11 @@ spec:
               rule: "!has(self.etcd) || !has(self.version) || (!(has(self.etcd.warningUnaryRequestDuration) && self.version.startsWith('3.5.')))"
             - fieldPath: .storage
               message: >-
-                storage cannot be added or removed after creation, because it holds the
-                members' data; restore the previous value or create a new cluster
-              rule: has(self.storage) == has(oldSelf.storage)
+                cannot switch between volumeClaimTemplate and emptyDir after creation; restore
+                the previous value or create a new cluster
+              rule: >-
+                (has(self.storage) && has(self.storage.emptyDir)) == (has(oldSelf.storage) &&
+                has(oldSelf.storage.emptyDir))
             - fieldPath: .tls
               message: >-
                 cannot switch the peer TLS mode directly, because members that trust different
@@ -1864,8 +1875,10 @@ spec:
             cluster
           rule: self.metadata.name == oldSelf.metadata.name
         - fieldPath: .spec.storage.volumeClaimTemplate.spec.resources.requests.storage
-          message: a volume cannot shrink; keep the previous size or use a larger one
-          rule: "!(has(self.spec.storage) && has(self.spec.storage.volumeClaimTemplate) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.volumeClaimTemplate)) || !isQuantity(string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)) || !isQuantity(string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)) || quantity(string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage)).compareTo(quantity(string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage))) >= 0 || (has(self.status) && has(self.status.conditions) && self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))"
+          message: >-
+            a volume cannot shrink in place; keep the previous size (10Gi without
+            spec.storage), or set spec.storage.resizePolicy to Replace
+          rule: "!isQuantity((has(self.spec.storage) && has(self.spec.storage.volumeClaimTemplate) ? string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage) : '10Gi')) || !isQuantity((has(oldSelf.spec.storage) && has(oldSelf.spec.storage.volumeClaimTemplate) ? string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage) : '10Gi')) || quantity((has(self.spec.storage) && has(self.spec.storage.volumeClaimTemplate) ? string(self.spec.storage.volumeClaimTemplate.spec.resources.requests.storage) : '10Gi')).compareTo(quantity((has(oldSelf.spec.storage) && has(oldSelf.spec.storage.volumeClaimTemplate) ? string(oldSelf.spec.storage.volumeClaimTemplate.spec.resources.requests.storage) : '10Gi'))) >= 0 || (has(self.spec.storage) && has(self.spec.storage.resizePolicy) && self.spec.storage.resizePolicy == 'Replace') || (has(self.status) && has(self.status.conditions) && self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))"
     served: true
     storage: true
     subresources:
