@@ -94,6 +94,12 @@ fn create_cluster(namespace: &TestNamespace, tls: &str) -> Duration {
     until_ready(namespace, 3, || namespace.apply_spec("demo", &format!("size: 3\n{tls}")))
 }
 
+/// Deletes the cluster or StatefulSet, and waits until its Pods are gone.
+fn remove_pods(namespace: &TestNamespace) {
+    namespace.kubectl.must(&["delete", "etcdclusters,statefulsets", "--all"], "");
+    namespace.kubectl.must(&["delete", "pods", "--all", "--grace-period=1"], "");
+}
+
 fn row(description: &str, times: &[Duration], stateful_set: &[Duration]) -> Vec<String> {
     let ratio = quantile(times, 0.5).as_secs_f64() / quantile(stateful_set, 0.5).as_secs_f64();
     let range = |times| {
@@ -104,14 +110,21 @@ fn row(description: &str, times: &[Duration], stateful_set: &[Duration]) -> Vec<
 
 pub fn start(report: &mut Report) {
     let [mut other, mut tls, mut plain_text, mut scale_out] = [const { Vec::new() }; 4];
-    for _ in 0..RUNS {
-        other.push(create_stateful_set(&quiet_namespace()));
-        tls.push(create_cluster(&quiet_namespace(), ""));
-        let namespace = quiet_namespace();
-        plain_text.push(create_cluster(&namespace, IN_PLAIN_TEXT));
+    // Deleting a namespace takes longer than a run, so all are kept until the end.
+    let runs = [(); RUNS].map(|()| [(); 3].map(|()| quiet_namespace()));
+    for [first, second, third] in &runs {
+        other.push(create_stateful_set(first));
+        remove_pods(first);
+        tls.push(create_cluster(second, ""));
+        remove_pods(second);
+        plain_text.push(create_cluster(third, IN_PLAIN_TEXT));
         // etcd refuses a new member until its peers have been connected for five seconds.
         sleep(SECONDS(5));
-        scale_out.push(until_ready(&namespace, 5, || namespace.scale(5)));
+        scale_out.push(until_ready(third, 5, || third.scale(5)));
+        remove_pods(third);
+        eprintln!(
+            "StatefulSet {other:.2?}, TLS {tls:.2?}, plain text {plain_text:.2?}, 3 to 5 {scale_out:.2?}"
+        );
     }
     let rows = [
         row("create, TLS", &tls, &other),
@@ -151,6 +164,7 @@ pub fn deleted_pods(report: &mut Report) {
     for (role, leader) in [("a follower", false), ("the leader", true)] {
         let runs: Vec<_> =
             (0..RUNS).map(|_| [&managed, &plain].map(|namespace| delete_pod(namespace, leader))).collect();
+        eprintln!("{role}: {runs:.3?}");
         let [own, other]: [(Vec<_>, Vec<_>); 2] =
             [0, 1].map(|system| runs.iter().map(|run| run[system]).unzip());
         rows.push(row(&format!("{role}: until it is ready"), &own.0, &other.0));
