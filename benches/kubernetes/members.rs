@@ -95,7 +95,7 @@ fn create_cluster(namespace: &TestNamespace, tls: &str) -> Duration {
 }
 
 /// Deletes the cluster or StatefulSet, and waits until its Pods are gone.
-fn remove_pods(namespace: &TestNamespace) {
+pub fn remove_pods(namespace: &TestNamespace) {
     namespace.kubectl.must(&["delete", "etcdclusters,statefulsets", "--all"], "");
     namespace.kubectl.must(&["delete", "pods", "--all", "--grace-period=1"], "");
 }

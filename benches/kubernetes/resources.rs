@@ -8,7 +8,7 @@ use std::{
 use crate::{
     clients::{self, Direction},
     common::{SECONDS, etcd::wait_until},
-    members::quiet_namespace,
+    members::{quiet_namespace, remove_pods},
     namespace::{IN_PLAIN_TEXT, TestNamespace},
     pressure::{BusyPods, metric, with_resources, write_values},
     report::{Report, ms, s},
@@ -90,23 +90,26 @@ pub fn memory_limit(report: &mut Report) {
 
 /// Measures the memory of etcd with TLS and without a limit, shortly before its first raft snapshot. A restart then loads the most.
 pub fn sizing(report: &mut Report) {
-    let rows = [1, 10, 100].map(|kilobytes| {
-        let namespace = quiet_namespace();
+    let namespaces = [1, 10, 100].map(|kilobytes| (kilobytes, quiet_namespace()));
+    let rows = namespaces.each_ref().map(|&(kilobytes, ref namespace)| {
         namespace.apply_spec("demo", "size: 3");
         namespace.wait_applied();
         scope(|scope| {
             for _ in 0..9 {
-                scope.spawn(|| assert_eq!(write_values(&namespace, 1100, kilobytes * 1000), 1100));
+                scope.spawn(|| assert_eq!(write_values(namespace, 1100, kilobytes * 1000), 1100));
             }
         });
         let follower = namespace.follower();
         let memory = || {
-            format!("{:.0} MiB", metric(&namespace, &follower, "go_memstats_sys_bytes") / f64::from(1 << 20))
+            format!("{:.0} MiB", metric(namespace, &follower, "go_memstats_sys_bytes") / f64::from(1 << 20))
         };
         let running = memory();
         namespace.kubectl.must(&["delete", "pod", &follower], "");
         wait_until("the follower is back", || namespace.pod_ready(&follower));
-        vec![format!("{kilobytes} kB"), running, memory()]
+        let row = vec![format!("{kilobytes} kB"), running, memory()];
+        eprintln!("{row:?}");
+        remove_pods(namespace);
+        row
     });
     report.table(&["size of 9,900 values", "peak of Go's memory while writing", "during a restart"], &rows);
 }
