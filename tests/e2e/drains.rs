@@ -1,9 +1,9 @@
 //! Moves between nodes with local volumes: drains, zones and required anti-affinity.
 
-use quorate_plan::status::{ClusterStatus, ConditionType};
+use etcd_client::GetOptions;
+use quorate_plan::status::ClusterStatus;
 
 use crate::{
-    adoption::etcdctl,
     backup::PVC,
     clients::{self, Direction},
     common::{SECONDS, load::RATE, voters::VoterWatch},
@@ -11,7 +11,8 @@ use crate::{
     machines::{LOCAL, NODES, ON_ADDED_NODES, member_on, placement, prepare},
     moves::{wait_for_progress, wait_until_replaced},
     namespace::TestNamespace,
-    timelines::{RARELY, wait_restorable},
+    pressure::leader_client,
+    timelines::{RARELY, wait_restorable, wait_restorable_until},
 };
 
 fn drain(namespace: &TestNamespace, node: &str) {
@@ -59,11 +60,15 @@ fn a_pool_in_three_zones_is_replaced_by_draining_its_nodes() {
     assert_eq!(voters.fewest, 3);
 
     // The change log has no gap, although every member and the recorder have moved.
-    assert_eq!(etcdctl(&namespace, &["put", "last", "kept"]), "OK");
-    let keys = || etcdctl(&namespace, &["get", "", "--prefix", "--keys-only"]);
+    let keys = || {
+        let mut client = leader_client(&namespace).unwrap();
+        let all = GetOptions::new().with_all_keys().with_keys_only();
+        let response = namespace.wait_for(client.get("", Some(all))).unwrap();
+        response.kvs().iter().map(|pair| pair.key().to_vec()).collect::<Vec<_>>()
+    };
+    let last = namespace.wait_for(leader_client(&namespace).unwrap().put("last", "kept", None)).unwrap();
     let before = keys();
-    namespace
-        .wait("demo", "changes are recorded", SECONDS(60), |status| status.holds(ConditionType::Recording));
+    wait_restorable_until(&namespace, last.header().unwrap().revision());
     namespace.quorate(&["restore", "demo", "--yes"]);
     namespace.wait_ready("demo", 3);
     assert!(keys() == before, "the restore lacks keys");

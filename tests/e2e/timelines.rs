@@ -45,6 +45,17 @@ pub fn wait_restorable(namespace: &TestNamespace) {
     });
 }
 
+/// Requests checks of the store until one finds `revision`, which the recorder may still be buffering.
+pub fn wait_restorable_until(namespace: &TestNamespace, revision: i64) {
+    namespace.wait("demo", "the revision is restorable", SECONDS(120), |status| {
+        let Some(range) = status.backup.as_ref().and_then(|backup| backup.restorable.as_ref()) else {
+            return false;
+        };
+        request_check(namespace, &range.checked);
+        range.until_revision >= revision
+    });
+}
+
 fn has_range(status: &ClusterStatus) -> bool {
     status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
 }

@@ -23,6 +23,8 @@ use crate::cache::{partial_types::PersistentVolumeClaim, watch::Stores};
 #[derive(Default)]
 struct ServerState {
     pvcs: BTreeMap<String, Value>,
+    /// The annotations of each EtcdMember.
+    annotations: BTreeMap<String, Value>,
     classes_read: usize,
     changes: usize,
     /// The PVCs whose owner reference was added (`true`) or removed (`false`).
@@ -77,6 +79,19 @@ async fn change(State(server): State<Server>, Path(name): Path<String>, change: 
     pvc.to_string()
 }
 
+fn member(server: &Server, name: &str) -> Value {
+    json!({
+        "metadata": { "name": name, "namespace": "a", "annotations": server.lock().annotations.get(name) },
+        "spec": { "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.6.16", "image": "etcd" },
+    })
+}
+
+async fn annotate(State(server): State<Server>, Path(name): Path<String>, change: String) -> String {
+    let change: Value = serde_json::from_str(&change).unwrap();
+    server.lock().annotations.insert(name.clone(), change["metadata"]["annotations"].clone());
+    member(&server, &name).to_string()
+}
+
 /// Grows each volume to its requested size, as the storage driver eventually would.
 fn expand(server: &Server) {
     for pvc in server.lock().pvcs.values_mut() {
@@ -100,6 +115,7 @@ async fn server(class_name: &str) -> (Server, ApiWriter) {
     let routes = Router::new()
         .route("/apis/storage.k8s.io/v1/storageclasses/{name}", get(class))
         .route("/api/v1/namespaces/a/persistentvolumeclaims/{name}", patch(change))
+        .route("/apis/quorate.dev/v1alpha1/namespaces/a/etcdmembers/{name}", patch(annotate))
         .with_state(Arc::clone(&server));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -123,11 +139,9 @@ async fn settle(volumes: &Volumes, server: &Server, writer: &ApiWriter, size: &s
 }
 
 async fn settle_as(volumes: &Volumes, server: &Server, writer: &ApiWriter, desired: &EtcdCluster) -> Storage {
-    let member = |name: &&str| {
-        let spec = json!({ "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.6.16", "image": "etcd" });
-        MemberView::of(EtcdMember::new(name, serde_json::from_value(spec).unwrap())).into()
-    };
-    let members: Vec<_> = NAMES.iter().map(member).collect();
+    let view =
+        |name| MemberView::of(serde_json::from_value::<EtcdMember>(member(server, name)).unwrap()).into();
+    let members = NAMES.map(view);
     // Like a reconcile pass, skip `ensure` while the cluster is paused.
     let refused = match desired.spec.paused {
         true => BTreeSet::new(),
@@ -163,6 +177,7 @@ async fn pvcs_are_expanded_if_their_class_allows_it_and_watched_until_done() {
     expand(&server);
     assert_eq!(settle(&volumes, &server, &writer, "2Gi").await, Storage::default());
     let state = server.lock();
+    assert_eq!(state.annotations["demo-a"][labels::VOLUME_SIZE], "2Gi", "a smaller size now means shrinking");
     assert_eq!((state.changes, state.classes_read), (3, 1), "each was changed once, and the class read once");
 }
 
