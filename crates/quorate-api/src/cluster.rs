@@ -10,7 +10,7 @@ use super::{
     option_rules,
     options::EtcdSpec,
     rules, scalars,
-    storage::Storage,
+    storage::{DEFAULT_VOLUME_SIZE, Storage},
     template::Template,
     tls::Tls,
     user::Auth,
@@ -89,7 +89,7 @@ use super::{
     validation = rules::name_format(),
     validation = rules::name_length(),
     validation = rules::name_immutable(),
-    validation = rules::pvc_does_not_shrink()
+    validation = rules::pvc_does_not_shrink(DEFAULT_VOLUME_SIZE)
 )]
 #[x_kube(
     validation = rules::token_immutable(),

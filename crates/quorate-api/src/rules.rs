@@ -10,8 +10,6 @@ use quorate_plan::{
 };
 use serde_json::{Value, json};
 
-use crate::storage::DEFAULT_VOLUME_SIZE;
-
 /// The maximum length of a version, in characters.
 pub(super) const VERSION_LENGTH: usize = 16;
 /// The maximum length of a bootstrap token, in characters.
@@ -384,11 +382,11 @@ pub(super) fn quantity_positive() -> Rule {
 
 /// Rejects a smaller volume size, unless the members are replaced or `SpecApplied` has the reason `NotApplied`. The
 /// second exception lets a user revert an expansion that could not be applied to the volumes.
-pub(super) fn pvc_does_not_shrink() -> Rule {
+pub(super) fn pvc_does_not_shrink(default_size: &str) -> Rule {
     let size = |of: &str| {
         format!(
             "(has({of}.spec.storage) && has({of}.spec.storage.volumeClaimTemplate) ? string({of}.spec.storage{PVC_SIZE}) : \
-             '{DEFAULT_VOLUME_SIZE}')"
+             '{default_size}')"
         )
     };
     let (old, new) = (size("oldSelf"), size("self"));
@@ -400,7 +398,7 @@ pub(super) fn pvc_does_not_shrink() -> Rule {
              self.status.conditions.exists(one, one.type == 'SpecApplied' && one.reason == 'NotApplied'))",
         ),
         format!(
-            "a volume cannot shrink in place; keep the previous size ({DEFAULT_VOLUME_SIZE} without spec.storage), or set \
+            "a volume cannot shrink in place; keep the previous size ({default_size} without spec.storage), or set \
              spec.storage.resizePolicy to Replace"
         ),
     )
