@@ -169,6 +169,20 @@ fn encryption_is_turned_on_and_off_for_a_running_cluster() {
     assert_contains_all(&assert_exit_code(&restore(&up, &snapshot, &[]), 3), &["no private key was given"]);
     assert_eq!(restored(&up, &snapshot, &["--identity", &first.file]), with_client(&up, keys::all));
 
+    // So it does with a snapshot in age's text format.
+    let [bare, armored] = ["by-hand.db", "armored"].map(|name| dir.path().join(name).display().to_string());
+    succeeds(&tree::run(&tree::tool("age"), &["-a", "-r", &first.recipient, "-o", &armored, &bare]));
+    assert_contains_all(&assert_exit_code(&restore(&up, &armored, &[]), 3), &["no private key was given"]);
+    assert_eq!(restored(&up, &armored, &["--identity", &first.file]), with_client(&up, keys::all));
+
+    // One key from a pipe opens both states.
+    let (pipe, mut writer) = std::io::pipe().unwrap();
+    std::io::Write::write_all(&mut writer, first.private().as_bytes()).unwrap();
+    drop(writer);
+    let mut diff = up.prepared(&["diff", "--of=demo", "--identity=/dev/stdin", "--to=latest"]);
+    let output = diff.arg(format!("--from={hidden}")).stdin(pipe).output().unwrap();
+    assert_contains_all(&succeeds(&output), &["0 created, 1 changed, 0 deleted"]);
+
     // After encryption is turned off, the same timeline continues.
     write(&up, "encrypted", "");
     configure(&mut up, &policy(&store, "compression: zstd"));

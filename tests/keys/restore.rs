@@ -150,6 +150,8 @@ fn refusals(up: &Up) {
         ("/app/", "2", 4, ["revision 2 has been compacted", &history]),
         ("/app/", "-1h", 4, ["a time needs the change log", &history]),
         ("/app/", "99999", 3, ["revision 99999 does not exist", "--timeline"]),
+        ("/app/*", &now.to_string(), 4, ["no key starts with /app/*", "wildcards"]),
+        ("/ap/", &now.to_string(), 0, ["warning", "no key starts with /ap/"]),
         ("/quorate/", "2", 3, ["belong to Quorate", "cannot be restored"]),
     ] {
         assert_contains_all(

@@ -6,7 +6,7 @@ pub(crate) mod worker;
 
 use std::io::{self, BufReader, Cursor, Read, Write};
 
-use age::{DecryptError, Decryptor, Encryptor};
+use age::{DecryptError, Decryptor, Encryptor, armor::ArmoredReader};
 
 use crate::keys::{Identities, KeyError, Recipient};
 
@@ -16,6 +16,8 @@ pub(crate) const AGE: &str = "age";
 /// The first bytes of each format. An etcd database starts with zeros.
 const ZSTD_MAGIC: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
 const AGE_MAGIC: &[u8] = b"age-encryption.org/";
+/// The text format of `age -a`, which Quorate only reads.
+const ARMOR_MAGIC: &[u8] = b"-----BEGIN AGE ";
 /// Higher levels take longer, and hardly make a database smaller.
 const LEVEL: i32 = 1;
 
@@ -101,7 +103,7 @@ pub(crate) enum DecodeError {
 
 /// Returns whether data that begins with `start` is compressed or encrypted.
 pub(crate) fn is_encoded(start: &[u8]) -> bool {
-    start.starts_with(AGE_MAGIC) || start.starts_with(ZSTD_MAGIC)
+    [AGE_MAGIC, ARMOR_MAGIC, ZSTD_MAGIC].iter().any(|magic| start.starts_with(magic))
 }
 
 /// Decrypts and decompresses, as far as the data needs it.
@@ -111,7 +113,11 @@ pub(crate) fn decode(
     mut output: impl Write,
 ) -> Result<(), DecodeError> {
     let damaged = |error: io::Error| DecodeError::Damaged(error.to_string());
-    let (encrypted, mut input) = starts_with(AGE_MAGIC, Box::new(input)).map_err(damaged)?;
+    let (armored, mut input) = starts_with(ARMOR_MAGIC, Box::new(input)).map_err(damaged)?;
+    if armored {
+        input = Box::new(ArmoredReader::new(input));
+    }
+    let (encrypted, mut input) = starts_with(AGE_MAGIC, input).map_err(damaged)?;
     if encrypted {
         let decrypted =
             Decryptor::new_buffered(BufReader::new(input)).and_then(|file| file.decrypt(identities.iter()));

@@ -1,8 +1,11 @@
 //! The flags that supply the private keys for encrypted backups.
 
+use std::{collections::BTreeMap, path::Path};
+
 use clap::Args;
+use parking_lot::Mutex;
 use quorate_api::BackupIdentity;
-use quorate_backup::{Identities, pod, store::StoreError};
+use quorate_backup::{Identities, KeyError, pod, store::StoreError};
 
 use crate::commands::{
     exit::{CommandError, ExitCode},
@@ -43,10 +46,25 @@ pub fn load(identity: Option<&BackupIdentity>) -> Result<Identities, CommandErro
                  FILE or spec.bootstrap.from.identity.files",
             ]));
         }
-        Some(identity) => Identities::load(&identity.files),
+        Some(identity) => load_files(&identity.files),
         None => pod::identities(),
     };
     loaded.map_err(|error| CommandError::refused(&[error]))
+}
+
+/// Reads identity files. A pipe can be read only once, and a command may open several backups, so the keys from a pipe
+/// are kept until the process exits.
+fn load_files(files: &[String]) -> Result<Identities, KeyError> {
+    static PIPED: Mutex<BTreeMap<Vec<String>, Identities>> = Mutex::new(BTreeMap::new());
+    let mut piped = PIPED.lock();
+    if let Some(keys) = piped.get(files) {
+        return Ok(keys.clone());
+    }
+    let keys = Identities::load(files)?;
+    if !files.iter().all(|file| Path::new(file).is_file()) {
+        piped.insert(files.to_vec(), keys.clone());
+    }
+    Ok(keys)
 }
 
 /// Refuses keys that a Pod cannot read. A private key is never copied into the Kubernetes cluster unasked.

@@ -10,12 +10,14 @@ mod usage;
 
 use std::cell::Cell;
 
+use quorate_keys::text::escaped;
+
 use self::access::KeyAccess;
 pub(crate) use self::{diff::DiffArgs, usage::UsageArgs};
 use super::{
     ClusterArgs,
     backup::restore::RestoreArgs,
-    exit::{self, CommandError},
+    exit::{self, CommandError, ExitCode},
     progress::{Progress, UNCHANGED, until_signal},
 };
 
@@ -55,6 +57,20 @@ pub(super) async fn run(cluster: impl KeyAccess, command: KeyCommand<'_>) -> Res
     let result = until_signal(work, message).await;
     cluster.clean_up().await;
     result
+}
+
+/// Reports a prefix that has no keys in either of two states, which would look as if nothing had changed. Only a prefix
+/// that looks like a pattern is an error, because an undo command may be repeated after it has deleted all keys.
+fn unmatched_prefix(prefix: &[u8]) -> Result<(), CommandError> {
+    let message = format!("no key starts with {} in either state", escaped(prefix));
+    if prefix.iter().any(|byte| b"*?[".contains(byte)) {
+        let advice = "--prefix does not support wildcards, so pass only the beginning of the keys";
+        return Err(CommandError::new(ExitCode::NotFound, format!("{message}; {advice}")));
+    }
+    if !prefix.is_empty() {
+        exit::warn(&format!("{message}; check the spelling of --prefix"));
+    }
+    Ok(())
 }
 
 /// Standard output for a list of any length.

@@ -136,7 +136,13 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
                     }
                 }
                 Step::Found(difference) => differences.push(&difference)?,
-                Step::Done => return Ok(Comparison { before, after, differences }),
+                Step::Done => {
+                    drop(progress);
+                    if merge.progress() == Some((0, 0)) {
+                        super::unmatched_prefix(self.prefix)?;
+                    }
+                    return Ok(Comparison { before, after, differences });
+                }
             }
         }
     }
