@@ -9,7 +9,7 @@
 //! QUORATE_BENCH_REPORT=report.md                         # also append the output to this file
 //! QUORATE_TEST_ETCD=/path/etcd:/other/etcd               # etcd binaries; `make bench` passes one per version
 //! QUORATE_BENCH_PROGRAM=/path/quorate                    # the binary to measure, such as the image's
-//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside`; see scripts/beside
+//! QUORATE_BENCH_BESIDE=/path/quorate                     # the other build for `beside` and `replay`; see scripts/beside
 //! ```
 //!
 //! How to read the results:
@@ -49,6 +49,7 @@ mod measurements;
 mod moves;
 mod planned;
 mod prefix;
+mod replay;
 #[path = "../report/mod.rs"]
 mod report;
 mod start;
@@ -82,7 +83,7 @@ fn main() {
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);
 
-const SECTIONS: [(&str, Section); 12] = [
+const SECTIONS: [(&str, Section); 13] = [
     ("beside", compare_builds::measure),
     ("start", start::measure),
     ("planned", planned::measure),
@@ -92,6 +93,7 @@ const SECTIONS: [(&str, Section); 12] = [
     ("footprint", footprint::measure),
     ("backups", backups::measure),
     ("prefix", prefix::measure),
+    ("replay", replay::measure),
     ("defragment", maintenance::defragment),
     ("join", join::measure),
     ("users", maintenance::users),

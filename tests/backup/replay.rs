@@ -1,6 +1,7 @@
 //! A replay depends neither on the clock nor on the amount of history.
 
 use std::{
+    collections::BTreeSet,
     fs,
     sync::{
         Once,
@@ -16,8 +17,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::history::{History, client, delete, files_below, put, restore};
 use crate::{
     bad_input::{Mounted, assert_contains_all},
+    chaos::Rng,
     common::{
-        SECONDS,
+        MILLIS, SECONDS,
         etcd::{Etcd, binary, freeze, wait_until},
         in_process::runtime,
         up::{Up, processes_below},
@@ -68,6 +70,69 @@ fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
     wait_until("only the long leases are left", || lease_ids(&etcd) == [2, 4, 6, 8]);
     let revision = runtime().block_on(client(&etcd).report()).unwrap().revision;
     assert_eq!(revision, history.revision + 1_000_000_000 + 2, "each short lease deleted its key");
+}
+
+/// Returns a history whose revisions depend on their order. Some segments have so few keys that states recur.
+fn mixed_history(minor: Minor, segments: usize) -> History {
+    let (mut history, mut rng) = (History::begin(minor, &[], vec![put("first", 0)]), Rng(7));
+    for keys in [1, 3, 20, 100_000].into_iter().cycle().take(segments) {
+        let mut existing: BTreeSet<_> = history.keys.keys().cloned().collect();
+        let revision = |number: u8| {
+            let chosen: BTreeSet<_> = (0..=rng.below(3)).map(|_| rng.below(keys)).collect();
+            let change = |key: usize| {
+                if rng.below(3) == 0 && existing.remove(key.to_string().as_bytes()) {
+                    return delete(key);
+                }
+                existing.insert(key.to_string().into());
+                let size = if rng.below(500) == 0 { 70_000 } else { rng.below(600) };
+                Change { value: Some(vec![number; size]), ..put(key, 0) }
+            };
+            chosen.into_iter().map(change).collect()
+        };
+        history.record(&[], (0..200).map(revision));
+    }
+    history
+}
+
+test_each_version!(concurrent_requests_reproduce_every_version_and_revision);
+fn concurrent_requests_reproduce_every_version_and_revision(minor: Minor) {
+    let history = mixed_history(minor, 12);
+    assert!(history.restored(history.revision, &[], &|_, _, _| {}).1 == history.keys);
+}
+
+#[test]
+fn requests_that_time_out_in_a_stalled_etcd_are_applied_once() {
+    let (history, once) = (mixed_history(Minor::V3_6, 40), Once::new());
+    thread::scope(|scope| {
+        let stall = || {
+            let [etcd] = processes_below(history.dir.path())[..] else { panic!("one etcd must run") };
+            let pid = Pid::from_raw(etcd).unwrap();
+            // Only a pause between a proposal and its response makes a request time out.
+            let counters = || fs::read_to_string(format!("/proc/{etcd}/io")).ok();
+            for _ in 0..5 {
+                let before = counters();
+                while before.is_some() && counters() == before {}
+                let _ = kill_process(pid, Signal::STOP);
+                thread::sleep(SECONDS(6));
+                let _ = kill_process(pid, Signal::CONT);
+                thread::sleep(MILLIS(50));
+            }
+        };
+        let begin = |description, _, _| {
+            if description == "replaying" {
+                once.call_once(|| _ = scope.spawn(stall));
+            }
+        };
+        assert!(history.restored(history.revision, &[], &begin).1 == history.keys);
+    });
+}
+
+#[test]
+fn a_log_that_does_not_fit_the_backup_is_refused() {
+    let mut history = History::begin(Minor::V3_6, &[], vec![put("first", 0)]);
+    history.record(&[], (0..40).map(|key| vec![if key == 20 { delete("missing") } else { put(key, 0) }]));
+    let error = restore(&history.store(), None, Minor::V3_6, &history.seed(), &|_, _, _| {}).unwrap_err();
+    assert_contains_all(&error.to_string(), &["was applied as revision"]);
 }
 
 #[test]

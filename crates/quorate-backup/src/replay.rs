@@ -6,12 +6,16 @@
 
 mod leases;
 
-use std::{fmt, fs, path::Path};
+use std::{collections::VecDeque, fmt, fs, path::Path};
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{
+    StreamExt, TryStreamExt,
+    future::{BoxFuture, try_join_all},
+    stream,
+};
 use jiff::Timestamp;
 use quorate_etcd::{
-    Change, Failure, MemberClient,
+    Change, Failure, MemberClient, Pipeline, PipelineError,
     snapshot::{SnapshotError, check_free_space},
 };
 use quorate_util::files::{self, FileError};
@@ -23,7 +27,7 @@ use super::{
     restore::{
         DATABASE,
         database::{self, SUSPENDED_TTL},
-        start_copy,
+        unpack_copy,
     },
     retry::retry_on_timeout,
     store::{Store, StoreError},
@@ -31,7 +35,21 @@ use super::{
 
 /// The flags of the temporary etcd. A revision can exceed the default request limits, because an expiring
 /// lease deletes all its keys at once. `fsync` is unnecessary, because the replay starts over after a crash.
-const FLAGS: [&str; 3] = ["--max-txn-ops=1000000000", "--max-request-bytes=1000000000", "--unsafe-no-fsync"];
+/// The short election timeout saves up to a second in each round.
+const FLAGS: [&str; 5] = [
+    "--max-txn-ops=1000000000",
+    "--max-request-bytes=1000000000",
+    "--unsafe-no-fsync",
+    "--heartbeat-interval=20",
+    "--election-timeout=100",
+];
+/// With one thread, etcd rarely reorders the requests of a [`Pipeline`]. A compaction pauses after each batch, for
+/// clients that do not exist here. etcd 3.5 has another name for that option, and ignores the variable.
+const ENVIRONMENT: [(&str, &str); 2] = [("GOMAXPROCS", "1"), ("ETCD_COMPACTION_BATCH_LIMIT", "10000")];
+/// The maximum number of segments that are downloaded together, and their expected total size. A day has 8,640
+/// segments, so the latency of an object store would otherwise add minutes.
+const MAX_DOWNLOADS: u64 = 8;
+const DOWNLOAD_BYTES: u64 = 4 * 1024 * 1024;
 /// The minimum number of bytes to write in a round. Each round copies the database, so the rounds of a large
 /// database write a quarter of its size instead.
 const MIN_ROUND: u64 = 64 * 1024 * 1024;
@@ -66,6 +84,15 @@ impl From<Failure> for ReplayError {
     }
 }
 
+impl From<PipelineError> for ReplayError {
+    fn from(error: PipelineError) -> Self {
+        match error {
+            PipelineError::Etcd(failure) => failure.into(),
+            PipelineError::Shifted(recorded, applied) => Self::Shifted(recorded, applied),
+        }
+    }
+}
+
 /// The point that a replay reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replayed {
@@ -87,13 +114,25 @@ impl fmt::Display for Replayed {
 ///
 /// # Errors
 /// Returns an error if the change log cannot be read, or etcd does not reproduce the recorded revisions.
-pub async fn replay(
-    (store, segments, mut known): (&Store, &[SegmentName], Digests),
+pub fn replay<'a>(
+    log: (&'a Store, &'a [SegmentName], Digests),
+    until: i64,
+    binaries: &'a EtcdBinaries,
+    paths: (&'a Path, &'a Path),
+    on_progress: OnProgress<'a>,
+) -> BoxFuture<'a, Result<Replayed, ReplayError>> {
+    // The type is erased, because the futures of the callers would exceed the compiler's depth limit.
+    Box::pin(replay_in_rounds(log, until, binaries, paths, on_progress))
+}
+
+async fn replay_in_rounds(
+    (store, names, known): (&Store, &[SegmentName], Digests),
     until: i64,
     binaries: &EtcdBinaries,
     (file, work): (&Path, &Path),
     on_progress: OnProgress<'_>,
 ) -> Result<Replayed, ReplayError> {
+    let mut segments = Segments { store, names: names.iter(), known, ready: VecDeque::new(), together: 1 };
     let leases = database::leases(file).await?;
     let keys = if leases.is_empty() { Default::default() } else { database::leased_keys(file).await? };
     let mut leases = Leases::new(leases, keys);
@@ -101,20 +140,48 @@ pub async fn replay(
     let begin = etcd.report().await?.revision;
     let mut reached = Replayed { revision: begin, time: None };
     let total = u64::try_from(until - begin).unwrap_or_default();
-    for name in segments {
+    let mut pipeline = Pipeline::to(etcd.client()).await?;
+    while let Some(segment) = segments.next().await? {
         if budget == 0 {
+            drop(pipeline);
             finish_round(etcd, reached.revision, file, work).await?;
             (etcd, budget) = begin_round(binaries, file, work).await?;
+            pipeline = Pipeline::to(etcd.client()).await?;
         }
-        let segment = store.next_segment(name, &mut known).await?;
         on_progress("replaying", u64::try_from(reached.revision - begin).unwrap_or_default(), total);
         budget = budget.saturating_sub(size(&segment));
-        replay_segment(etcd.client(), segment, until, &mut leases, &mut reached).await?;
+        replay_segment(etcd.client(), &mut pipeline, segment, until, &mut leases, &mut reached).await?;
     }
+    drop(pipeline);
     finish_round(etcd, reached.revision, file, work).await?;
     database::set_leases(file, leases.all()).await?;
     database::seal(file).await?;
     Ok(reached)
+}
+
+/// The segments that are still to be replayed.
+struct Segments<'a> {
+    store: &'a Store,
+    names: std::slice::Iter<'a, SegmentName>,
+    known: Digests,
+    ready: VecDeque<Segment>,
+    /// How many segments to download next, judging by the size of the last ones.
+    together: usize,
+}
+
+impl Segments<'_> {
+    async fn next(&mut self) -> Result<Option<Segment>, StoreError> {
+        if self.ready.is_empty() {
+            let names: Vec<_> = self.names.by_ref().take(self.together).collect();
+            let downloads: Vec<_> = names.iter().map(|name| self.store.decoded_segment(name)).collect();
+            for (stored, name) in try_join_all(downloads).await?.into_iter().zip(names) {
+                self.ready.push_back(self.store.continuing(name, stored, &mut self.known)?);
+            }
+            let largest = self.ready.iter().map(size).fold(1, u64::max);
+            self.together = (DOWNLOAD_BYTES / largest).clamp(1, MAX_DOWNLOADS) as usize;
+        }
+        Ok(self.ready.pop_front())
+    }
 }
 
 /// Moves the data in `file` into a temporary etcd. Also returns the number of bytes to write in this round.
@@ -128,7 +195,8 @@ async fn begin_round(
     files::create_empty_dir(work)?;
     // Twice this amount covers the grown database, the WAL, and the copy that defragmentation makes.
     check_free_space(work, size + budget * 3 / 2)?;
-    let etcd = start_copy(binaries, file, work, &FLAGS).await?;
+    let name = unpack_copy(binaries, file, work).await?;
+    let etcd = TemporaryEtcd::start_with(binaries, &name, work, &FLAGS, Some(&ENVIRONMENT)).await?;
     files::remove(file)?;
     etcd.disarm().await?;
     Ok((etcd, budget))
@@ -163,6 +231,7 @@ fn size(segment: &Segment) -> u64 {
 /// Replays the revisions of one segment, up to the revision `until`.
 async fn replay_segment(
     etcd: &MemberClient,
+    pipeline: &mut Pipeline,
     segment: Segment,
     until: i64,
     leases: &mut Leases,
@@ -173,13 +242,15 @@ async fn replay_segment(
     revisions.retain(|recorded| (reached.revision + 1..=until).contains(&recorded.revision));
     let calls = leases.advance(&mut revisions, &segment.leases);
     for_each_lease(calls.grant, |id| etcd.ensure_lease(id, SUSPENDED_TTL)).await?;
-    for recorded in revisions {
-        let revision = etcd.replay(recorded.revision, recorded.changes).await?;
+    let (first, mut changes) = (reached.revision + 1, Vec::with_capacity(revisions.len()));
+    for (revision, recorded) in (first..).zip(revisions) {
         if revision != recorded.revision {
             return Err(ReplayError::Shifted(recorded.revision, revision));
         }
         *reached = Replayed { revision, time: Some(time(recorded.time)) };
+        changes.push(recorded.changes);
     }
+    pipeline.apply(first, changes).await?;
     Ok(for_each_lease(calls.revoke, |id| etcd.forget_lease(id)).await?)
 }
 

@@ -181,11 +181,20 @@ pub(super) async fn start_copy(
     dir: &Path,
     flags: &[&str],
 ) -> Result<TemporaryEtcd, ToolError> {
+    TemporaryEtcd::start(binaries, &unpack_copy(binaries, file, dir).await?, dir, flags).await
+}
+
+/// Creates the data directory for [`start_copy`], and returns the name of its member.
+pub(super) async fn unpack_copy(
+    binaries: &EtcdBinaries,
+    file: &Path,
+    dir: &Path,
+) -> Result<MemberName, ToolError> {
     let name = MemberName("copy".into());
     let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder: dir };
     unpack(binaries, file, &seed, &["--skip-hash-check"]).await?;
     database::suspend_leases(&dir.join(DATABASE)).await?;
-    TemporaryEtcd::start(binaries, &name, dir, flags).await
+    Ok(name)
 }
 
 /// Returns the revision of a snapshot.

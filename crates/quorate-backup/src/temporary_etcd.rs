@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::OptionFuture;
+use futures::{FutureExt, future::OptionFuture};
 use jiff::Timestamp;
 use quorate_etcd::{Credentials, CredentialsError, Endpoint, Failure, MemberClient, http::Http, tls_config};
 use quorate_pki::{Authority, PkiError, Request};
@@ -154,6 +154,19 @@ impl TemporaryEtcd {
         dir: &Path,
         extra_flags: &[&str],
     ) -> Result<Self, ToolError> {
+        // The type is erased, because the futures of the callers would exceed the compiler's depth limit.
+        Self::start_with(binaries, name, dir, extra_flags, None).boxed().await
+    }
+
+    /// Like [`Self::start`]. With `bulk`, which holds environment variables, the client URL serves only gRPC. That halves
+    /// etcd's CPU time for a request, because a TLS port that also serves HTTP passes gRPC through Go's HTTP server.
+    pub(crate) async fn start_with(
+        binaries: &EtcdBinaries,
+        name: &MemberName,
+        dir: &Path,
+        extra_flags: &[&str],
+        bulk: Option<&[(&str, &str)]>,
+    ) -> Result<Self, ToolError> {
         let private_dir = dir.join("alone");
         let ca = Authority::generate("quorate", Timestamp::now(), CERTIFICATE_VALIDITY)?;
         let issue = |name: &str, names: &[&str]| {
@@ -169,7 +182,7 @@ impl TemporaryEtcd {
             let user = issue(user, &[])?;
             Ok(tls_config(ca.certificate(), Some((&user.certificate, &user.key)))?)
         };
-        let [client_port, peer_port] =
+        let [client_port, peer_port, http_port] =
             free_ports().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
         let client_url = format!("https://127.0.0.1:{client_port}");
         let peer_url = format!("https://127.0.0.1:{peer_port}");
@@ -195,15 +208,18 @@ impl TemporaryEtcd {
             ("log-level", "warn".to_owned()),
             ("log-outputs", file("etcd.log")),
         ];
-        let flags = flags.into_iter().map(|(name, value)| format!("--{name}={value}"));
+        let metrics_url = bulk.map(|_| format!("https://127.0.0.1:{http_port}"));
+        let flags = flags.into_iter().chain(metrics_url.clone().map(|url| ("listen-client-http-urls", url)));
+        let flags = flags.map(|(name, value)| format!("--{name}={value}"));
         let flags: Vec<_> = flags.chain(extra_flags.iter().map(|&flag| flag.to_owned())).collect();
         let errors = fs::File::create(private_dir.join("stderr.log"));
         let errors = errors.map_err(|error| FileError::io("creating", &private_dir, error))?;
         let mut command = subprocess::command(&binaries.etcd, &flags);
         command.current_dir(dir).stdout(Stdio::null()).stderr(errors).kill_on_drop(true);
+        command.envs(bulk.unwrap_or_default().iter().copied());
         let watchdog = Watchdog::over(&mut command);
         let child = command.spawn().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
-        let endpoint = Endpoint { client_url, peer_url, metrics_url: None };
+        let endpoint = Endpoint { client_url, peer_url, metrics_url };
         let client = |config: ClientConfig| {
             let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
             MemberClient::new(endpoint.clone(), Http::with(credentials), None)
@@ -279,9 +295,9 @@ impl TemporaryEtcd {
     }
 }
 
-/// Returns two loopback ports that are currently free.
-fn free_ports() -> io::Result<[u16; 2]> {
+/// Returns three loopback ports that are currently free.
+fn free_ports() -> io::Result<[u16; 3]> {
     let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let (first, second) = (listen()?, listen()?);
-    Ok([first.local_addr()?.port(), second.local_addr()?.port()])
+    let (first, second, third) = (listen()?, listen()?, listen()?);
+    Ok([first.local_addr()?.port(), second.local_addr()?.port(), third.local_addr()?.port()])
 }

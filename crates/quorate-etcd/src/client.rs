@@ -46,7 +46,7 @@ pub(super) struct Inner {
     pub(super) endpoint: Endpoint,
     pub(super) http: Http,
     observer: Option<Observer>,
-    connection: OnceCell<Connection>,
+    pub(super) connection: OnceCell<Connection>,
 }
 
 pub(super) type Result<T> = std::result::Result<T, Failure>;

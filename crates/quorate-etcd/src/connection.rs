@@ -13,11 +13,12 @@ use etcd_client::{
 use http_body_util::Full;
 use hyper::{Request, Response, body::Bytes, header::HeaderValue};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use quorate_plan::Scheme;
 use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::io::{copy_bidirectional_with_sizes, duplex};
 use tonic::body::Body;
-use tower::{BoxError, Service, util::BoxCloneSyncService};
+use tower::{BoxError, Service, ServiceExt, util::BoxCloneSyncService};
 
 use super::{
     credentials::{Credentials, speaking_h2},
@@ -31,6 +32,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long sent data may stay unacknowledged before the connection is closed. Without this limit, a
 /// connection to a vanished host would last 15 minutes, even if the member is already running elsewhere.
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The maximum number of bytes that [`Connection::coalescing`] gathers.
+const COALESCED: usize = 64 * 1024;
 
 /// The clients of etcd's gRPC services, which share one connection.
 #[derive(Clone)]
@@ -73,17 +77,34 @@ impl Connection {
             (Scheme::Http, _) if client_url.starts_with("http://") => {
                 endpoint.connect_with_connector_lazy(connector())
             }
-            (Scheme::Https, None) => {
-                return Err(Error::InvalidArgs(format!(
-                    "no TLS credentials are configured for {client_url}"
-                )));
-            }
+            (Scheme::Https, None) => return Err(no_credentials(client_url)),
             _ => {
                 return Err(Error::InvalidArgs(format!(
                     "{client_url:?} does not start with http:// or https://"
                 )));
             }
         };
+        Self::over(channel, credentials).await
+    }
+
+    /// Like [`Self::lazy`], for TLS, but requests that are made together leave in one write to the socket. The HTTP/2
+    /// library alone would write each request of more than 256 bytes separately.
+    pub(super) async fn coalescing(client_url: &str, credentials: &Credentials) -> Result<Self, Error> {
+        let config = credentials.client.as_ref().ok_or_else(|| no_credentials(client_url))?;
+        let connector =
+            secured(speaking_h2(config), credentials.names.client.as_ref()).map_response(|stream| {
+                let ((near, mut far), mut stream) = (duplex(COALESCED), TokioIo::new(stream));
+                // Like the channel's own tasks, this one ends with the connection.
+                tokio::spawn(async move {
+                    copy_bidirectional_with_sizes(&mut far, &mut stream, COALESCED, COALESCED).await
+                });
+                TokioIo::new(near)
+            });
+        let endpoint = tonic::transport::Endpoint::from_shared(client_url.to_owned())?;
+        Self::over(endpoint.connect_with_connector_lazy(connector), credentials).await
+    }
+
+    async fn over(channel: tonic::transport::Channel, credentials: &Credentials) -> Result<Self, Error> {
         let raw = Box::new(Interceptor { inner: channel, login: credentials.login.clone() });
         let channel = Channel::Custom(BoxCloneSyncService::new(Interceptor::clone(&raw)));
         let client = Client::from_channel(channel, None).await?;
@@ -97,6 +118,10 @@ impl Connection {
             raw,
         })
     }
+}
+
+fn no_credentials(client_url: &str) -> Error {
+    Error::InvalidArgs(format!("no TLS credentials are configured for {client_url}"))
 }
 
 /// Returns the TCP connector for gRPC and HTTP connections to members.

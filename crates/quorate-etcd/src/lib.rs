@@ -47,3 +47,4 @@ pub use keys::Key;
 pub use login::Login;
 pub use peer::PeerMember;
 pub use ranges::{Entry, GuardedChange, KeyRange, Page};
+pub use replay::{Pipeline, PipelineError};

@@ -1,11 +1,15 @@
 //! Reads leases, and replays recorded changes on another cluster.
 
+mod pipeline;
+mod window;
+
 use std::{collections::HashSet, time::Duration};
 
-use etcd_client::{CompactionOptions, DeleteOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
+use etcd_client::{CompactionOptions, Compare, DeleteOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
+pub use self::pipeline::{Pipeline, PipelineError};
 use super::{Call, Change, Class, MemberClient, client::Result, connection::Connection};
 
 /// The interval for checking whether a member has applied a large revision.
@@ -85,7 +89,8 @@ impl MemberClient {
     /// # Errors
     /// Returns a classified [`Failure`](super::Failure).
     pub async fn replay(&self, revision: i64, changes: Vec<Change>) -> Result<i64> {
-        let all = transaction(changes);
+        let all = transaction(&changes, Vec::new());
+        drop(changes);
         // The response has about 12 bytes for each key, and one revision can delete millions of keys.
         let call = async move |etcd: Connection| etcd.kv.max_decoding_message_size(usize::MAX).txn(all).await;
         let mut attempt = 1;
@@ -121,11 +126,11 @@ fn done_if(code: Code, result: Result<()>) -> Result<()> {
     result.or_else(|failure| if failure.code == Some(code) { Ok(()) } else { Err(failure) })
 }
 
-/// Builds the transaction that reproduces one revision.
+/// Builds the transaction that reproduces one revision if a condition holds.
 ///
 /// etcd rejects a transaction that puts and deletes the same key (`checkIntervals`), with two exceptions that
 /// clients can also use: the delete has an open-ended range, or it comes later and in a nested transaction.
-fn transaction(changes: Vec<Change>) -> Txn {
+fn transaction(changes: &[Change], condition: Vec<Compare>) -> Txn {
     let (mut put_later, mut deleted_later) = (HashSet::new(), HashSet::new());
     let (mut operations, mut nested) = (Vec::with_capacity(changes.len()), false);
     for Change { key, value, lease } in changes.iter().rev() {
@@ -145,5 +150,5 @@ fn transaction(changes: Vec<Change>) -> Txn {
         });
     }
     let wrap = |operation| if nested { TxnOp::txn(Txn::new().and_then([operation])) } else { operation };
-    Txn::new().and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
+    Txn::new().when(condition).and_then(operations.into_iter().rev().map(wrap).collect::<Vec<_>>())
 }

@@ -48,18 +48,33 @@ impl Store {
         name: &SegmentName,
         known: &mut Digests,
     ) -> Result<Segment, StoreError> {
+        self.continuing(name, self.decoded_segment(name).await?, known)
+    }
+
+    /// Reads and decodes a segment, which must then pass [`Self::continuing`].
+    pub(crate) async fn decoded_segment(&self, name: &SegmentName) -> Result<Stored, StoreError> {
         let key = name.key();
         let (mut stored, payload, _) = self.read_segment(&key).await?;
         if !payload.encoding.is_empty() {
             stored = Stored::read(&self.decode(&key, payload.bytes).await?)
                 .map_err(|error| self.damaged(&key, error))?;
         }
+        Ok(stored)
+    }
+
+    /// Returns the segment if it continues the history of the digests in `known`, and replaces those with its own.
+    pub(crate) fn continuing(
+        &self,
+        name: &SegmentName,
+        stored: Stored,
+        known: &mut Digests,
+    ) -> Result<Segment, StoreError> {
         if let Some(revision) = first_difference(known, &stored.digests) {
             let reason = format!(
                 "it belongs to another history, which differs at revision {revision}, so two copies of the cluster \
                  wrote to this timeline; choose an earlier point with --at"
             );
-            return Err(self.damaged(&key, reason));
+            return Err(self.damaged(&name.key(), reason));
         }
         *known = stored.digests;
         Ok(stored.segment)

@@ -1,0 +1,131 @@
+//! Replays many revisions without waiting for each response.
+//!
+//! Every revision needs its own request, and one request at a time spends most of its cost on system calls, thread
+//! wake-ups and a Raft round of its own. etcd applies concurrent requests in any order, so each transaction has a
+//! [condition](super::window) that fails if it comes too early, and is then sent again. The order affects only the
+//! speed: an etcd with one thread keeps the order of requests that arrive together, except that it starts with the last.
+
+use etcd_client::{Compare, CompareOp, Txn, TxnOp};
+use futures::future::join_all;
+
+use super::{
+    transaction,
+    window::{Condition, conditions},
+};
+use crate::{Call, Change, Class, Failure, MemberClient, connection::Connection};
+
+/// The bounds for the number of requests in flight. With fewer, the repeated request costs more than is saved.
+const MIN_WINDOW: usize = 4;
+const MAX_WINDOW: usize = 60;
+/// How many of etcd's request timeouts a stalled member may take to apply a window.
+const MAX_BARRIERS: usize = 30;
+
+/// The reason why a [`Pipeline`] stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum PipelineError {
+    /// A request failed.
+    #[error(transparent)]
+    Etcd(#[from] Failure),
+    /// The changes of a revision did not produce that revision.
+    #[error("recorded revision {0} was applied as revision {1}")]
+    Shifted(i64, i64),
+}
+
+/// Applies recorded revisions to a member that has no other writer.
+pub struct Pipeline {
+    member: MemberClient,
+    /// Shrinks while etcd reorders requests, because all requests after an early one are wasted.
+    window: usize,
+}
+
+impl Pipeline {
+    /// Prepares a separate connection to a member that serves TLS.
+    ///
+    /// # Errors
+    /// Fails if the member's URL is invalid, or the client has no TLS credentials.
+    pub async fn to(member: &MemberClient) -> Result<Self, Failure> {
+        let member = MemberClient::new(member.endpoint().clone(), member.inner.http.clone(), None);
+        let url = &member.endpoint().client_url;
+        let connect = || Connection::coalescing(url, member.inner.http.credentials());
+        let connected = member.inner.connection.get_or_try_init(connect).await;
+        connected.map_err(|error| Failure::bad_url(Call::Replay, url, &error))?;
+        Ok(Self { member, window: MAX_WINDOW })
+    }
+
+    /// Applies consecutive revisions, of which `first` must be the member's next one.
+    ///
+    /// # Errors
+    /// Fails if a request fails, or if etcd gives a revision another number.
+    pub async fn apply(&mut self, first: i64, mut revisions: Vec<Vec<Change>>) -> Result<(), PipelineError> {
+        let (mut next, mut stalled) = (first, false);
+        while let Some(rest) = usize::try_from(next - first).ok().and_then(|done| revisions.get_mut(done..)) {
+            let conditions = conditions(next, rest.get(..self.window).unwrap_or(rest));
+            if conditions.len() >= MIN_WINDOW && !stalled {
+                let applied = self.send_window(next, rest, conditions).await? + 1 - next;
+                let wanted = usize::try_from(2 * applied).unwrap_or_default().max(self.window / 2);
+                self.window = wanted.clamp(MIN_WINDOW, MAX_WINDOW);
+                (next, stalled) = (next + applied, applied == 0);
+            } else if let Some(changes) = rest.first_mut() {
+                match self.member.replay(next, std::mem::take(changes)).await? {
+                    found if found == next => (next, stalled) = (next + 1, false),
+                    found => return Err(PipelineError::Shifted(next, found)),
+                }
+            } else {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends one request for each condition, and returns the member's revision once none is in flight.
+    async fn send_window(
+        &self,
+        first: i64,
+        revisions: &[Vec<Change>],
+        conditions: Vec<Condition<'_>>,
+    ) -> Result<i64, PipelineError> {
+        let mut requests = Vec::new();
+        for (changes, condition) in revisions.iter().zip(conditions) {
+            let compare = |(key, revision)| Compare::mod_revision(key, CompareOp::Equal, revision);
+            requests.push(self.send(transaction(changes, condition.into_iter().map(compare).collect())));
+        }
+        let (mut reached, mut unknown) = (first - 1, None);
+        for (revision, response) in (first..).zip(join_all(requests).await) {
+            match response {
+                Ok((true, found)) if found != revision => {
+                    return Err(PipelineError::Shifted(revision, found));
+                }
+                Ok((true, _)) => reached = revision,
+                Ok((false, _)) => {}
+                Err(failure) if failure.class == Class::Ambiguous => unknown = Some(revision),
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        let Some(unknown) = unknown else { return Ok(reached) };
+        match self.settle().await? {
+            found if (reached..=reached.max(unknown)).contains(&found) => Ok(found),
+            found => Err(PipelineError::Shifted(unknown, found)),
+        }
+    }
+
+    /// Returns the revision after all earlier proposals, which etcd applies even if their requests have timed out.
+    async fn settle(&self) -> Result<i64, Failure> {
+        // The put never happens, but it sends the transaction through Raft.
+        let never = Compare::mod_revision([0], CompareOp::Less, 0);
+        let barrier = Txn::new().when([never]).and_then([TxnOp::put([0], [], None)]);
+        for _ in 1..MAX_BARRIERS {
+            match self.send(barrier.clone()).await {
+                Err(failure) if failure.class == Class::Ambiguous => {}
+                response => return Ok(response?.1),
+            }
+        }
+        Ok(self.send(barrier).await?.1)
+    }
+
+    /// Returns whether the condition of a transaction held, and the revision after it.
+    async fn send(&self, transaction: Txn) -> Result<(bool, i64), Failure> {
+        let response =
+            self.member.grpc(Call::Replay, async move |mut etcd| etcd.kv.txn(transaction).await).await?;
+        Ok((response.succeeded(), self.member.identity(Call::Replay, response.header())?.2))
+    }
+}
