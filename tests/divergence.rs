@@ -18,7 +18,7 @@ const FALSE_VALUE: &[u8] = b"this-is-what-disks-break";
 
 /// Corrupts a value in the database file of a stopped follower, and returns the follower's name. bbolt has
 /// no page checksums, so the member does not notice.
-fn tamper(up: &mut Up) -> String {
+pub fn tamper(up: &mut Up) -> String {
     runtime().block_on(async {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
         client.put("truth", TRUE_VALUE, None).await.unwrap();
@@ -47,7 +47,7 @@ fn tamper(up: &mut Up) -> String {
 }
 
 /// Starts a cluster that does not replace corrupt members automatically.
-fn start(minor: Minor) -> Up {
+pub fn start(minor: Minor) -> Up {
     let mut up = Up::prepare(&binary(minor), 3);
     up.write_manifest(&format!(
         "{{size: 3, version: {}, maintenance: {{replaceCorrupt: Never}}}}",

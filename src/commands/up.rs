@@ -11,7 +11,7 @@ use quorate_hosts::{
         ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, logins::Logins, manifest::follow,
         restore::clear_abandoned, setup, state::RecordFile,
     },
-    restorer::local::Cluster,
+    restorer::{Purpose, local::Cluster},
 };
 use quorate_pki::Password;
 use quorate_plan::Record;
@@ -70,7 +70,7 @@ pub(super) async fn run(
         && let Some(origin) = restore::find_optional(from, cluster).await?
     {
         let cluster = Cluster { dir: &dir, record: &record, etcd: &args.etcd, port: Some(args.port) };
-        local_restorer::replace_data(cluster, &origin, Deadline::after(None)).await?;
+        local_restorer::replace_data(cluster, &origin, Purpose::Bootstrap, Deadline::after(None)).await?;
     }
 
     let mut view = (std::io::stderr().is_terminal() && format == LogFormat::Text).then(LiveView::new);

@@ -1,9 +1,12 @@
 //! Backup and restore in local mode, with real etcd and real backup stores.
 
+mod archives;
 mod bucket;
+mod confirmation;
 mod continuous;
 mod crashes;
 mod delays;
+mod deletions;
 pub mod encryption;
 mod history;
 mod member;
@@ -17,6 +20,7 @@ mod signals;
 mod store_settings;
 mod stores;
 mod strict_stores;
+mod succession;
 mod timelines;
 mod verification;
 mod verify;
@@ -90,6 +94,13 @@ fn manifests(store: &Path) -> Vec<(BackupLocation, Manifest)> {
     found
 }
 
+/// Returns one field of each backup in `quorate backup list`.
+fn listed(up: &Up, url: &str, field: &str) -> Vec<serde_json::Value> {
+    let list: serde_json::Value =
+        serde_json::from_str(&up.succeed(&["backup", "list", "--store", url, "-o", "json"])).unwrap();
+    list["backups"].as_array().unwrap().iter().map(|backup| backup[field].clone()).collect()
+}
+
 /// Runs `quorate restore` on the directory of a cluster.
 fn restore(up: &Up, from: &str, more: &[&str]) -> std::process::Output {
     let (etcd, port) = (up.binary.path.to_str().unwrap(), up.port.to_string());
@@ -153,6 +164,8 @@ fn back_up_and_restore(minor: Minor) {
         (manifest.authentication, manifest.etcd_version.as_str()),
         (Some(false), &*up.binary.version.to_string())
     );
+    assert_eq!(listed(&up, &url, "confirmed"), [true]);
+    assert_eq!(listed(&up, &url, "keys"), [before.len()]);
     let data = fs::read(format!("/{}", location.snapshot())).unwrap();
     assert_eq!(data.len() as u64, manifest.size);
     assert_contains_all(

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use quorate_backup::{layout::BackupLocation, log::SegmentName};
 use quorate_plan::version::Minor;
 
-use super::{manifests, put};
+use super::{listed, manifests, put};
 use crate::{
     bad_input::{assert_contains_all, assert_exit_code},
     common::{etcd::binary, up::Up},
@@ -51,6 +51,19 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
         &["such as 36h, 14d or 2w"],
     );
     let back_up = || up.succeed(&["backup", "--to", url, "--keep", "14d"]);
+    let own = old.timeline_dir();
+    let hold = |verb, backup: &str, more: &[&str]| {
+        up.command(&[&["backup", verb, "--store", own, "--backup", backup], more].concat())
+    };
+    assert_exit_code(&hold("keep", "yesterday", &[]), 2);
+    assert_exit_code(&hold("keep", "2019-01-01T00:00:00Z", &[]), 4);
+    assert_exit_code(&hold("keep", &old.folder, &["--reason", "before\nthe upgrade"]), 0);
+    assert_contains_all(&back_up(), &["retention 0 older than 14d deleted"]);
+    assert_eq!(listed(&up, own, "retention"), [r#"kept: "before\nthe upgrade""#, "within 14d", "newest"]);
+    for _ in 0..2 {
+        assert_exit_code(&hold("release", &old.time.to_string(), &[]), 0);
+    }
+    assert_eq!(listed(&up, own, "retention")[0], "expired");
     assert_contains_all(&back_up(), &["verified  yes", "retention 1 older than 14d deleted"]);
     assert!(!present(&old.folder) && others.iter().all(present) && present(&young.manifest()));
 

@@ -29,11 +29,11 @@ use crate::{
 };
 
 /// Writes `count` keys with a prefix, and returns the last revision.
-fn write(up: &Up, prefix: &str, count: usize) -> i64 {
+pub fn write(up: &Up, prefix: &str, count: usize) -> i64 {
     (0..count).map(|number| put(up, &format!("{prefix}{number}"))).max().unwrap()
 }
 
-fn id(up: &Up) -> String {
+pub fn id(up: &Up) -> String {
     up.status().cluster_id.unwrap()
 }
 
@@ -138,6 +138,23 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
 
     serve(&mut up);
     wait_for(&up, "BackedUp", "True", &["does not descend from", &lost]);
+    wait_for(&up, "Recording", "True", &[]);
+    wait_recorded(&store.path().join("_/demo").join(id(&up)), write(&up, "heartbeat-", 30));
+    // Revision 21 exists in both histories.
+    let undo = ["restore", "--prefix", "key-", "--at", "21", "--yes"];
+    for arguments in [&undo[..], &["diff", "--from", "21"], &["backup", "verify", "--latest"]] {
+        assert_contains_all(
+            &assert_exit_code(&up.command(arguments), 3),
+            &["several timelines", &lost, "key count"],
+        );
+    }
+    assert_exit_code(&up.command(&[&undo[..], &["--from", "/does/not/exist"]].concat()), 4);
+    assert_contains_all(&up.succeed(&["diff", "--from", "21", "--cluster-id", &id(&up)]), &["10 created"]);
+    let lost_store = format!("{url}/_/demo/{lost}");
+    assert_contains_all(&up.succeed(&["diff", "--from", "21", "--store", &lost_store]), &["20 deleted"]);
+    up.succeed(&[&undo[..], &["--from", &lost_store]].concat());
+    assert_eq!(with_client(&up, keys::all).len(), 50);
+
     let new = Up::prepare(&up.binary, 3);
     for cluster in [&new, &up] {
         assert_contains_all(
@@ -179,15 +196,31 @@ fn one_manifest_starts_empty_on_the_first_day_and_restores_after_a_disaster() {
     up.join();
     serve(&mut up);
     assert_eq!(with_client(&up, keys::all), before);
+
+    // The second loss follows at once, and needs no administrator either.
+    wait_for(&up, "Recording", "True", &[]);
+    put(&up, "second life");
+    let before = with_client(&up, keys::all);
+    up.succeed(&["down", "--wipe"]);
+    up.join();
+    serve(&mut up);
+    assert_eq!(with_client(&up, keys::all), before);
     up.succeed(&["down", "--wipe"]);
     up.join();
 
     fs::remove_dir_all(store.join("_/other")).unwrap();
-    for (location, _) in manifests(&store) {
+    let locations = Vec::from_iter(manifests(&store).into_iter().map(|(location, _)| location));
+    for location in &locations {
         fs::write(location.manifest(), "").unwrap();
     }
     up.run();
     assert_ne!(up.join(), Some(0), "damaged backups are no reason to start empty");
+    for location in locations {
+        fs::remove_dir_all(&location.folder).unwrap();
+        let _ = fs::remove_dir_all(format!("{}/log", location.timeline_dir()));
+    }
+    up.run();
+    assert_eq!(up.join(), Some(3), "nor is a copy of the store that has only the headers so far");
 }
 
 fn copy(from: &Path, to: &Path) {

@@ -49,6 +49,7 @@ fn every_damaged_or_missing_object_fails_the_check() {
     for (file, needed_for_latest) in [
         (backups[0].0.snapshot(), false),
         (segments[0].key(), false),
+        (segments[1].key(), false),
         (backups[1].0.snapshot(), true),
         (segments[2].key(), true),
     ] {

@@ -81,19 +81,24 @@ impl Cloud {
         let flags = ["--inMemoryPersistence", "--skipApiVersionCheck", "--disableTelemetry"];
         let cloud =
             Self::start("azurite-blob", LOOPBACK, &[&["--blobPort", "PORT"], &flags[..]].concat(), &[]);
+        cloud.put_to_azurite("backups", "restype=container", "");
+        cloud
+    }
+
+    /// Moves a blob in Azurite to the archive tier.
+    pub fn archive_blob(&self, key: &str) {
+        self.put_to_azurite(&format!("backups/{key}"), "comp=tier", "x-ms-access-tier:Archive\n");
+    }
+
+    fn put_to_azurite(&self, path: &str, parameter: &str, headers: &str) {
         let time = Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
-        let headers = format!("x-ms-date:{time}\nx-ms-version:2021-08-06\n");
-        let signed =
-            format!("PUT{}{headers}/{ACCOUNT}/{ACCOUNT}/backups\nrestype:container", "\n".repeat(12));
+        let headers = format!("{headers}x-ms-date:{time}\nx-ms-version:2021-08-06\n");
+        let resource = format!("/{ACCOUNT}/{ACCOUNT}/{path}\n{}", parameter.replace('=', ":"));
+        let signed = format!("PUT{}{headers}{resource}", "\n".repeat(12));
         let key = hmac::Key::new(hmac::HMAC_SHA256, &BASE64.decode(KEY).unwrap());
         let signature = BASE64.encode(hmac::sign(&key, signed.as_bytes()));
-        cloud.put(
-            &format!("/{ACCOUNT}/backups?restype=container"),
-            &format!(
-                "x-ms-date: {time}\r\nx-ms-version: 2021-08-06\r\nAuthorization: SharedKey {ACCOUNT}:{signature}\r\n"
-            ),
-        );
-        cloud
+        let headers = format!("{headers}Authorization: SharedKey {ACCOUNT}:{signature}\n");
+        self.put(&format!("/{ACCOUNT}/{path}?{parameter}"), &headers.replace('\n', "\r\n"));
     }
 
     fn put(&self, path: &str, headers: &str) {

@@ -113,6 +113,7 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     lose(&namespace);
     namespace.apply("demo", "size: 3");
     namespace.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&namespace, &["put", "heartbeat", "1"]), "OK");
     namespace.quorate(&["backup", "demo", "--claim=backups"]);
 
     let from = format!("{{store: {{claimName: backups}}, cluster: {}/demo}}", namespace.kubectl.name());
@@ -125,7 +126,28 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
     });
     namespace.kubectl.must(&["delete", "etcd", "second", "--wait=false"], "");
 
+    for command in [
+        &["restore", "demo", "--yes"][..],
+        &["backup", "verify", "demo", "--latest"],
+        &["diff", "demo", "--from=2"],
+    ] {
+        let output = refused(&namespace, &[command, &["--claim=backups"]].concat());
+        assert!(output.contains("several timelines") && output.contains(&lost), "{output}");
+    }
+    namespace.wait_ready("demo", 3);
     namespace.quorate(&["restore", "demo", "--claim=backups", "--timeline", &lost, "--yes"]);
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+
+    // The store has learned of that restore without a backup, and ignores the drill that follows it.
+    namespace.quorate(&["backup", "keep", "demo", "--claim=backups", "--backup=latest", "--reason=$(HOME)"]);
+    namespace.quorate(&["restore", "demo", "--claim=backups", "--drill", "--yes"]);
+    assert_eq!(etcdctl(&namespace, &["put", "key", "drill"]), "OK");
+    namespace.quorate(&["backup", "demo", "--claim=backups"]);
+    let listed = namespace.quorate(&["backup", "list", "demo", "--claim=backups"]);
+    assert!(listed.contains("kept: \"$(HOME)\"") && listed.contains("drill, restored from"), "{listed}");
+    lose(&namespace);
+    namespace.apply("demo", &format!("size: 3\nbootstrap: {{from: {from}}}"));
+    namespace.wait_ready("demo", 3);
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
@@ -143,6 +165,8 @@ fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     apply(true);
     wait_restorable(&namespace);
     let first = location(&namespace.status("demo"));
+    let listed = namespace.quorate(&["backup", "list", "demo", "-o", "json"]);
+    assert!(listed.contains("\"confirmed\": true"), "the recorder finds a second member: {listed}");
 
     // The kubelet takes up to a minute and a half to update the mounted Secret.
     namespace.kubectl.must(&["apply", "--filename", "-"], &new_secret);

@@ -133,6 +133,15 @@ fn a_cluster_of_cfcb24f_continues_its_change_log() {
     let expected = all_keys(&up);
     up.succeed(&["down"]);
 
+    // cfcb24f restored this cluster, and found a point before that restore without --timeline.
+    for name in ["between", "time"] {
+        let (timeline, at) = target(name);
+        let prompt = up.command(&["restore", "--at", &at]);
+        for text in ["will be REPLACED", &format!("/{timeline}/"), "WARNING"] {
+            assert_refused(&prompt, 3, text);
+        }
+    }
+
     // With a new backup, the restore would need no old segment.
     manifests(store.path()).difference(&old).for_each(|new| fs::remove_file(new).unwrap());
     assert_eq!(restored(store.path(), &["--timeline", &target("restored").0]), expected);

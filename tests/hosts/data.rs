@@ -115,6 +115,10 @@ fn the_writes_just_before_a_shutdown_are_restored() {
     hosts.wait_healthy();
     assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
 
+    let listed = hosts.sh(engine, &format!("quorate backup list | grep 'earlier timeline' | grep {former}"));
+    let location = listed.split_whitespace().last().unwrap();
+    assert!(hosts.sh(engine, &format!("quorate backup keep --backup {location}")).contains("is kept"));
+
     // The cluster state keeps the lineage and an added field, which `up` can change.
     let output = hosts.up(&spec("second"), 3);
     assert!(output.contains("spec.backup.testOnly: first → second"), "{output}");

@@ -8,12 +8,12 @@ use quorate_util::files;
 use crate::{
     OnProgress,
     layout::{BackupLocation, Manifest},
-    log::{Digests, Gap, SegmentName, chain},
+    log::{Chain, Digests, Gap, SegmentName, chain},
     replay::{ReplayError, replay},
     restore::check_version,
     store::{Store, StoreError},
     temporary_etcd::EtcdBinaries,
-    timeline::{Backup, Timeline},
+    timeline::{Backup, StoredTimeline},
     verify::{VerifyError, compare},
 };
 
@@ -61,6 +61,15 @@ impl From<VerifyError> for Verdict {
     }
 }
 
+/// The result of checking one timeline.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// The findings, oldest first. Archived backups have none.
+    pub findings: Vec<Finding>,
+    /// The backups whose [recorded result](Store::record_audit) is outdated, and whether they have now failed.
+    pub changed: Vec<(BackupLocation, bool)>,
+}
+
 /// The means for checking a store.
 pub struct Audit<'a> {
     /// The store, with the owner's private keys.
@@ -74,15 +83,15 @@ pub struct Audit<'a> {
 }
 
 impl Audit<'_> {
-    /// Restores each backup of a timeline, and replays the change log from there to the next intact backup. Returns the
-    /// findings, oldest first. `on_backup` is called before each backup.
-    pub async fn timeline(
+    /// Restores each backup of a timeline, and replays the change log from there to the next intact backup.
+    /// `on_backup` is called before each backup.
+    pub async fn run(
         &self,
-        timeline: &Timeline,
+        timeline: &StoredTimeline,
         on_backup: &dyn Fn(&BackupLocation),
         on_progress: OnProgress<'_>,
-    ) -> Vec<Finding> {
-        let mut findings = Vec::new();
+    ) -> Report {
+        let Report { mut findings, mut changed } = Report::default();
         let unreachable = match timeline.reach(None) {
             Some(choice) => choice.shortfall,
             None => Some("the timeline has no usable backup".to_owned()),
@@ -90,9 +99,9 @@ impl Audit<'_> {
         let unreachable =
             unreachable.map(|reason| Verdict::Fails(format!("the latest data cannot be restored: {reason}")));
         findings.extend(unreachable.map(|verdict| Finding { backup: None, revisions: None, verdict }));
-        // The revision from which a newer backup takes over.
-        let mut covered = None;
-        for Backup { place: location, manifest, .. } in timeline.backups.iter().rev() {
+        let mut next = None::<NextBackup>;
+        for backup in timeline.backups.iter().rev() {
+            let (Backup { place: location, manifest, .. }, details) = (backup, timeline.details(backup));
             let of_backup = |revision: Option<i64>, verdict| Finding {
                 backup: Some(location.clone()),
                 revisions: revision.map(|revision| (revision, revision)),
@@ -104,28 +113,43 @@ impl Audit<'_> {
                     findings.push(of_backup(Some(manifest.revision), Verdict::Rejected));
                     continue;
                 }
+                Err(_) if details.archived => continue,
                 Err(damage) => {
                     findings.push(of_backup(None, Verdict::Fails(damage.clone())));
                     continue;
                 }
             };
             on_backup(location);
-            let verdict = match self.backup(location, manifest, on_progress).await {
+            // A full disk or a wrong key says nothing about the store.
+            let (verdict, is_damaged) = match self.backup(location, manifest, on_progress).await {
                 Ok((verdict, recent)) => {
-                    findings
-                        .extend(self.log(timeline, (manifest.revision, recent), covered, on_progress).await);
-                    covered = Some(manifest.revision);
-                    verdict
+                    let stretch = Stretch::new(timeline, manifest.revision, next);
+                    // Retention deletes the change log after a kept backup.
+                    findings.extend(stretch.gap(timeline).filter(|_| details.hold.is_none()));
+                    next = Some(NextBackup { revision: manifest.revision, logged: details.facts.logged });
+                    let replayed = self.replay(&stretch, recent, on_progress).await;
+                    let is_damaged = match &replayed {
+                        Err(ReplayError::Store(error)) => error.is_unusable_object().then_some(true),
+                        result => result.is_ok().then_some(false),
+                    };
+                    findings.extend(stretch.finding(replayed));
+                    (verdict, is_damaged)
                 }
-                Err(error) => error.into(),
+                Err(
+                    error @ (VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })),
+                ) => (error.into(), Some(true)),
+                Err(error) => (error.into(), None),
             };
             findings.push(of_backup(Some(manifest.revision), verdict));
+            changed.extend(
+                is_damaged.filter(|now| *now != details.failed_audit).map(|now| (location.clone(), now)),
+            );
             if self.latest {
                 break;
             }
         }
         findings.reverse();
-        findings
+        Report { findings, changed }
     }
 
     /// Restores a backup, and leaves its snapshot in the scratch directory. Also returns its digests.
@@ -152,40 +176,74 @@ impl Audit<'_> {
         Ok((verdict, secrets.recent))
     }
 
-    /// Replays the change log onto the snapshot of revision `base`, up to `covered` or to the end. Returns the findings,
-    /// newest first.
-    async fn log(
+    /// Replays a stretch onto the snapshot in the scratch directory, whose digests are `recent`.
+    async fn replay(
         &self,
-        timeline: &Timeline,
-        (base, recent): (i64, Digests),
-        covered: Option<i64>,
+        stretch: &Stretch,
+        recent: Digests,
         on_progress: OnProgress<'_>,
-    ) -> Vec<Finding> {
-        let limit = covered.unwrap_or(i64::MAX);
+    ) -> Result<(), ReplayError> {
+        if stretch.end == stretch.base {
+            return Ok(());
+        }
+        let (file, work) = (self.scratch.join("snapshot.db"), self.scratch.join("replay"));
+        let log = (self.store, &stretch.chain.segments[..], recent);
+        replay(log, stretch.end, self.programs, (&file, &work), on_progress).await.map(drop)
+    }
+}
+
+/// The intact backup that takes over from a stretch of the change log.
+#[derive(Clone, Copy)]
+struct NextBackup {
+    revision: i64,
+    /// The end of the change log when the backup was taken.
+    logged: Option<i64>,
+}
+
+/// The change log from one backup to the next one, or to the end.
+struct Stretch {
+    base: i64,
+    /// The last revision that the segments reach.
+    end: i64,
+    chain: Chain,
+    next: Option<NextBackup>,
+}
+
+impl Stretch {
+    fn new(timeline: &StoredTimeline, base: i64, next: Option<NextBackup>) -> Self {
+        let limit = next.map_or(i64::MAX, |next| next.revision);
         let before = |name: &&SegmentName| name.first <= limit && base < limit;
-        let found = chain(timeline.log.segments.iter().filter(before).cloned().collect(), base, None);
-        let end = found.segments.last().map_or(base, |name| name.last.min(limit));
-        let mut findings = Vec::new();
-        // A gap after the newest backup was already reported.
-        if let (Some(Gap::Until(next, _)), Some(_)) = (found.gap, covered) {
-            let reason = "they are missing, so the changes from there to the next backup cannot be restored"
-                .to_owned();
-            findings.push(Finding {
-                backup: None,
-                revisions: Some((end + 1, next - 1)),
-                verdict: Verdict::Fails(reason),
-            });
-        }
-        if end > base {
-            let (file, work) = (self.scratch.join("snapshot.db"), self.scratch.join("replay"));
-            let log = (self.store, &found.segments[..], recent);
-            let verdict = match replay(log, end, self.programs, (&file, &work), on_progress).await {
-                Ok(_) => Verdict::Restores,
-                Err(ReplayError::Store(error)) => error.into(),
-                Err(error) => Verdict::Fails(error.to_string()),
-            };
-            findings.push(Finding { backup: None, revisions: Some((base + 1, end)), verdict });
-        }
-        findings
+        let chain = chain(timeline.log.segments.iter().filter(before).cloned().collect(), base, None);
+        Self { base, end: chain.segments.last().map_or(base, |name| name.last.min(limit)), chain, next }
+    }
+
+    /// Reports the revisions before the next backup that were recorded and are lost.
+    fn gap(&self, timeline: &StoredTimeline) -> Option<Finding> {
+        let NextBackup { revision, logged } = self.next?;
+        let log = &timeline.log;
+        let continues = log.segments.iter().any(|name| name.first == revision + 1)
+            || log.marks.iter().any(|mark| mark.revision == revision);
+        let last = match self.chain.gap {
+            Some(Gap::Until(first, _)) => first - 1,
+            _ if continues && logged >= Some(self.base) => revision,
+            _ => logged?.min(revision),
+        };
+        let reason = "they are missing, so the changes from there to the next backup cannot be restored";
+        let verdict = Verdict::Fails(reason.to_owned());
+        (last > self.end).then_some(Finding { backup: None, revisions: Some((self.end + 1, last)), verdict })
+    }
+
+    fn finding(&self, replayed: Result<(), ReplayError>) -> Option<Finding> {
+        let verdict = match replayed {
+            Ok(()) => Verdict::Restores,
+            Err(ReplayError::Store(error)) if error.is_archived() && self.next.is_some() => return None,
+            Err(ReplayError::Store(error)) => error.into(),
+            Err(error) => Verdict::Fails(error.to_string()),
+        };
+        (self.end > self.base).then_some(Finding {
+            backup: None,
+            revisions: Some((self.base + 1, self.end)),
+            verdict,
+        })
     }
 }

@@ -9,17 +9,32 @@ use quorate_plan::{
 };
 
 use crate::{
+    announce::announce,
     layout::{BackupLocation, Owner, owner_directory},
     store::{Store, StoreError},
-    timeline::{Range, Timeline, TimelineId, unrelated},
+    timeline::{Provenance, Range, StoredTimeline, TimelineId, unrelated},
 };
 
 /// The maximum number of other timelines in a status.
 const MAX_LISTED: usize = 10;
+const ADVICE: &str = "run `quorate backup` to take a new one";
 
 /// Returns the pause between two checks of a backup store. A large store is checked less often.
 pub fn check_interval(last_duration: Duration) -> Duration {
     last_duration.saturating_mul(50).clamp(Duration::from_secs(20), Duration::from_secs(900))
+}
+
+/// Like [`check_store`], and first tells the store of the cluster's last restore.
+pub async fn announce_and_check(
+    store: &Store,
+    owner: &Owner,
+    (cluster_id, provenance): (ClusterId, Provenance),
+    expected: Option<String>,
+) -> StoreCheck {
+    match announce(store, owner, cluster_id, provenance).await {
+        Ok(()) => check_store(store, owner, cluster_id, expected).await,
+        Err(error) => StoreCheck::failed(expected, &error),
+    }
 }
 
 /// Checks what can be restored of the cluster with this ID. `expected` is the location of its newest known backup.
@@ -37,15 +52,25 @@ pub async fn check_store(
     let verified = timelines
         .as_ref()
         .and_then(|timelines| timelines.usable().rfind(|(_, manifest)| manifest.verified.is_some()));
-    // A backup that was taken to another store is not expected in this one.
-    let location = store.named(&owner_directory(store.prefix(), owner));
-    let lost = expected.as_deref().filter(|path| path.starts_with(&format!("{location}/"))).filter(|path| {
-        let is_newer =
-            |path: BackupLocation| verified.is_none_or(|(backup, _)| backup.place.time < path.time);
-        BackupLocation::of_dir(path).filter(|path| path.cluster_id == cluster_id).is_some_and(is_newer)
+    let directory = store.named(&owner_directory(store.prefix(), owner));
+    let lost = expected.as_deref().and_then(|path| {
+        let time = BackupLocation::of_dir(path).filter(|known| known.cluster_id == cluster_id)?.time;
+        let problem = match (path.starts_with(&format!("{directory}/")), verified) {
+            (false, None) => format!("{directory} has no verified backup of this cluster"),
+            (true, _) if verified.is_none_or(|(backup, _)| backup.place.time < time) => {
+                format!("backup {path} is missing from the backup store or is damaged or archived")
+            }
+            _ => return None,
+        };
+        Some(format!("{problem}; {ADVICE}"))
     });
-    let lost = lost.map(|path| {
-        format!("backup {path} is missing from the backup store or is damaged; run `quorate backup` to take a new one")
+    let damage = timelines.as_ref().and_then(|timeline| {
+        let (backup, _) =
+            timeline.usable().next_back().filter(|(backup, _)| timeline.details(backup).failed_audit)?;
+        let path = store.address(&backup.place);
+        Some(format!(
+            "`quorate backup verify` found damage in backup {path} or in the change log after it; {ADVICE}"
+        ))
     });
     let shortfall = timelines.as_ref().and_then(|timelines| timelines.reach(None)?.shortfall);
     let shortfall = shortfall.map(|reason| format!("the latest data cannot be restored: {reason}"));
@@ -54,7 +79,7 @@ pub async fn check_store(
         revision: manifest.revision,
         bytes: manifest.size.cast_signed(),
         time: format!("{:.3}", manifest.time),
-        restorable: timelines.ranges().pop().map(|Range { from, until }| {
+        restorable: timelines.ranges().pop().filter(|_| damage.is_none()).map(|Range { from, until }| {
             Box::new(Restorable {
                 timeline: timelines.id.to_string(),
                 from: format!("{:.3}", from.time),
@@ -66,7 +91,7 @@ pub async fn check_store(
             })
         }),
     });
-    StoreCheck { expected, newest, problem: lost.or(shortfall) }
+    StoreCheck { expected, newest, problem: lost.or(shortfall).or(damage) }
 }
 
 /// Loads the newest timeline of a cluster ID completely, and the headers of the other timelines.
@@ -74,12 +99,12 @@ async fn load(
     store: &Store,
     owner: &Owner,
     cluster_id: ClusterId,
-) -> Result<(Option<Timeline>, Vec<Timeline>), StoreError> {
+) -> Result<(Option<StoredTimeline>, Vec<StoredTimeline>), StoreError> {
     let mut directories = store.timelines_of(owner).await?;
     let Some(timelines) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
         return Ok((None, Vec::new()));
     };
-    let timelines = full_timeline(store, directories.remove(timelines)).await?;
+    let timelines = full_timeline(store, directories.remove(timelines), 1).await?;
     let mut others = Vec::new();
     for directory in directories {
         others.push(store.timeline(directory, 0).await?);
@@ -91,10 +116,10 @@ async fn load(
 ///
 /// # Errors
 /// Returns an error if the backup store cannot be read.
-pub async fn inventory(
+pub async fn catalog(
     store: &Store,
     of: Option<&Owner>,
-) -> Result<BTreeMap<Owner, Vec<Timeline>>, StoreError> {
+) -> Result<BTreeMap<Owner, Vec<StoredTimeline>>, StoreError> {
     let mut clusters = BTreeMap::new();
     if let Some(owner) = of {
         clusters.insert(owner.clone(), store.timelines_of(owner).await?);
@@ -110,17 +135,22 @@ pub async fn inventory(
     for (owner, directories) in clusters {
         let mut timelines = Vec::new();
         for directory in directories {
-            timelines.push(full_timeline(store, directory).await?);
+            timelines.push(full_timeline(store, directory, usize::MAX).await?);
         }
-        timelines.retain(|timeline| !timeline.is_empty());
-        timelines.sort_by_key(Timeline::started);
-        inventory.extend((!timelines.is_empty()).then_some((owner, timelines)));
+        timelines.sort_by_key(|timeline| timeline.started());
+        inventory.extend(timelines.iter().any(|timeline| !timeline.is_empty()).then_some((owner, timelines)));
     }
     Ok(inventory)
 }
 
-async fn full_timeline(store: &Store, directory: (TimelineId, String)) -> Result<Timeline, StoreError> {
+/// Loads a timeline, with all details of its `inspected` newest backups.
+async fn full_timeline(
+    store: &Store,
+    directory: (TimelineId, String),
+    inspected: usize,
+) -> Result<StoredTimeline, StoreError> {
     let mut timeline = store.timeline(directory, usize::MAX).await?;
+    store.inspect(&mut timeline, inspected).await?;
     store.load_log(&mut timeline, None, None).await?;
     Ok(timeline)
 }

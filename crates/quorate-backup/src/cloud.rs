@@ -202,6 +202,12 @@ fn invalid(name: &str, rule: &'static str) -> SettingsError {
     SettingsError::Invalid { name: name.to_owned(), rule }
 }
 
+/// Returns whether a read failed because the object is in an archive tier of S3 or Azure.
+pub(super) fn is_archived(error: &object_store::Error) -> bool {
+    let codes = ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
+    element(&root_cause(error), "Code").is_some_and(|(_, code, _)| codes.contains(&code.trim()))
+}
+
 /// Returns the root cause of a store error, followed by advice where there is any.
 pub(super) fn reason(error: &object_store::Error) -> String {
     use object_store::Error as E;
@@ -213,6 +219,7 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         _ => output.clone(),
     };
     let hint = match error {
+        _ if is_archived(error) => "; restore the object from the archive tier with the store's own tools",
         E::PermissionDenied { .. } | E::Unauthenticated { .. } => {
             "; check the backup store's credentials and their permissions"
         }
@@ -222,7 +229,7 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         {
             "; check the URL, and that the bucket, container or directory exists"
         }
-        E::AlreadyExists { .. } => "; another backup started at the same time",
+
         _ if output.contains("x-amz-checksum-") || output.contains("Content-MD5") => {
             "; a bucket with Object Lock needs the setting AWS_CHECKSUM_ALGORITHM=sha256"
         }

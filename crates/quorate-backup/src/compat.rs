@@ -1,7 +1,9 @@
 //! Reads what releases up to 08effe3 stored only as text, and keeps their method signatures.
 
 mod renamed;
+mod undeclared;
 
+pub use self::undeclared::inventory;
 use crate::{EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, timeline::Lineage};
 
 /// Returns the lineage of a restore that has none stored as data, from the message of the `Restored` condition.

@@ -13,7 +13,7 @@ use crate::{
     log::{Digests, SegmentName, digests},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::{Branch, Lineage, Point, Timeline, TimelineId},
+    timeline::{Branch, Lineage, Point, StoredTimeline, Timeline, TimelineId},
 };
 
 /// How many revisions are compared at once. One equal revision proves little, since clients repeat writes.
@@ -27,14 +27,14 @@ pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) enum Position {
     /// The cluster has the history that the store has of this timeline, whose two newest backups are loaded.
-    On(Timeline),
+    On(StoredTimeline),
     /// The end of this timeline has been compacted in the cluster, so the histories cannot be compared. No change
     /// can connect to that end any more, so it is safe to continue with a new backup.
-    After(TimelineId),
+    After(StoredTimeline),
     /// The cluster's history differs from the store's, and needs this new timeline.
     Branched(TimelineId, Lineage),
-    /// The store has no timeline of this cluster ID. Holds the timelines of other cluster IDs.
-    New(ClusterId, Vec<TimelineId>),
+    /// The store has no timeline of this cluster ID.
+    New(ClusterId),
 }
 
 enum Verdict {
@@ -54,7 +54,7 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
     let all = store.timelines_of(owner).await?;
     let owned = || all.iter().rev().filter(|(id, _)| id.cluster_id == cluster_id);
     let Some(&(newest, _)) = owned().next() else {
-        return Ok(Position::New(cluster_id, all.iter().map(|(id, _)| *id).collect()));
+        return Ok(Position::New(cluster_id));
     };
     let mut parent = Branch { timeline: newest, revision: 0 };
     for directory in owned() {
@@ -65,7 +65,7 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
         store.load_log(&mut timeline, after, None).await?;
         match compare::<E>(store, &timeline, member).await? {
             Verdict::Same => return Ok(Position::On(timeline)),
-            Verdict::Unknown if timeline.id == newest => return Ok(Position::After(newest)),
+            Verdict::Unknown if timeline.id == newest => return Ok(Position::After(timeline)),
             Verdict::Differs(revision) if revision > parent.revision => {
                 parent = Branch { timeline: timeline.id, revision };
             }
@@ -109,8 +109,8 @@ async fn compare<E: From<Failure> + From<StoreError>>(
                 Some((_, Source::Backup(recent))) => recent.clone(),
                 Some((_, Source::Segment(name))) => match store.segment_outline(name).await {
                     Ok(stored) => stored.digests,
-                    Err(StoreError::Damaged { .. }) => {
-                        // Only a new backup gets past a damaged segment.
+                    Err(error) if error.is_unusable_object() => {
+                        // Only a new backup gets past such a segment.
                         comparable &=
                             timeline.base_point(None).is_some_and(|base| base.revision >= name.last);
                         continue;

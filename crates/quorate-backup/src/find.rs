@@ -1,12 +1,14 @@
 //! Loads from the backup store what the choice of a backup depends on, and makes that choice.
 
+use futures::future::OptionFuture;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
     layout::{BackupLocation, ChoiceError, Manifest, Owner, RecoveryTarget, choose},
     log::Chain,
     store::{Store, StoreError},
-    timeline::{Branch, Refusal, Selection, Timeline, TimelineId, candidates, route, select},
+    timeline::{Branch, Refusal, Selection, StoredTimeline, TimelineId, head, route, select},
 };
 
 /// Specifies the backup that a cluster is restored from.
@@ -54,7 +56,7 @@ pub struct FoundBackup {
     pub missing: Vec<String>,
     /// The timeline and the revision that the restore reproduces.
     pub branch: Branch,
-    /// The places of the backups that were found to be damaged while they were fetched.
+    /// The places of the backups that were found to be damaged or archived while they were fetched.
     damaged: Vec<BackupLocation>,
     /// The request, for choosing again.
     request: (Source, Selection),
@@ -97,11 +99,87 @@ async fn find_except(
     selection: &Selection,
     damaged: Vec<BackupLocation>,
 ) -> Result<Result<FoundBackup, Refusal>, StoreError> {
-    match load_and_select(store, source, selection, damaged).await {
+    separate(load_and_select(store, source, selection, damaged).await)
+}
+
+fn separate<T>(result: Result<T, LookupError>) -> Result<Result<T, Refusal>, StoreError> {
+    match result {
         Ok(found) => Ok(Ok(found)),
         Err(LookupError::Refused(refusal)) => Ok(Err(refusal)),
         Err(LookupError::Store(error)) => Err(error),
     }
+}
+
+/// Returns the newest timeline of the history that a request means, whatever its target is.
+///
+/// # Errors
+/// Returns an error if the backup store cannot be read.
+pub async fn meant_timeline(
+    store: &Store,
+    source: &Source,
+    selection: &Selection,
+) -> Result<Result<TimelineId, Refusal>, StoreError> {
+    let timelines = separate(load(store, source, selection, &[]).await)?;
+    Ok(timelines.and_then(|timelines| Ok(head(&timelines, selection)?.id)))
+}
+
+/// Loads the timelines to choose from, with the ends of their logs if there is a choice.
+async fn load(
+    store: &Store,
+    source: &Source,
+    selection: &Selection,
+    damaged: &[BackupLocation],
+) -> Result<Vec<StoredTimeline>, LookupError> {
+    let named = BackupLocation::of_dir(store.prefix());
+    let (directories, mut timelines) = (directories(store, source, selection).await?, Vec::new());
+    let has_choice = directories.len() > 1;
+    for directory in directories {
+        let mut timeline = store.timeline(directory, usize::MAX).await?;
+        timeline.backups.retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
+        for backup in timeline.backups.iter_mut().filter(|backup| damaged.contains(&backup.place)) {
+            let snapshot = store.named(&backup.place.encoded_snapshot(&backup.encoding));
+            backup.manifest = Err(format!("{snapshot} is damaged or archived"));
+        }
+        // A URL that points into a timeline names it, even if it is a drill.
+        if format!("{}/", store.prefix()).starts_with(&format!("{}/", timeline.directory)) {
+            timeline.declaration = None;
+        }
+        if has_choice || timeline.backups.is_empty() {
+            let base = timeline.base_point(None);
+            store.load_log(&mut timeline, base, None).await?;
+        }
+        timelines.push(timeline);
+    }
+    timelines.sort_by_key(|timeline| timeline.started());
+    match timelines.first() {
+        _ if timelines.iter().any(|timeline| !timeline.is_empty()) => Ok(timelines),
+        Some(trace) if selection.optional => Err(Refusal::Incomplete(trace.id).into()),
+        _ => Err(Refusal::from(ChoiceError::Empty).into()),
+    }
+}
+
+/// Drops the backups that precede `time` only because the clock of the machine that took them was slow.
+async fn drop_misdated(
+    store: &Store,
+    timeline: &mut StoredTimeline,
+    time: Timestamp,
+) -> Result<(), StoreError> {
+    let at = Some(RecoveryTarget::Time(time));
+    while let Some(before) =
+        timeline.base_point(at).filter(|base| base.time < time).and_then(|base| timeline.base_before(base))
+    {
+        store.load_log(timeline, Some(before), at).await?;
+        let next = timeline.log.segments.iter().filter(|name| name.time > time).min_by_key(|name| name.first);
+        let revisions =
+            match OptionFuture::from(next.map(|name| store.segment_outline(name))).await.transpose() {
+                Err(error) if error.is_unusable_object() => None,
+                outline => outline?.map(|outline| outline.segment.revisions),
+            };
+        if !timeline.drop_misdated(time, &revisions.unwrap_or_default()) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 async fn load_and_select(
@@ -112,31 +190,15 @@ async fn load_and_select(
 ) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
     let named = BackupLocation::of_dir(store.prefix());
-    let at = source.at.or(named.as_ref().map(|location| RecoveryTarget::Time(location.time)));
-    let mut timelines = Vec::new();
-    for directory in directories(store, source, selection).await? {
-        let mut timeline = store.timeline(directory, usize::MAX).await?;
-        timeline.backups.retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
-        for backup in timeline.backups.iter_mut().filter(|backup| damaged.contains(&backup.place)) {
-            backup.manifest =
-                Err(format!("{} is damaged", store.named(&backup.place.encoded_snapshot(&backup.encoding))));
-        }
-        timelines.push(timeline);
-    }
-    timelines.sort_by_key(Timeline::started);
-    // The end of a log shows until when its cluster ran, which matters only if there is a choice.
-    let has_choice = candidates(&timelines, selection).len() != 1;
-    for timeline in timelines.iter_mut().filter(|timeline| has_choice || timeline.backups.is_empty()) {
-        store.load_log(timeline, timeline.base_point(None), None).await?;
-    }
-    if timelines.iter().all(Timeline::is_empty) {
-        return Err(Refusal::from(ChoiceError::Empty).into());
-    }
+    let at = source.at.or(named.map(|location| RecoveryTarget::Time(location.time)));
+    let mut timelines = load(store, source, selection, &damaged).await?;
     let (id, reachable) = route(&timelines, at, selection).map(|(timeline, at)| (timeline.id, at))?;
     for timeline in timelines.iter_mut().filter(|timeline| timeline.id == id) {
-        let base = timeline.base_point(reachable);
-        if base.is_some() && !(has_choice && base == timeline.base_point(None)) {
-            store.load_log(timeline, base, reachable).await?;
+        if let Some(RecoveryTarget::Time(time)) = reachable {
+            drop_misdated(store, timeline, time).await?;
+        }
+        if let Some(base) = timeline.base_point(reachable) {
+            store.load_log(timeline, Some(base), reachable).await?;
         }
     }
     let mut choice = select(&timelines, at, selection)?;
@@ -151,7 +213,7 @@ async fn load_and_select(
     Ok(FoundBackup {
         location: choice.backup.place.clone(),
         manifest: choice.manifest.clone(),
-        newest: timelines.iter().filter_map(Timeline::highest_revision).max(),
+        newest: timelines.iter().filter_map(|timeline| timeline.highest_revision()).max(),
         chain: Chain { segments: choice.segments, gap: None },
         missing,
         branch: Branch { timeline: choice.timeline.id, revision },

@@ -20,13 +20,14 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::{
-    BackupError, ClusterCredentials, EtcdBinaries, Flusher, Job, OnProgress, Outcome, Protection, ToolError,
+    BackupError, ClusterCredentials, EtcdBinaries, Flusher, Job, LiveCluster, OnProgress, Outcome,
+    Protection, ToolError,
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
     store::{Store, StoreError},
     supervise,
-    timeline::Lineage,
+    timeline::{Intent, Lineage, Provenance},
 };
 
 /// The file from which Kubernetes reads a container's termination message.
@@ -88,12 +89,13 @@ pub enum PodError {
 }
 
 impl PodWork {
-    /// Takes a backup.
+    /// Takes a backup. `intent` is that of the restore that [`Self::lineage`] describes.
     ///
     /// # Errors
     /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
-    pub async fn back_up(
+    pub async fn back_up_as(
         &self,
+        intent: Option<Intent>,
         verify: bool,
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
@@ -104,14 +106,15 @@ impl PodWork {
         let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
         let owner = Owner::named(&self.cluster);
         let deadline = Instant::now() + MEMBER_TIMEOUT;
-        let member = loop {
-            match self.member().await {
+        let (member, others) = loop {
+            match self.voters().await {
                 Err(PodError::NoMember { .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-                member => break member?,
+                voters => break voters?,
             }
         };
         let job = Job { store, owner, programs: binaries, scratch: WORK.as_ref(), keep };
-        Ok(job.run_with(self.lineage, &member, on_progress).await?)
+        let provenance = Provenance { lineage: self.lineage, intent };
+        Ok(job.run_on(LiveCluster { member: &member, others: &others, provenance }, on_progress).await?)
     }
 
     /// Records changes until `stop` resolves, and then flushes the change log. Follows changes to the store's
@@ -120,14 +123,16 @@ impl PodWork {
     /// # Errors
     /// Returns an error, and writes it to the termination message, once recording has failed for
     /// [`RECORDER_TIMEOUT`].
-    pub async fn record(
+    pub async fn record_as(
         &self,
+        intent: Option<Intent>,
         stop: impl Future<Output = ()>,
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
         let (state, flusher, mut stop) = (Mutex::default(), Flusher::default(), pin!(stop));
-        let back_up =
-            async || self.back_up(true, None, on_progress).await?.proven().map_err(PodError::Recording);
+        let back_up = async || {
+            self.back_up_as(intent, true, None, on_progress).await?.proven().map_err(PodError::Recording)
+        };
         loop {
             let settings = pod::settings()?;
             let store = Store::open(&self.store, &settings)?.protected(self.protection.clone());
@@ -155,17 +160,32 @@ impl PodWork {
         }
     }
 
-    /// Returns the member to take a backup from. Certificates are reloaded on every call, since they get
-    /// renewed.
     async fn member(&self) -> Result<MemberClient, PodError> {
+        Ok(self.serving(&self.members).await?.0)
+    }
+
+    /// Returns the member to take a backup from, and the members that can confirm it.
+    async fn voters(&self) -> Result<(MemberClient, Vec<MemberClient>), PodError> {
+        let named = self.serving(&self.members).await?;
+        if self.members.len() > 1 {
+            return Ok(named);
+        }
+        // The recorder knows only the client Service, behind which each connection may reach another member.
+        let urls = named.0.direct_client_urls().await.unwrap_or_default();
+        Ok(self.serving(&urls).await.unwrap_or(named))
+    }
+
+    /// Returns the healthy voters among `urls`. Certificates are reloaded on every call, since they get renewed.
+    async fn serving(&self, urls: &[String]) -> Result<(MemberClient, Vec<MemberClient>), PodError> {
         let http = Http::with(credentials(CERTIFICATES.as_ref())?.with_password(password()?));
         let member = |url: &String| MemberClient::new(Endpoint::at(url), http.clone(), None);
-        let members: Vec<_> = self.members.iter().map(member).collect();
+        let members: Vec<_> = urls.iter().map(member).collect();
         let reports = join_all(members.iter().map(MemberClient::report)).await;
         let responded =
             members.iter().zip(&reports).filter_map(|(member, report)| Some((member, report.as_ref().ok()?)));
         let owned = responded.filter(|(_, report)| self.cluster_id.is_none_or(|id| id == report.cluster_id));
-        super::source(owned).cloned().ok_or_else(|| PodError::NoMember {
+        let mut voters = super::sources(owned).into_iter().cloned();
+        voters.next().map(|first| (first, voters.collect())).ok_or_else(|| PodError::NoMember {
             cluster: self.cluster.clone(),
             why: reports.iter().find_map(|report| report.as_ref().err()).map(ToString::to_string),
         })

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use jiff::Timestamp;
-use quorate_etcd::MemberClient;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -11,9 +10,9 @@ use super::{
     layout::{Manifest, Owner},
     retention, schedule,
     store::Store,
-    take::{BackupError, take},
+    take::{BackupError, LiveCluster, take},
     temporary_etcd::EtcdBinaries,
-    timeline::Lineage,
+    timeline::BackupFacts,
     verify::verify,
 };
 
@@ -59,33 +58,20 @@ impl Outcome {
 }
 
 impl Job<'_> {
-    /// Takes the backup from a member of a cluster that was never restored.
+    /// Takes the backup, and records the cluster's provenance if the store does not have it yet.
     ///
     /// # Errors
-    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`]
-    /// instead.
-    pub async fn run(
+    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
+    pub async fn run_on(
         self,
-        member: &MemberClient,
-        on_progress: OnProgress<'_>,
-    ) -> Result<Outcome, BackupError> {
-        self.run_with(Lineage::default(), member, on_progress).await
-    }
-
-    /// Like [`Self::run`], and records the cluster's lineage if this is its first backup in the store.
-    ///
-    /// # Errors
-    /// Returns an error if no backup was stored.
-    pub async fn run_with(
-        self,
-        lineage: Lineage,
-        member: &MemberClient,
+        cluster: LiveCluster<'_>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
         let Self { store, owner, programs: binaries, scratch, keep } = self;
         let store = &if binaries.is_some() { store.with_temporary_key() } else { store.clone() };
+        let facts = BackupFacts { retention: keep.map(str::to_owned), ..BackupFacts::default() };
         let (location, manifest) =
-            take(member, store, (owner, lineage), binaries.is_some(), on_progress).await?;
+            take(cluster, store, (owner, facts), binaries.is_some(), on_progress).await?;
         let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
         let Some(binaries) = binaries else { return Ok(taken) };
         let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await

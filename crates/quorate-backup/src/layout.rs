@@ -1,11 +1,13 @@
 //! The layout of a backup store, and the backup manifest. Both are a stored format.
 //!
 //! ```text
-//! PREFIX/NAMESPACE/NAME/TIMELINE/timeline.json         the timeline's start, parent and branch revision
+//! PREFIX/NAMESPACE/NAME/TIMELINE/timeline.json         the timeline's start, origin and declaration
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/snapshot.db      in the format of `etcdctl snapshot save`
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/secrets.json.age  what an encrypted backup keeps out of its manifest
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/manifest.json    written last; marks the backup as complete
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/verdict.json     the verified manifest, if the store replaces no objects
+//! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/keep.json        exempts the backup from retention
+//! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/failed-audit     an empty object: `quorate backup verify` found damage
 //! PREFIX/NAMESPACE/NAME/TIMELINE/log/                  the change log, see `log`
 //! ```
 //!
@@ -126,10 +128,20 @@ impl BackupLocation {
         format!("{}/secrets.json.age", self.folder)
     }
 
-    /// Returns every key that an object of the backup can have, except that of the manifest.
+    /// Returns every key that an object of the backup can have, except those of the manifest and the hold.
     pub(crate) fn contents(&self) -> impl Iterator<Item = String> + use<> {
         let snapshots = ["", ".zst", ".age", ".zst.age"].map(|extension| self.snapshot() + extension);
-        snapshots.into_iter().chain([self.secrets(), self.verdict()])
+        snapshots.into_iter().chain([self.secrets(), self.verdict(), self.failed_audit()])
+    }
+
+    /// Returns the key of the object that exempts the backup from retention.
+    pub(crate) fn hold(&self) -> String {
+        format!("{}/keep.json", self.folder)
+    }
+
+    /// Returns the key of the object that records damage in the backup or in the change log after it.
+    pub(crate) fn failed_audit(&self) -> String {
+        format!("{}/failed-audit", self.folder)
     }
 
     /// Returns the key of the manifest.
@@ -180,6 +192,14 @@ pub enum RecoveryTarget {
 }
 
 impl RecoveryTarget {
+    /// Names the target in a sentence.
+    pub(crate) fn describe(self) -> String {
+        match self {
+            Self::Time(time) => time.to_string(),
+            Self::Revision(revision) => format!("revision {revision}"),
+        }
+    }
+
     /// Returns whether the target is earlier than a change with this revision and recording time.
     pub fn is_before(self, revision: i64, time: Timestamp) -> bool {
         match self {

@@ -12,10 +12,12 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod announce;
 pub mod audit;
 mod check;
 mod cloud;
 pub mod compat;
+mod confirm;
 mod continuity;
 mod encoding;
 mod find;
@@ -48,9 +50,12 @@ mod timeline_id;
 mod verify;
 
 pub use self::{
-    check::{check_interval, check_store, inventory},
+    announce::{announce, unannounced},
+    check::{announce_and_check, catalog, check_interval, check_store},
+    compat::inventory,
+    confirm::sources,
     encoding::Encoding,
-    find::{FindError, Source},
+    find::{FindError, Source, meant_timeline},
     flusher::Flusher,
     job::{Job, Outcome},
     keys::{Identities, KeyError},
@@ -58,9 +63,10 @@ pub use self::{
     past_state::PastState,
     protection::{ClusterCredentials, Protection},
     restore::{Restored, Seed, SourceError, check, database::cluster_version, restore},
+    retention::{Retained, retained},
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,
-    take::{BackupError, source},
+    take::{BackupError, LiveCluster, source},
     temporary_etcd::{EtcdBinaries, TemporaryEtcd, ToolError},
 };
 

@@ -173,7 +173,7 @@ impl Origin {
     /// Returns an error for which [`StoreError::needs_key`] holds if a key is missing. Damage is left to the restore.
     pub async fn unlock(self, identities: Identities) -> Result<Self, StoreError> {
         let tolerate = |result| match result {
-            Err(StoreError::Damaged { .. }) => Ok(()),
+            Err(error) if StoreError::is_unusable_object(&error) => Ok(()),
             result => result,
         };
         match self {
@@ -322,17 +322,22 @@ async fn fetch_backup(
     Ok((Fetched { file, notes, newest: found.newest }, found.branch))
 }
 
-/// Chooses another backup if `error` shows that `found` is damaged. No other error, such as a wrong key, leads to
-/// older data.
+/// Chooses another backup if `error` shows that `found` is damaged or archived. No other error, such as a wrong key,
+/// leads to older data.
 async fn substitute(
     store: &Store,
     found: &FoundBackup,
-    error: StoreError,
+    mut error: StoreError,
 ) -> Result<FoundBackup, StoreError> {
-    let StoreError::Damaged { place: location, why: reason } = error else { return Err(error) };
-    let no_substitute =
-        |refusal| StoreError::Damaged { place: location, why: format!("{reason}. Without it, {refusal}") };
-    found.without_backup(store).await?.map_err(no_substitute)
+    if !error.is_unusable_object() {
+        return Err(error);
+    }
+    found.without_backup(store).await?.map_err(|refusal| {
+        if let StoreError::Damaged { why, .. } | StoreError::Failed { why, .. } = &mut error {
+            *why = format!("{why}. Without it, {refusal}");
+        }
+        error
+    })
 }
 
 /// Returns the size of a file if it is compressed or encrypted.

@@ -3,21 +3,79 @@
 //! Only the directory of the verified backup's timeline is affected, and within it only the keys that are
 //! named like a backup or a segment.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fmt};
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
     layout::BackupLocation,
     log::{Mark, SegmentName},
+    schedule,
     store::{Store, StoreError},
+    timeline::{Backup, Hold, StoredTimeline, is_superseded},
 };
 
 /// The age after which a snapshot without a manifest counts as an abandoned upload.
 const UPLOAD_TIMEOUT: SignedDuration = SignedDuration::from_hours(24);
 
+/// Why a backup is still in the store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Retained {
+    /// A user has exempted it from retention.
+    Kept(Hold),
+    /// Retention runs only on the timeline of a new backup.
+    EarlierTimeline,
+    /// No newer backup is verified.
+    Newest,
+    /// No backup of the timeline has recorded a retention period.
+    NoPeriod,
+    /// It was within this period when retention last ran.
+    Within(String),
+    /// The change log needs it to reach the start of the retention period.
+    LogBase,
+    /// The next run of retention deletes it.
+    Expired,
+}
+
+impl fmt::Display for Retained {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Kept(Hold { reason: Some(reason) }) => write!(f, "kept: {reason:?}"),
+            Self::Kept(_) => f.write_str("kept"),
+            Self::EarlierTimeline => f.write_str("earlier timeline"),
+            Self::Newest => f.write_str("newest"),
+            Self::NoPeriod => f.write_str("no period"),
+            Self::Within(period) => write!(f, "within {period}"),
+            Self::LogBase => f.write_str("base of the log"),
+            Self::Expired => f.write_str("expired"),
+        }
+    }
+}
+
+/// Returns why retention has not deleted a backup of `timeline`, which is one of a cluster's `timelines`.
+pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Retained {
+    let verified =
+        || timeline.usable().filter(|(_, manifest)| manifest.verified.is_some()).map(|(one, _)| one);
+    let next = verified().map(|other| other.place.time).find(|time| *time > backup.place.time);
+    let last_run = verified().rev().find_map(|other| {
+        let period = timeline.details(other).facts.retention?;
+        Some((schedule::oldest(&period, other.place.time)?, period))
+    });
+    match (timeline.details(backup).hold, next, last_run) {
+        (Some(hold), ..) => Retained::Kept(hold),
+        _ if is_superseded(timelines, timeline) => Retained::EarlierTimeline,
+        (_, None, _) => Retained::Newest,
+        (_, _, None) => Retained::NoPeriod,
+        (_, _, Some((oldest, period))) if backup.place.time >= oldest => Retained::Within(period),
+        (_, Some(next), Some((oldest, _))) if next >= oldest && !timeline.log.segments.is_empty() => {
+            Retained::LogBase
+        }
+        _ => Retained::Expired,
+    }
+}
+
 /// Deletes the backups from before `oldest`, the segments that only they needed, and abandoned uploads.
-/// Returns the number of deleted backups.
+/// A backup with a [`Hold`] stays. Returns the number of deleted backups.
 ///
 /// # Errors
 /// Returns an error if a request to the backup store fails.
@@ -40,11 +98,18 @@ pub(super) async fn apply(
                 begin = manifest.revision;
                 break;
             }
+            // Its revision is unknown, so the log is kept from well before its time.
+            Err(error) if error.is_archived() => {
+                let earlier = log.iter().filter(|segment| segment.time < abandoned_before(&location));
+                begin = earlier.map(|segment| segment.last).max().unwrap_or_default();
+                break;
+            }
             Ok(_) | Err(StoreError::Damaged { .. }) => {}
             Err(error) => return Err(error),
         }
     }
     log.retain(|segment| segment.last <= begin);
+    expired.retain(|location| !keys.contains(&location.hold()));
     // Delete the manifests first, so that a partially deleted backup never looks complete.
     store.delete(timeline_dir, &expired.iter().map(BackupLocation::manifest).collect::<Vec<_>>()).await?;
     let data = expired.iter().chain(&unfinished).flat_map(BackupLocation::contents);

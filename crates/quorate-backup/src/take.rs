@@ -1,6 +1,5 @@
 //! Takes a backup by streaming a member's snapshot into the backup store, with only a few parts in memory.
 
-use futures::TryFutureExt;
 use jiff::Timestamp;
 use quorate_etcd::{Failure, MemberClient, snapshot::SnapshotError};
 use quorate_plan::Report;
@@ -8,11 +7,15 @@ use tracing::warn;
 
 use super::{
     OnProgress,
+    announce::timeline_ends,
+    confirm::{self, Sender},
     continuity::{Position, locate, recent},
-    layout::{BackupLocation, FORMAT, HashKv, Manifest, Owner},
+    layout::{BackupLocation, FORMAT, Manifest, Owner},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::{Header, Lineage, TimelineId},
+    timeline::{
+        BackupFacts, Intent, Lineage, Provenance, StoredHeader, StoredTimeline, TimelineId, new_header,
+    },
 };
 
 /// The number of revisions whose digests a manifest holds.
@@ -35,37 +38,46 @@ pub enum BackupError {
 /// Selects the member to take a backup from: the healthy voting follower with the highest applied index. The
 /// leader is used only if there is no such follower, so that the backup does not slow down writes.
 pub fn source<'m, M>(members: impl IntoIterator<Item = (M, &'m Report)>) -> Option<M> {
-    let voters = members.into_iter().filter(|(_, report)| report.ready && !report.learner);
-    let rank = |report: &Report| (report.leader != Some(report.id), report.applied_index);
-    voters.max_by_key(|(_, report)| rank(report)).map(|(member, _)| member)
+    confirm::sources(members).into_iter().next()
+}
+
+/// The cluster that is backed up.
+#[derive(Debug, Clone, Copy)]
+pub struct LiveCluster<'c> {
+    /// The member that sends the snapshot, unless the others show that its data is corrupt.
+    pub member: &'c MemberClient,
+    /// The other healthy voters, in the order of [`sources`](crate::sources).
+    pub others: &'c [MemberClient],
+    /// Where the cluster's data came from.
+    pub provenance: Provenance,
 }
 
 /// Takes an unverified backup from a member. The backup is complete once its manifest is written.
 ///
-/// Only a `hashed` backup can be verified later. The member applies no writes while it computes the hash.
+/// Only a `hashed` backup is confirmed, and can be verified later. `facts` has what the caller knows of the backup.
 ///
 /// # Errors
 /// Returns an error if the member or the store fails. Any data left in the store has no manifest, so it does
 /// not count as a backup.
 pub(super) async fn take(
-    member: &MemberClient,
+    cluster: LiveCluster<'_>,
     store: &Store,
-    (owner, lineage): (Owner, Lineage),
+    (owner, mut facts): (Owner, BackupFacts),
     hashed: bool,
     on_progress: OnProgress<'_>,
 ) -> Result<(BackupLocation, Manifest), BackupError> {
-    let (timeline, lineage) = timeline(member, store, &owner, lineage).await?;
+    // Hash first, so that the snapshot contains the hashed revision, and a corrupt member is not taken for a rollback.
+    let Sender { member, hash_kv, confirmed } = if hashed {
+        on_progress("hashing", 0, 0);
+        confirm::choose(cluster.member, cluster.others).await?
+    } else {
+        Sender { member: cluster.member, hash_kv: None, confirmed: false }
+    };
+    let (timeline, placement) = place(member, store, &owner, cluster.provenance).await?;
     // A linearizable read ensures that the member has applied every write acknowledged so far.
     let (_, before) = retry_on_timeout(|| member.revision()).await?;
     let recent = recent(member, before - RECENT + 1, before).await?;
-    // Hash before taking the snapshot, so that the snapshot contains the hashed revision.
-    let mut hash_kv = None;
-    if hashed {
-        on_progress("hashing", 0, 0);
-        hash_kv =
-            retry_on_timeout(|| member.read_database()).and_then(|()| member.current_hash_kv()).await.ok();
-    }
-    let hash_kv = hash_kv.map(|(revision, (hash, compacted))| HashKv { revision, hash, compacted });
+    (facts.confirmed, facts.keys) = (confirmed, member.key_count().await.ok());
     let snapshot = member.snapshot().await?;
     let time = Timestamp::from_millisecond(Timestamp::now().as_millisecond() + 1).unwrap_or(Timestamp::MAX);
     let report = retry_on_timeout(|| member.report()).await?;
@@ -73,8 +85,15 @@ pub(super) async fn take(
         return Err(member.other_cluster(report.cluster_id).into());
     }
     let location = BackupLocation::on_timeline(store.prefix(), owner, timeline, time);
-    if let Some(lineage) = lineage {
-        store.begin_timeline(location.timeline_dir(), &Header { started: time, lineage }).await?;
+    match placement {
+        Placement::Continues { header, logged } => {
+            facts.timeline = header;
+            facts.logged = logged.filter(|end| hash_kv.is_some_and(|hash| hash.compacted <= *end));
+        }
+        Placement::Begins { existing, provenance } => {
+            let header = facts.timeline.insert(new_header(&existing, timeline, provenance, time));
+            store.begin_timeline(location.timeline_dir(), header).await?;
+        }
     }
     let plain_size = snapshot.size();
     let (size, sha256) = store.upload::<BackupError>(snapshot, &location, on_progress).await?;
@@ -92,50 +111,63 @@ pub(super) async fn take(
         verified: None,
         bad: false,
     };
-    let manifest = store.complete(&location, manifest, recent, plain_size).await?;
+    let manifest = store.complete(&location, manifest, facts, recent, plain_size).await?;
     Ok((location, manifest))
 }
 
-/// Returns the timeline that a backup of the member belongs to and, if that timeline is new, its lineage.
-async fn timeline(
+/// How a backup relates to its timeline.
+enum Placement {
+    /// The timeline exists, and its change log ends at the revision `logged`.
+    Continues {
+        header: Option<StoredHeader>,
+        logged: Option<i64>,
+    },
+    Begins {
+        existing: Vec<StoredTimeline>,
+        provenance: Provenance,
+    },
+}
+
+/// Returns the timeline that a backup of the member belongs to.
+async fn place(
     member: &MemberClient,
     store: &Store,
     owner: &Owner,
-    restored: Lineage,
-) -> Result<(TimelineId, Option<Lineage>), BackupError> {
+    restored: Provenance,
+) -> Result<(TimelineId, Placement), BackupError> {
     let position = match locate::<BackupError>(store, owner, member).await {
         // Credentials that may only add backups cannot continue a change log either, so nothing can be spliced.
         Err(BackupError::Store(error)) if error.is_listing_denied() => {
-            Position::After(retry_on_timeout(|| member.revision()).await?.0.into())
+            let (cluster_id, _) = retry_on_timeout(|| member.revision()).await?;
+            return Ok((cluster_id.into(), Placement::Continues { header: None, logged: None }));
         }
         located => located?,
     };
-    Ok(match position {
-        Position::On(timeline) => (timeline.id, None),
-        Position::After(id) => (id, None),
+    let (id, provenance) = match position {
+        Position::On(timeline) | Position::After(timeline) => {
+            let (header, logged) = (timeline.stored_header(), timeline.log.last_revision());
+            return Ok((timeline.id, Placement::Continues { header, logged }));
+        }
         Position::Branched(id, lineage) => {
             warn!(
                 timeline = %id,
                 "starting a new timeline, because the cluster's history differs from the backup store's: its data \
                  was rolled back or copied"
             );
-            (id, Some(lineage))
+            (id, Provenance { lineage, intent: Some(Intent::Successor) })
         }
-        Position::New(cluster_id, others) => {
-            if restored == Lineage::default() && !others.is_empty() {
-                warn!(
-                    cluster = %owner,
-                    "the backup store has backups of an earlier cluster with this name, which this cluster does not \
-                     descend from; see `quorate backup list`"
-                );
-            }
-            // A restore knows only the ID of the cluster that it replaces, and not that cluster's last timeline.
-            let last =
-                |former: TimelineId| others.iter().rfind(|id| id.cluster_id == former.cluster_id).copied();
-            let replaces = restored.replaces.map(|former| last(former).unwrap_or(former));
-            (cluster_id.into(), Some(Lineage { replaces, ..restored }))
-        }
-    })
+        Position::New(cluster_id) => (cluster_id.into(), restored),
+    };
+    let mut existing = timeline_ends(store, owner).await?;
+    existing.retain(|timeline| timeline.id != id);
+    if provenance.lineage == Lineage::default() && !existing.is_empty() {
+        warn!(
+            cluster = %owner,
+            "the backup store has backups of an earlier cluster with this name, which this cluster does not \
+             descend from; see `quorate backup list`"
+        );
+    }
+    Ok((id, Placement::Begins { existing, provenance }))
 }
 
 #[cfg(test)]

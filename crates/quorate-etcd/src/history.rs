@@ -60,7 +60,8 @@ impl MemberClient {
             Connection::logged_in(&member, self.inner.http.credentials()).await.map_err(failed)?;
         // The size of a revision is limited only by the cluster's settings, which are unknown here.
         let mut watch = connection.watch.max_decoding_message_size(usize::MAX);
-        let options = WatchOptions::new().with_all_keys().with_start_revision(from).with_fragment();
+        // No fragments: etcd cuts them in quadratic time, and takes minutes for the deletion of 100,000 keys.
+        let options = WatchOptions::new().with_all_keys().with_start_revision(from);
         let result = tokio::time::timeout(Call::Watch.deadline(), watch.watch("", Some(options))).await;
         let stream = result.map_err(|_| Failure::timed_out(Call::Watch, &member))?.map_err(failed)?;
         Ok(History { member, stream, last_message: Instant::now(), revision: 0 })
@@ -79,12 +80,6 @@ impl MemberClient {
         header.ok_or_else(|| {
             Failure::unexpected_response(Call::Get, member, "the response has no header".to_owned())
         })
-    }
-
-    /// Returns the failure for a member that turns out to belong to the cluster `found` instead of the expected one.
-    pub fn other_cluster(&self, found: ClusterId) -> Failure {
-        let reason = format!("it now belongs to another cluster ({found})");
-        Failure::unexpected_response(Call::Status, &self.inner.endpoint.client_url, reason)
     }
 }
 

@@ -11,6 +11,7 @@
 //! ```
 
 mod auth;
+mod backup;
 mod call;
 mod causes;
 pub mod class;

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use clap::Args;
 use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
-    inventory,
-    layout::Owner,
-    pod,
+    SelectError, catalog,
+    layout::{Owner, RecoveryTarget},
+    pod, retained,
     store::Store,
-    timeline::{Backup, Point, Timeline},
+    timeline::{Backup, Point, Selection, StoredTimeline, route},
 };
 use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
 use quorate_plan::status::amount;
 use serde::Serialize;
 use serde_json::json;
 
-use super::store::StoreArgs;
+use super::{restore::select_error, store::StoreArgs};
 use crate::commands::{
     ClusterArgs,
     exit::{self, CommandError, ExitCode},
@@ -67,22 +67,32 @@ pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(),
     let store = Store::open(url, &pod::settings()?)?;
     let clusters = clusters_in(&store, url, of).await?;
     let (mut backups, mut ranges) = (Vec::new(), Vec::new());
-    for (owner, timeline) in
-        clusters.iter().flat_map(|(owner, all)| all.iter().map(move |item| (owner, item)))
+    for (owner, all, timeline) in
+        clusters.iter().flat_map(|(owner, all)| all.iter().map(move |item| (owner, all, item)))
     {
-        timeline
-            .backups
-            .iter()
-            .filter_map(|backup| backup.manifest.as_ref().err())
-            .for_each(|reason| exit::note(reason));
-        backups.extend(timeline.backups.iter().map(|backup| ListedBackup::new(&store, timeline, backup)));
+        let readable = timeline.backups.iter().filter(|backup| !timeline.details(backup).archived);
+        readable.filter_map(|backup| backup.manifest.as_ref().err()).for_each(|reason| exit::note(reason));
+        backups
+            .extend(timeline.backups.iter().map(|backup| ListedBackup::new(&store, all, timeline, backup)));
         ranges.extend(ListedRange::all(owner, timeline));
     }
     if output == Format::Json {
         return print_json(&json!({"backups": backups, "ranges": ranges}));
     }
-    let header =
-        ["CLUSTER", "TIME", "REVISION", "SIZE", "ETCD", "VERIFIED", "TIMELINE", "ENCODING", "LOCATION"];
+    let header = [
+        "CLUSTER",
+        "TIME",
+        "REVISION",
+        "SIZE",
+        "ETCD",
+        "VERIFIED",
+        "TIMELINE",
+        "ENCODING",
+        "KEYS",
+        "CONFIRMED",
+        "RETENTION",
+        "LOCATION",
+    ];
     let backups = table::columns(&header, &Vec::from_iter(backups.into_iter().map(ListedBackup::row)));
     let header = ["CLUSTER", "TIMELINE", "ORIGIN", "STATE", "REVISIONS", "FROM", "UNTIL"];
     let ranges = table::columns(&header, &Vec::from_iter(ranges.into_iter().map(ListedRange::row)));
@@ -94,14 +104,30 @@ pub(super) async fn clusters_in(
     store: &Store,
     url: &str,
     of: Option<&str>,
-) -> Result<BTreeMap<Owner, Vec<Timeline>>, CommandError> {
-    let clusters = inventory(store, of.map(Owner::named).as_ref()).await?;
+) -> Result<BTreeMap<Owner, Vec<StoredTimeline>>, CommandError> {
+    let clusters = catalog(store, of.map(Owner::named).as_ref()).await?;
     if clusters.is_empty() {
         let of = of.map(|of| format!(" of cluster {of}")).unwrap_or_default();
         let reason = if store.is_missing() { ", because the path does not exist" } else { "" };
         return Err(CommandError::new(ExitCode::NotFound, format!("no backups{of} found in {url}{reason}")));
     }
     Ok(clusters)
+}
+
+/// Returns the part of a cluster's timelines that a restore of the latest data uses, or refuses as that restore would.
+pub(super) fn latest(
+    url: &str,
+    timelines: &[StoredTimeline],
+    selection: &Selection,
+) -> Result<StoredTimeline, CommandError> {
+    let routed = route(timelines, None, selection);
+    let (timeline, end) =
+        routed.map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+    let mut timeline = timeline.clone();
+    if let Some(RecoveryTarget::Revision(end)) = end {
+        timeline.end_at(end);
+    }
+    Ok(timeline)
 }
 
 /// A backup in the output. A damaged backup has no revision, size or version.
@@ -116,6 +142,10 @@ struct ListedBackup {
     state: BackupState,
     timeline: String,
     encoding: Vec<String>,
+    keys: Option<i64>,
+    confirmed: bool,
+    kept: bool,
+    retention: String,
     location: String,
 }
 
@@ -126,15 +156,13 @@ enum BackupState {
     Unverified,
     Failed,
     Damaged,
+    Archived,
 }
 
 impl ListedBackup {
-    fn new(
-        store: &Store,
-        timeline: &Timeline,
-        Backup { place: location, manifest, encoding, .. }: &Backup,
-    ) -> Self {
-        let manifest = manifest.as_ref().ok();
+    fn new(store: &Store, all: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Self {
+        let Backup { place: location, manifest, encoding, .. } = backup;
+        let (manifest, details) = (manifest.as_ref().ok(), timeline.details(backup));
         Self {
             cluster: location.owner.to_string(),
             time: format!("{:.3}", location.time),
@@ -142,6 +170,7 @@ impl ListedBackup {
             bytes: manifest.map(|manifest| manifest.size),
             etcd_version: manifest.map(|manifest| manifest.etcd_version.clone()),
             state: match manifest {
+                None if details.archived => BackupState::Archived,
                 None => BackupState::Damaged,
                 Some(manifest) if manifest.bad => BackupState::Failed,
                 Some(manifest) if manifest.verified.is_some() => BackupState::Verified,
@@ -149,6 +178,10 @@ impl ListedBackup {
             },
             timeline: timeline.id.to_string(),
             encoding: encoding.clone(),
+            keys: details.facts.keys,
+            confirmed: details.facts.confirmed,
+            kept: details.hold.is_some(),
+            retention: retained(all, timeline, backup).to_string(),
             location: store.address(location),
         }
     }
@@ -159,6 +192,7 @@ impl ListedBackup {
             BackupState::Unverified => "NO",
             BackupState::Failed => "FAILED",
             BackupState::Damaged => "DAMAGED",
+            BackupState::Archived => "ARCHIVED",
         };
         vec![
             self.cluster,
@@ -169,6 +203,9 @@ impl ListedBackup {
             verified.to_owned(),
             self.timeline,
             if self.encoding.is_empty() { "plain".to_owned() } else { self.encoding.join("+") },
+            table::or_dash(self.keys),
+            if self.confirmed { "yes" } else { "no" }.to_owned(),
+            self.retention,
             self.location,
         ]
     }
@@ -189,12 +226,12 @@ struct ListedRange {
 }
 
 impl ListedRange {
-    fn all(owner: &Owner, timeline: &Timeline) -> Vec<Self> {
+    fn all(owner: &Owner, timeline: &StoredTimeline) -> Vec<Self> {
         let unusable = Self {
             cluster: owner.to_string(),
             timeline: timeline.id.to_string(),
-            origin: timeline.origin(),
-            state: "unusable",
+            origin: timeline.declared_origin(),
+            state: if timeline.is_empty() { "empty" } else { "unusable" },
             from_revision: None,
             until_revision: None,
             from: None,

@@ -9,7 +9,10 @@ use quorate_hosts::{
         ProcessError, cluster_dir::ClusterDir, lock::Lock, manifest::follow, state::RecordFile,
         work_dir::WorkDir,
     },
-    restorer::local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
+    restorer::{
+        Purpose,
+        local::{Cluster, DEFAULT_PORT, Data, Loaded, last_revision},
+    },
 };
 use quorate_plan::status::ConditionType;
 use quorate_util::files;
@@ -99,13 +102,13 @@ impl Restorer for LocalRestorer<'_> {
         Ok(survivors)
     }
 
-    async fn replace(self, data: Data, deadline: Deadline) -> Result<(), CommandError> {
+    async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {
         let Self { dir, desired, file, args: location, recovery } = self;
         // The snapshots of the survivors are kept until the data is replaced.
         let (_lock, record, mut work) = match (recovery, &data) {
             (Some((lock, record, work)), _) => (lock, record, Some(work)),
             (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&dir) => {
-                return replace_while_running(&dir, origin, location, deadline).await;
+                return replace_while_running(&dir, origin, location, purpose, deadline).await;
             }
             (None, _) => {
                 cluster_dir::open(&dir, &desired, file).map(|(lock, record)| (lock, record, None))?
@@ -125,7 +128,7 @@ impl Restorer for LocalRestorer<'_> {
                 .await?
             }
         };
-        replace_data(cluster, &origin, deadline).await?;
+        replace_data(cluster, &origin, purpose, deadline).await?;
         let port = if port == DEFAULT_PORT { String::new() } else { format!(" --port {port}") };
         exit::print(&format!("next      quorate up --dir {}{port}\n", dir.root().display()))
     }
@@ -139,9 +142,13 @@ fn cluster<'a>(dir: &'a ClusterDir, record: &'a RecordFile, args: &'a PlaceArgs)
 pub(in crate::commands) async fn replace_data(
     cluster: Cluster<'_>,
     origin: &Origin,
+    purpose: Purpose,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
-    let (restored, former) = load(cluster, origin, deadline).await?.switch(cluster.dir).await?;
+    let loaded = load(cluster, origin, purpose, deadline).await?;
+    let announcement = loaded.announcement.clone();
+    let (mut restored, former) = loaded.switch(cluster.dir).await?;
+    restored.notes.extend(announcement.send().await);
     print_summary(restored, former.as_deref())
 }
 
@@ -150,12 +157,14 @@ async fn replace_while_running(
     dir: &ClusterDir,
     origin: &Origin,
     args: &PlaceArgs,
+    purpose: Purpose,
     deadline: Deadline,
 ) -> Result<(), CommandError> {
     let missing = || ProcessError::RecordMissing(dir.record().display().to_string());
     let record = files::read_yaml(&dir.record())?.ok_or_else(missing)?;
-    let (restored, handover) =
-        load(cluster(dir, &record, args), origin, deadline).await?.transfer_lease(dir)?;
+    let loaded = load(cluster(dir, &record, args), origin, purpose, deadline).await?;
+    let announcement = loaded.announcement.clone();
+    let (mut restored, handover) = loaded.transfer_lease(dir)?;
     let poll = async || match handover.is_complete() {
         true => Ok(ControlFlow::Break(())),
         false => check_running(dir).map(|()| ControlFlow::Continue(String::new())),
@@ -174,6 +183,7 @@ async fn replace_while_running(
     {
         return Err(error);
     }
+    restored.notes.extend(announcement.send().await);
     let cluster_id = Some(restored.cluster_id.to_string());
     print_summary(restored, handover.former_data()?.as_deref())?;
     detachable(wait::follow(&dir.actor(), deadline.or(AVAILABLE_TIMEOUT), async || {
@@ -187,10 +197,15 @@ async fn replace_while_running(
     .await
 }
 
-async fn load(cluster: Cluster<'_>, origin: &Origin, deadline: Deadline) -> Result<Loaded, CommandError> {
+async fn load(
+    cluster: Cluster<'_>,
+    origin: &Origin,
+    purpose: Purpose,
+    deadline: Deadline,
+) -> Result<Loaded, CommandError> {
     let progress = Progress::new();
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    stoppable_until(deadline, async { Ok(cluster.load(origin, &on_progress).await?) }).await
+    stoppable_until(deadline, async { Ok(cluster.load(origin, purpose, &on_progress).await?) }).await
 }
 
 fn print_summary(Restored { mut notes, .. }: Restored, former: Option<&Path>) -> Result<(), CommandError> {

@@ -4,6 +4,7 @@
 
 pub(super) mod credentials;
 pub(super) mod identity;
+pub(super) mod keep;
 pub(super) mod list;
 pub(super) mod local_restorer;
 pub(super) mod pod;

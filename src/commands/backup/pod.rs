@@ -8,12 +8,12 @@ use std::{num::ParseIntError, path::PathBuf};
 
 use clap::Args;
 use quorate_backup::{
-    Encoding, KeyError, Protection, check_store,
+    Encoding, KeyError, Protection, announce_and_check,
     in_pod::{PodWork, write_termination_message},
     layout::Owner,
     pod,
     store::Store,
-    timeline::{Branch, Lineage, TimelineId},
+    timeline::{Branch, Intent, Lineage, Provenance, TimelineId},
 };
 use quorate_plan::{ClusterId, backups::StoreCheck};
 use quorate_telemetry::logs::{self, LogFormat, LogWriter};
@@ -42,12 +42,8 @@ pub struct MemberArgs {
     /// The ID of the cluster.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<ClusterId>,
-    /// The timeline and the revision that the cluster was restored from.
-    #[arg(long, value_name = "TIMELINE@REVISION")]
-    parent: Option<Branch>,
-    /// The timeline that the cluster was on before it was restored.
-    #[arg(long, value_name = "TIMELINE")]
-    replaces: Option<TimelineId>,
+    #[command(flatten)]
+    restored: ProvenanceArgs,
     /// The UID of the EtcdCluster.
     #[arg(long, value_name = "UID")]
     cluster_uid: Option<String>,
@@ -60,6 +56,26 @@ pub struct MemberArgs {
     /// Include the cluster's CAs and admin password in backups.
     #[arg(long, requires = "recipients")]
     include_credentials: bool,
+}
+
+/// The last restore of a cluster.
+#[derive(Debug, Args)]
+struct ProvenanceArgs {
+    /// The timeline and the revision that the cluster was restored from.
+    #[arg(long, value_name = "TIMELINE@REVISION")]
+    parent: Option<Branch>,
+    /// The timeline that the cluster was on before it was restored.
+    #[arg(long, value_name = "TIMELINE")]
+    replaces: Option<TimelineId>,
+    /// What the restore was meant to do.
+    #[arg(long)]
+    intent: Option<Intent>,
+}
+
+impl ProvenanceArgs {
+    fn provenance(&self) -> Provenance {
+        Provenance { lineage: Lineage { parent: self.parent, replaces: self.replaces }, intent: self.intent }
+    }
 }
 
 /// The arguments of `quorate backup check`.
@@ -77,9 +93,17 @@ pub struct CheckArgs {
     /// The location of the newest known backup.
     #[arg(long, value_name = "URL")]
     expected: Option<String>,
+    #[command(flatten)]
+    restored: ProvenanceArgs,
 }
 
-fn cluster_id(text: &str) -> Result<ClusterId, ParseIntError> {
+/// Returns the ID of the cluster for which this Pod runs a command.
+pub fn own_cluster_id() -> Option<ClusterId> {
+    cluster_id(&std::env::var(pod::CLUSTER_ID).ok()?).ok()
+}
+
+/// Parses a cluster ID.
+pub fn cluster_id(text: &str) -> Result<ClusterId, ParseIntError> {
     u64::from_str_radix(text, 16).map(ClusterId)
 }
 
@@ -100,7 +124,8 @@ pub struct PodArgs {
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let (work, progress) = (args.of.work().inspect_err(report)?, Progress::new());
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    let backup = work.back_up(!args.skip_verification, args.keep.as_deref(), &on_progress);
+    let backup =
+        work.back_up_as(args.of.restored.intent, !args.skip_verification, args.keep.as_deref(), &on_progress);
     let outcome = stoppable(async { Ok(backup.await?) }).await;
     write_termination_message(&match &outcome {
         Ok(outcome) => serde_json::to_string(outcome)?,
@@ -114,13 +139,23 @@ pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandE
     logs::init(format, LogWriter(None));
     let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    Ok(work.record(signals.received(), &on_progress).await?)
+    Ok(work.record_as(args.restored.intent, signals.received(), &on_progress).await?)
 }
 
 /// Checks a cluster's backup store and writes the result to the container's termination message.
-pub async fn check(CheckArgs { of, to, cluster_id, expected }: &CheckArgs) -> Result<(), CommandError> {
+pub async fn check(
+    CheckArgs { of, to, cluster_id, expected, restored }: &CheckArgs,
+) -> Result<(), CommandError> {
     let checked = match Store::open(to, &pod::settings()?) {
-        Ok(store) => check_store(&store, &Owner::named(of), *cluster_id, expected.clone()).await,
+        Ok(store) => {
+            announce_and_check(
+                &store,
+                &Owner::named(of),
+                (*cluster_id, restored.provenance()),
+                expected.clone(),
+            )
+            .await
+        }
         Err(error) => StoreCheck::failed(expected.clone(), &error),
     };
     Ok(write_termination_message(&serde_json::to_string(&checked)?)?)
@@ -141,7 +176,7 @@ impl MemberArgs {
             store: self.to.clone(),
             etcd: self.etcd.clone(),
             cluster_id: self.cluster_id,
-            lineage: Lineage { parent: self.parent, replaces: self.replaces },
+            lineage: self.restored.provenance().lineage,
             protection: Protection { encoding, secret, credentials: None },
             include_credentials: self.include_credentials,
         })

@@ -29,9 +29,10 @@ pub struct PrefixArgs {
     /// Also restore keys that have or had a lease, unless that lease has expired.
     #[arg(long, help_heading = HEADING, requires = "prefix", conflicts_with_all = FULL_RESTORE)]
     pub include_leased: bool,
-    /// Refuse to run unless the cluster has this ID, as `quorate status` shows it.
+    /// Refuse to run unless the cluster has this ID, as `quorate status` shows it. A revision then means this
+    /// cluster's own history.
     #[arg(long, help_heading = HEADING, requires = "prefix", conflicts_with_all = FULL_RESTORE, value_name = "ID",
-        value_parser = |text: &str| u64::from_str_radix(text, 16).map(ClusterId))]
+        value_parser = super::pod::cluster_id)]
     pub cluster_id: Option<ClusterId>,
     /// Whether `--of` or `--timeline` was given.
     #[arg(skip)]

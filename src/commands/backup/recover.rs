@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_backup::survivors::{Candidate, Survivors, most_recent};
+use quorate_hosts::restorer::Purpose;
 use quorate_plan::backups::VerifiedBackup;
 
 use super::restore::{PlaceArgs, confirm, confirm_async};
@@ -69,7 +70,7 @@ pub(in crate::commands) async fn run<R: Restorer>(
         true => stoppable(confirm_async(lines.join("\n"), args.yes)).await?,
         false => confirm(&lines.join("\n"), args.yes)?,
     }
-    cluster.replace(data, Deadline::after(args.timeout)).await
+    cluster.replace(data, Purpose::Command(None), Deadline::after(args.timeout)).await
 }
 
 /// Describes what `quorate restore` would return instead of a member whose data has `own_revision`.

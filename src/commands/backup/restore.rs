@@ -13,8 +13,9 @@ use quorate_backup::{
     Origin, RestoreError, SelectError, Source,
     layout::RecoveryTarget,
     pod, target,
-    timeline::{Refusal, Selection, TimelineId},
+    timeline::{Intent, Refusal, Selection, TimelineId},
 };
+use quorate_hosts::restorer::Purpose;
 use quorate_plan::{ClusterId, EtcdVersion};
 
 use super::{
@@ -55,6 +56,13 @@ pub struct RestoreArgs {
     /// The timeline to restore, as `quorate backup list` shows it. Defaults to the cluster's own history.
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
+    /// Mark the restore as a trial, so that a later restore ignores the backups of the restored cluster.
+    #[arg(long, conflicts_with = "prefix")]
+    drill: bool,
+    /// Declare that a new cluster takes the place of the lost cluster of the same name, so that a later restore uses
+    /// the new cluster's backups. A restore in place does so by default.
+    #[arg(long, conflicts_with_all = ["prefix", "drill"])]
+    supersede: bool,
     /// The manifest of a new cluster to create from the backup (not on Kubernetes). Defaults to cluster.yaml
     /// in the cluster directory.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
@@ -82,6 +90,15 @@ impl RestoreArgs {
     /// Returns the value of `--at`, or `None` for `latest`.
     pub fn at(&self) -> Option<RecoveryTarget> {
         self.at.0
+    }
+
+    /// Returns what the flags declare about the restore.
+    pub(in crate::commands) fn purpose(&self) -> Purpose {
+        Purpose::Command((self.drill || self.supersede).then(|| Intent::successor_unless(self.drill)))
+    }
+
+    pub(in crate::commands) fn names_store(&self) -> bool {
+        self.store.is_named(self.url.as_deref())
     }
 
     /// Returns the store that the flags select, or else the store of `policy`.
@@ -149,8 +166,13 @@ pub(in crate::commands) async fn run(
             &format!("all data of {label} will be REPLACED\n  restore from: {source}\n{current_data}"),
             args.yes,
         )?;
+    } else if subject.policy.is_some() && !args.drill && !args.supersede {
+        exit::note(
+            "neither --supersede nor --drill was given: if this cluster backs up beside the original, a later \
+             restore needs --timeline",
+        );
     }
-    cluster.replace(data, Deadline::after(args.timeout)).await
+    cluster.replace(data, args.purpose(), Deadline::after(args.timeout)).await
 }
 
 /// The cluster that is to receive restored data.
@@ -175,8 +197,24 @@ pub async fn select(
     from: &BackupSource,
     name: &str,
     version: Option<EtcdVersion>,
-    (replaces, seen): (Option<ClusterId>, Option<i64>),
+    current: (Option<ClusterId>, Option<i64>),
 ) -> Result<Option<Origin>, CommandError> {
+    let (source, selection) = request(from, name, version, current)?;
+    let origin = Origin::select(&source, &selection, &pod::settings()?).await.map_err(select_error)?;
+    let Some(origin) = origin else {
+        exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
+        return Ok(None);
+    };
+    origin.unlock(identity::load(from.identity.as_ref())?).await.map(Some).map_err(identity::store_error)
+}
+
+/// Converts the source of a restore into a request to the store.
+pub fn request(
+    from: &BackupSource,
+    name: &str,
+    version: Option<EtcdVersion>,
+    (replaces, seen): (Option<ClusterId>, Option<i64>),
+) -> Result<(Source, Selection), CommandError> {
     let at = from.at.as_deref().map(|at| target::parse(at, Timestamp::now())).transpose();
     let source = Source {
         own: name.to_owned(),
@@ -192,23 +230,21 @@ pub async fn select(
         optional: from.optional,
         version,
     };
-    let origin = Origin::select(&source, &selection, &pod::settings()?).await.map_err(|error| {
-        let code = match &error {
-            SelectError::Refused(
-                _,
-                Refusal::NoBackup(_) | Refusal::NoDirectory | Refusal::NoTimeline(..),
-            )
-            | SelectError::Restore(RestoreError::Several(_)) => ExitCode::NotFound,
-            SelectError::Refused(_, Refusal::Damaged(_)) | SelectError::Restore(_) => ExitCode::Failed,
-            SelectError::Refused(..) => ExitCode::Refused,
-        };
-        CommandError::new(code, error.to_string())
-    })?;
-    let Some(origin) = origin else {
-        exit::note(&format!("starting empty, because {} has no backup of this cluster", source.url));
-        return Ok(None);
+    Ok((source, selection))
+}
+
+/// Gives an error its exit code.
+pub fn select_error(error: SelectError) -> CommandError {
+    let code = match &error {
+        SelectError::Refused(
+            _,
+            Refusal::NoBackup(_) | Refusal::NoBase(..) | Refusal::NoDirectory | Refusal::NoTimeline(..),
+        )
+        | SelectError::Restore(RestoreError::Several(_)) => ExitCode::NotFound,
+        SelectError::Refused(_, Refusal::Damaged(_)) | SelectError::Restore(_) => ExitCode::Failed,
+        SelectError::Refused(..) => ExitCode::Refused,
     };
-    origin.unlock(identity::load(from.identity.as_ref())?).await.map(Some).map_err(identity::store_error)
+    CommandError::new(code, error.to_string())
 }
 
 /// Finds the data of a restore that is not optional, and returns it with its description.

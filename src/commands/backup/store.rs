@@ -42,6 +42,11 @@ impl StoreArgs {
         Ok(BackupStore { secret_name: self.secret.clone().or_else(|| owned?.secret_name.clone()), ..store })
     }
 
+    /// Returns whether the flags select a store.
+    pub(in crate::commands) fn is_named(&self, url: Option<&str>) -> bool {
+        url.is_some() || self.claim.is_some()
+    }
+
     pub(super) fn has_secret(&self) -> bool {
         self.secret.is_some()
     }

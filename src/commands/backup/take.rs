@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::{
     credentials::{self, CredentialsArgs},
+    keep::{self, KeepArgs, OneBackupArgs},
     list::ListArgs,
     pod::{CheckArgs, MemberArgs, PodArgs},
     store::StoreArgs,
@@ -63,6 +64,9 @@ impl BackupArgs {
             None => Some(&mut self.which),
             Some(BackupCommand::List(args)) => Some(&mut args.which),
             Some(BackupCommand::Verify(args)) => Some(&mut args.which),
+            Some(BackupCommand::Keep(KeepArgs { backup, .. }) | BackupCommand::Release(backup)) => {
+                Some(&mut backup.which)
+            }
             Some(_) => None,
         }
     }
@@ -72,6 +76,9 @@ impl BackupArgs {
         match &self.command {
             Some(BackupCommand::List(args)) => &args.which.target,
             Some(BackupCommand::Verify(args)) => &args.which.target,
+            Some(BackupCommand::Keep(KeepArgs { backup, .. }) | BackupCommand::Release(backup)) => {
+                &backup.which.target
+            }
             _ => &self.which.target,
         }
     }
@@ -108,13 +115,22 @@ pub enum BackupCommand {
     List(ListArgs),
     /// Check stored backups and the change log with a test restore.
     ///
-    /// Exits with 1 if a restore would fail, and with 3 if a private key is missing or wrong. Changes neither the
-    /// cluster nor the store. Needs about three times the size of the database in TMPDIR.
+    /// Exits with 1 if a restore would fail, and with 3 if a private key is missing or wrong. Changes no data, but
+    /// notes damage in the store for the cluster's status. Needs about three times the size of the database in TMPDIR.
     ///
     /// On Kubernetes, a short-lived Pod does the work. With --store alone, the store is read directly, with the
     /// settings in the environment, and no cluster is needed.
     #[command(after_help = verify::EXAMPLES)]
     Verify(VerifyArgs),
+    /// Exempt a backup from retention.
+    ///
+    /// The backup stays until you release it. The change log after it still expires, and the lifecycle rules of a
+    /// bucket still apply.
+    #[command(after_help = keep::KEEP_EXAMPLES)]
+    Keep(KeepArgs),
+    /// Make a kept backup subject to retention again.
+    #[command(after_help = keep::RELEASE_EXAMPLES)]
+    Release(OneBackupArgs),
     /// Print the credentials in an encrypted backup as Kubernetes Secrets.
     ///
     /// Create these Secrets before an EtcdCluster with spec.bootstrap.from, so that clients keep their certificates

@@ -7,21 +7,22 @@ use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
     EtcdBinaries,
-    audit::{Audit, Finding, Verdict},
+    audit::{Audit, Finding, Report, Verdict},
     layout::BackupLocation,
     pod, progress_text,
     store::Store,
-    timeline::{Backup, TimelineId},
+    timeline::{Backup, Selection, TimelineId},
 };
 use quorate_hosts::{
     hosts::{access::ClusterAccess, backups::store_url},
     process::binaries::Binaries,
 };
+use quorate_plan::ClusterId;
 use serde_json::{Value, json};
 
 use super::{
     identity::IdentityArgs,
-    list::{clusters_in, revision_span},
+    list::{clusters_in, latest, revision_span},
     store::StoreArgs,
 };
 use crate::commands::{
@@ -56,7 +57,7 @@ pub struct VerifyArgs {
     /// Check only this timeline, as `quorate backup list` shows it.
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
-    /// Check only the newest backup of the newest timeline, and the change log after it.
+    /// Check only the backup and the change log that a restore of the latest data would use.
     #[arg(long)]
     latest: bool,
     /// An etcd binary that is at least as new as the backups, with etcdutl in the same directory. Defaults to the
@@ -112,13 +113,14 @@ pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Resu
     let mut members = cluster.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
     members.sort_by_key(|member| Reverse(member.version));
     let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());
-    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), etcd, args).await
+    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), record.record.cluster_id, etcd, args).await
 }
 
-/// Checks a store. `etcd` is the binary to use unless `--etcd` is given.
+/// Checks a store, for the cluster with this ID if there is one. `etcd` is the binary to use unless `--etcd` is given.
 pub async fn of_store(
     url: &str,
     of: Option<&str>,
+    cluster_id: Option<ClusterId>,
     etcd: Option<PathBuf>,
     args: &VerifyArgs,
 ) -> Result<(), CommandError> {
@@ -128,14 +130,25 @@ pub async fn of_store(
     let store = &Store::open(url, &pod::settings()?)?.with_identities(identities);
     let mut timelines = Vec::new();
     for (owner, mut all) in clusters_in(store, url, of).await? {
-        all.retain(|timeline| args.timeline.is_none_or(|id| id == timeline.id));
-        let older = if args.latest { all.len().saturating_sub(1) } else { 0 };
-        timelines.extend(all.into_iter().skip(older).map(|timeline| (owner.to_string(), timeline)));
+        let is_meant = |id| args.timeline.is_none_or(|named| named == id);
+        if args.latest && all.iter().any(|timeline| is_meant(timeline.id)) {
+            let selection =
+                Selection { timeline: args.timeline, replaces: cluster_id, ..Selection::default() };
+            all = vec![latest(url, &all, &selection)?];
+        } else {
+            all.retain(|timeline| {
+                is_meant(timeline.id) && (args.timeline.is_some() || timeline.has_online_data())
+            });
+        }
+        timelines.extend(all.into_iter().map(|timeline| (owner.to_string(), timeline)));
     }
     if let Some(id) = args.timeline.filter(|_| timelines.is_empty()) {
         let message =
             format!("timeline {id} not found in {url}; run `quorate backup list` to see the timelines");
         return Err(CommandError::new(ExitCode::NotFound, message));
+    }
+    if timelines.is_empty() {
+        return Err(CommandError::failed("a restore would fail, because every backup is archived"));
     }
     let binaries = &etcd_binaries(&args.etcd, etcd).await?;
     let (progress, current) = (Progress::new(), Mutex::new(String::new()));
@@ -151,7 +164,12 @@ pub async fn of_store(
             Audit { store, programs: binaries, scratch: &work.path().join("backup"), latest: args.latest };
         let mut all = Vec::new();
         for (owner, timeline) in &timelines {
-            let findings = audit.timeline(timeline, &on_backup, &on_progress).await;
+            let Report { findings, changed } = audit.run(timeline, &on_backup, &on_progress).await;
+            for (location, failed) in changed {
+                if let Err(error) = store.record_audit(&location, failed).await {
+                    exit::warn(&format!("the cluster's status will not show this result: {error}"));
+                }
+            }
             all.extend(
                 findings.into_iter().map(|finding| ([owner.clone(), timeline.id.to_string()], finding)),
             );

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_api::{BackupPolicy, BackupSource};
 use quorate_backup::survivors::Survivors;
-use quorate_hosts::restorer::RestorerError;
+use quorate_hosts::restorer::{Purpose, RestorerError};
 use quorate_plan::MemberName;
 
 use crate::commands::{
@@ -35,7 +35,12 @@ pub(in crate::commands) trait Restorer {
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Self::Data>, CommandError>;
 
     /// Replaces the cluster's data and prints the result. The deadline never interrupts the switch to the new data.
-    async fn replace(self, data: Self::Data, deadline: Deadline) -> Result<(), CommandError>;
+    async fn replace(
+        self,
+        data: Self::Data,
+        purpose: Purpose,
+        deadline: Deadline,
+    ) -> Result<(), CommandError>;
 }
 
 /// The cluster whose data is to be replaced.

@@ -1,5 +1,6 @@
 //! Dispatches `quorate backup` and its subcommands.
 
+use quorate_backup::timeline::Hold;
 use quorate_hosts::hosts::admin::Admin;
 use quorate_telemetry::logs::LogFormat;
 
@@ -7,6 +8,7 @@ use crate::commands::{
     CommandError,
     backup::{
         credentials,
+        keep::{self, KeepArgs, OneBackupArgs},
         list::{self, ListArgs},
         pod,
         take::{self, BackupArgs, BackupCommand},
@@ -21,11 +23,17 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
     match (&args.command, args.which.target.location()) {
         (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
         (Some(BackupCommand::Verify(check)), _) => match (check.direct(), check.which.target.location()) {
-            (Some(url), _) => Box::pin(verify::of_store(url, check.of.as_deref(), None, check)).await,
+            (Some(url), _) => {
+                Box::pin(verify::of_store(url, check.of.as_deref(), pod::own_cluster_id(), None, check)).await
+            }
             (None, Local(dir)) => Box::pin(verify::of_cluster(existing(&dir)?, check)).await,
             (None, Hosts(dir)) => Box::pin(verify::of_cluster(&Admin::open(dir)?, check)).await,
             (None, Kubernetes) => Box::pin(kubernetes::verify_backups(check)).await,
         },
+        (Some(BackupCommand::Keep(KeepArgs { reason, backup })), _) => {
+            Box::pin(set_hold(backup, Some(&Hold { reason: reason.clone() }))).await
+        }
+        (Some(BackupCommand::Release(backup)), _) => Box::pin(set_hold(backup, None)).await,
         (Some(BackupCommand::Credentials(args)), _) => Box::pin(credentials::run(args)).await,
         (Some(BackupCommand::Check(args)), _) => pod::check(args).await.inspect_err(pod::report),
         (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
@@ -43,5 +51,15 @@ async fn list_backups(args: &ListArgs) -> Result<(), CommandError> {
         (None, Local(dir)) => list::of_cluster(existing(&dir)?, args).await,
         (None, Hosts(dir)) => list::of_cluster(&Admin::open(dir)?, args).await,
         (None, Kubernetes) => kubernetes::list_backups(args).await,
+    }
+}
+
+/// Runs `quorate backup keep` or, without a hold, `quorate backup release`.
+async fn set_hold(args: &OneBackupArgs, hold: Option<&Hold>) -> Result<(), CommandError> {
+    match (args.direct(), args.which.target.location()) {
+        (Some(url), _) => keep::of_store(url, args.of.as_deref(), pod::own_cluster_id(), args, hold).await,
+        (None, Local(dir)) => keep::of_cluster(existing(&dir)?, args, hold).await,
+        (None, Hosts(dir)) => keep::of_cluster(&Admin::open(dir)?, args, hold).await,
+        (None, Kubernetes) => kubernetes::set_hold(args, hold).await,
     }
 }

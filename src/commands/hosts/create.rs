@@ -17,7 +17,10 @@ use quorate_hosts::{
         stored_state::{Replica, StoredState},
     },
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
-    restorer::on_hosts::{Cluster, Data},
+    restorer::{
+        Purpose,
+        on_hosts::{Cluster, Data},
+    },
 };
 use quorate_join::Access;
 use quorate_pki::Password;
@@ -49,7 +52,12 @@ pub(super) struct Creation<'a> {
 
 impl Creation<'_> {
     /// Creates the cluster, with the data in `from` if that is given. The deadline applies to that restore.
-    pub async fn run(&self, from: Option<&BackupSource>, deadline: Deadline) -> Result<(), CommandError> {
+    pub async fn run(
+        &self,
+        from: Option<&BackupSource>,
+        purpose: Purpose,
+        deadline: Deadline,
+    ) -> Result<(), CommandError> {
         let (Inspected { installation, hosts, .. }, manifest) = (self.inspected, self.manifest);
         hosts::check_size(manifest.spec.size, hosts.len()).map_err(refused)?;
         changes::check_manifest(manifest, &self.settings(), None).map_err(refused)?;
@@ -86,7 +94,7 @@ impl Creation<'_> {
         match origin {
             Some(origin) => {
                 let restorer = HostsRestorer(Cluster::new(self.admin(), replica, self.etcd));
-                restorer.replace(Data::Backup(origin), deadline).await
+                restorer.replace(Data::Backup(origin), purpose, deadline).await
             }
             None => self.found(&replica).await,
         }

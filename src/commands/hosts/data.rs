@@ -7,7 +7,10 @@ use quorate_backup::survivors::Survivors;
 use quorate_hosts::{
     hosts::admin::Admin,
     process::state::RecordFile,
-    restorer::on_hosts::{Cluster, Data},
+    restorer::{
+        Purpose,
+        on_hosts::{Cluster, Data},
+    },
 };
 use quorate_plan::status::ConditionType;
 
@@ -66,10 +69,11 @@ impl Restorer for HostsRestorer<'_> {
         Ok(self.0.survivors(named, &note_unusable).await?)
     }
 
-    async fn replace(self, data: Data, deadline: Deadline) -> Result<(), CommandError> {
+    async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {
         let (Self(cluster), progress) = (self, Progress::new());
         let on_progress = |stage, done, total| progress.show(stage, done, total);
-        let loaded = stoppable_until(deadline, async { Ok(cluster.load(&data, &on_progress).await?) }).await;
+        let loaded =
+            stoppable_until(deadline, async { Ok(cluster.load(&data, purpose, &on_progress).await?) }).await;
         drop(progress);
         if loaded.is_err() {
             cluster.discard_upload().await;

@@ -16,6 +16,7 @@ use quorate_hosts::{
         stored_state::StoredState,
     },
     process::logins::Logins,
+    restorer::Purpose,
 };
 use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
@@ -66,7 +67,7 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
                 etcd: &args.etcd,
                 dry_run: args.dry_run,
             };
-            Box::pin(creation.run(from, Deadline::after(None))).await?;
+            Box::pin(creation.run(from, Purpose::Bootstrap, Deadline::after(None))).await?;
         }
         desired => Box::pin(update(&inspected, desired.as_ref(), file, args)).await?,
     }
@@ -187,5 +188,5 @@ pub async fn restore_new(
     let added = manifest::added_fields(text, file)?;
     let creation =
         Creation { inspected: &inspected, manifest, added, logins, etcd: &args.place.etcd, dry_run: false };
-    Box::pin(creation.run(Some(&from), Deadline::after(args.timeout))).await
+    Box::pin(creation.run(Some(&from), args.purpose(), Deadline::after(args.timeout))).await
 }

@@ -27,6 +27,8 @@ pub(in crate::commands) struct Cluster {
     /// The cluster's name in a backup store.
     pub owner: String,
     pub policy: Option<BackupPolicy>,
+    /// Whether the store in `spec.backup` may have another history under this name.
+    pub may_share_store: bool,
     /// The size limit of the database, if it has one.
     pub quota: Option<i64>,
     /// The voters with the administrator's credentials, the leader first.
@@ -104,6 +106,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
         let dir = std::path::absolute(self.dir)?.into_os_string().into_vec();
         Ok(Cluster {
             owner: record.name,
+            may_share_store: record.spec.backup.is_some(),
             policy: record.spec.backup,
             quota: quota(&world.desired.options),
             clients: endpoints

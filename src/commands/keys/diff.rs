@@ -11,18 +11,19 @@ use quorate_keys::{
     compare::{Difference, Side, Version},
     text::escaped,
 };
-use quorate_plan::status::amount;
+use quorate_plan::{ClusterId, status::amount};
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
     Printer,
     access::KeyAccess,
-    states::{Comparison, PastStateRequest, Reader, State},
+    states::{Comparison, PastStateRequest, Reader, State, check_cluster_id},
+    stored::History,
 };
 use crate::commands::{
     ClusterArgs,
-    backup::{identity::IdentityArgs, store::StoreArgs},
+    backup::{identity::IdentityArgs, pod::cluster_id, store::StoreArgs},
     exit::CommandError,
     output::Format,
 };
@@ -62,6 +63,10 @@ pub struct DiffArgs {
     /// Read --from and --to from this timeline in the backup store, as `quorate backup list` shows it.
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
+    /// Refuse to run unless the cluster has this ID, as `quorate status` shows it. A revision then means this
+    /// cluster's own history.
+    #[arg(long, value_name = "ID", value_parser = cluster_id)]
+    cluster_id: Option<ClusterId>,
     /// An etcd binary that opens a backup, with etcdutl in the same directory. Defaults to the binary of the members.
     #[arg(long, env = "QUORATE_ETCD", value_delimiter = ':', value_name = "PATH")]
     etcd: Vec<PathBuf>,
@@ -82,6 +87,15 @@ fn point(text: &str) -> Result<Point, String> {
 pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), CommandError> {
     let cluster = access.describe().await?;
     let members = Members::connect(cluster.clients.clone()).await?;
+    check_cluster_id(&members, args.cluster_id)?;
+    // With `latest` as one state, the store may be a snapshot file, which has no history for the other state.
+    let has_latest = [Some(args.from), args.to].into_iter().flatten().any(|Point(at)| at.is_none());
+    let names_store = args.store.is_named(args.url.as_deref());
+    let history =
+        match History::of_flags(args.of.is_some() || args.timeline.is_some(), args.cluster_id, names_store) {
+            History::OfStore if has_latest => History::OfStoreOrSnapshot,
+            history => history,
+        };
     let store = args.store.store(args.url.as_deref(), cluster.policy.as_ref()).ok();
     let of = args.of.as_ref().unwrap_or(&cluster.owner);
     let past = |Point(at): Point| PastStateRequest {
@@ -95,7 +109,7 @@ pub(super) async fn run(access: &impl KeyAccess, args: &DiffArgs) -> Result<(), 
             optional: false,
             identity: args.identity.spec(),
         }),
-        names_history: args.of.is_some() || args.timeline.is_some(),
+        history,
         etcd: &args.etcd,
     };
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();

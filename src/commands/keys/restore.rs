@@ -15,7 +15,8 @@ use super::{
     Printer,
     access::{Cluster, KeyAccess},
     show_keys,
-    states::{Comparison, PastStateRequest, Reader},
+    states::{Comparison, PastStateRequest, Reader, check_cluster_id},
+    stored::History,
 };
 use crate::commands::{
     backup::restore::{RestoreArgs, confirm_async},
@@ -44,17 +45,11 @@ pub(super) async fn run(
     }
     let cluster = access.describe().await?;
     let members = Members::connect(cluster.clients.clone()).await?;
-    if let Some(expected) = flags.cluster_id.filter(|expected| *expected != members.id()) {
-        return Err(CommandError::refused(&[format!(
-            "the cluster has the ID {}, not {expected}, so it is another cluster or its data has been replaced; to \
-             restore from the backups of {expected}, use --timeline {expected} instead of --cluster-id",
-            members.id()
-        )]));
-    }
+    check_cluster_id(&members, flags.cluster_id)?;
     let past = PastStateRequest {
         at: args.at(),
         source: args.source(&cluster.owner, cluster.policy.as_ref()).ok(),
-        names_history: flags.names_history,
+        history: History::of_flags(flags.names_history, flags.cluster_id, args.names_store()),
         etcd: &args.place.etcd,
     };
     let reader = Reader { access, cluster: &cluster, members: &members, prefix };

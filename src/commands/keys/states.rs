@@ -12,11 +12,12 @@ use quorate_keys::{
     pages,
     transfer::{Loaded, Message},
 };
+use quorate_plan::ClusterId;
 
 use super::{
     access::{Cluster, KeyAccess},
     show_keys,
-    stored::Query,
+    stored::{History, Query},
 };
 use crate::commands::{
     exit::{self, CommandError, ExitCode},
@@ -32,8 +33,7 @@ pub(super) struct PastStateRequest<'a> {
     pub at: Option<RecoveryTarget>,
     /// The same state in the backup store, if there is a store.
     pub source: Option<BackupSource>,
-    /// Whether the user named a cluster or a timeline, in which a revision need not mean what it means in etcd.
-    pub names_history: bool,
+    pub history: History,
     /// The binaries from `--etcd`.
     pub etcd: &'a [PathBuf],
 }
@@ -157,20 +157,20 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         const HISTORY: &str = "etcd's history";
         let current = self.members.revision().await?;
         let retains = async |revision| match (1..=current).contains(&revision) {
-            true => self.members.retains(revision).await,
-            false => Ok(false),
+            true => Ok::<_, Stop>(self.members.retains(revision).await?),
+            false if past.at != Some(RecoveryTarget::Revision(revision)) => Ok(false),
+            false => Err(Stop::from(CommandError::refused(&[format!(
+                "revision {revision} does not exist: the cluster is at revision {current}; for a revision of \
+                 another timeline, add --timeline"
+            )]))),
         };
-        if let (Some(RecoveryTarget::Revision(revision)), false) = (past.at, past.names_history) {
-            if retains(revision).await? {
-                return Ok(self.live(revision, HISTORY));
-            }
-            if !(1..=current).contains(&revision) {
-                let message = format!(
-                    "revision {revision} does not exist: the cluster is at revision {current}; for a revision of \
-                     another timeline, add --timeline"
-                );
-                return Err(CommandError::new(ExitCode::Refused, message).into());
-            }
+        let is_own = past.history == History::Own
+            || (past.history == History::Unnamed && !self.cluster.may_share_store);
+        if let Some(RecoveryTarget::Revision(revision)) = past.at
+            && is_own
+            && retains(revision).await?
+        {
+            return Ok(self.live(revision, HISTORY));
         }
         let Some(source) = past.source.clone() else {
             return Err(self.without_store(past, current).await?.into());
@@ -186,6 +186,7 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
             own: self.cluster.owner.clone(),
             cluster_id: self.members.id(),
             find_own: recorded && matches!(past.at, Some(RecoveryTarget::Time(_))),
+            history: past.history,
             prefix: self.prefix.to_vec(),
         };
         let (mut messages, progress) = (self.access.stored(query, past.etcd).await?, Progress::new());
@@ -207,7 +208,7 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         current: i64,
     ) -> Result<CommandError, KeysError> {
         let need = match past.at {
-            _ if past.names_history => "--of and --timeline need a backup store".to_owned(),
+            _ if past.history == History::Named => "--of and --timeline need a backup store".to_owned(),
             Some(RecoveryTarget::Revision(revision)) => format!("revision {revision} has been compacted"),
             Some(RecoveryTarget::Time(_)) => {
                 "a time needs the change log, because etcd records no times".to_owned()
@@ -221,6 +222,18 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
         );
         Ok(CommandError::new(ExitCode::NotFound, message))
     }
+}
+
+/// Refuses a cluster whose ID is not that of `--cluster-id`.
+pub(super) fn check_cluster_id(members: &Members, expected: Option<ClusterId>) -> Result<(), CommandError> {
+    if let Some(expected) = expected.filter(|expected| *expected != members.id()) {
+        return Err(CommandError::refused(&[format!(
+            "the cluster has the ID {}, not {expected}, so it is another cluster or its data has been replaced; to \
+             read the backups of {expected}, use --timeline {expected} instead of --cluster-id",
+            members.id()
+        )]));
+    }
+    Ok(())
 }
 
 fn incomplete() -> CommandError {

@@ -1,7 +1,7 @@
 //! Reads the keys of a past state from a backup store, through a private etcd. This runs in the command in local mode
 //! and on hosts, and in a Pod on Kubernetes.
 
-use std::{path::PathBuf, pin::pin};
+use std::{path::PathBuf, pin::pin, time::Duration};
 
 use futures::{
     FutureExt, StreamExt, TryStreamExt,
@@ -9,16 +9,57 @@ use futures::{
     stream::{self, LocalBoxStream},
 };
 use quorate_api::BackupSource;
-use quorate_backup::{EtcdBinaries, Origin, PastState, inventory, progress_text};
+use quorate_backup::{
+    EtcdBinaries, Origin, PastState, catalog, layout::RecoveryTarget, meant_timeline, pod, progress_text,
+    store::Store, timeline::Refusal,
+};
 use quorate_keys::{
     Members, pages,
     transfer::{Loaded, Message},
 };
 use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc::{self, Sender};
+use tokio::{
+    sync::mpsc::{self, Sender},
+    time::timeout,
+};
 
-use crate::commands::{backup::restore::select, exit::CommandError};
+use crate::commands::{
+    backup::restore::{request, select},
+    exit::CommandError,
+};
+
+/// How long a command waits for a store that it may not need.
+const OPTIONAL_STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The history that the user's revisions belong to. The same number means other data in another history.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::commands) enum History {
+    /// The running cluster's, whose ID the user gave.
+    Own,
+    /// The running cluster's, unless the store shows that another history could be meant.
+    Unnamed,
+    /// The history in the store that the user named, which may be the running cluster's.
+    OfStore,
+    /// Like [`Self::OfStore`], but the running cluster's if that store is a single snapshot.
+    OfStoreOrSnapshot,
+    /// The cluster or the timeline that the user named.
+    #[default]
+    Named,
+}
+
+impl History {
+    /// Returns the history that the flags select.
+    pub(super) fn of_flags(names_history: bool, cluster_id: Option<ClusterId>, names_store: bool) -> Self {
+        match cluster_id {
+            _ if names_history => Self::Named,
+            Some(_) => Self::Own,
+            None if names_store => Self::OfStore,
+            None => Self::Unnamed,
+        }
+    }
+}
 
 /// The keys to read from a store. A Pod receives this as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -31,6 +72,9 @@ pub(in crate::commands) struct Query {
     pub cluster_id: ClusterId,
     /// Whether to send [`Message::Own`] if it applies.
     pub find_own: bool,
+    /// Which history a revision in `source` belongs to.
+    #[serde(default)]
+    pub history: History,
     pub prefix: Vec<u8>,
 }
 
@@ -67,6 +111,9 @@ async fn produce<Guard>(
 ) -> Result<(), CommandError> {
     // The receiver is dropped only together with this future.
     let send = async |message| _ = sender.send(Ok(message)).await;
+    if let Some(revision) = requested_own_revision(query).await? {
+        send(Message::Own(revision)).await;
+    }
     let origin = select(&query.source, &query.own, None, (Some(query.cluster_id), None)).await?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
     if query.find_own
@@ -87,11 +134,36 @@ async fn produce<Guard>(
     Ok(())
 }
 
+/// Returns the requested revision, if it belongs to the running cluster. Refuses if two histories could be meant.
+async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandError> {
+    let (source, selection) = request(&query.source, &query.own, None, (Some(query.cluster_id), None))?;
+    let Some(RecoveryTarget::Revision(revision)) = source.at else { return Ok(None) };
+    let meant = async {
+        let store = Store::open_async(&source.url, pod::settings().ok()?).await.ok()?;
+        meant_timeline(&store, &source, &selection).await.ok()
+    };
+    let meant = match query.history {
+        History::Own | History::Named => return Ok(None),
+        History::OfStore | History::OfStoreOrSnapshot => meant.await,
+        // An undo from etcd's history must work while the store is down.
+        History::Unnamed => timeout(OPTIONAL_STORE_TIMEOUT, meant).await.ok().flatten(),
+    };
+    match meant {
+        Some(Err(refusal @ Refusal::Ambiguous(_))) => Err(CommandError::refused(&[format!(
+            "{}: {refusal}; for a revision of the running cluster, pass --cluster-id {}",
+            source.url, query.cluster_id
+        )])),
+        Some(Ok(timeline)) if timeline.cluster_id == query.cluster_id => Ok(Some(revision)),
+        Some(Ok(_)) => Ok((query.history == History::Unnamed).then_some(revision)),
+        _ => Ok((query.history != History::OfStore).then_some(revision)),
+    }
+}
+
 /// Returns the revision of the state, if it lies on the cluster's current timeline. An earlier
 /// timeline with the same cluster ID has other contents under the same revision numbers.
 async fn own_revision(origin: &Origin, cluster_id: ClusterId) -> Result<Option<i64>, CommandError> {
     let Origin::Backup(store, found, _) = origin else { return Ok(None) };
-    let all = inventory(store, Some(&found.location.owner)).await?;
+    let all = catalog(store, Some(&found.location.owner)).await?;
     let owned = all.values().flatten().map(|timeline| timeline.id).filter(|id| id.cluster_id == cluster_id);
     Ok((owned.max() == Some(found.branch.timeline)).then_some(found.branch.revision))
 }

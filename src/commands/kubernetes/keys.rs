@@ -112,7 +112,11 @@ impl KeyAccess for KubernetesKeys<'_> {
         let mut listeners = JoinSet::new();
         let clients = self.server.member_clients(&self.cluster, &mut listeners).await?;
         self.listeners.replace(listeners);
+        // Asking the store takes a Pod, so the status decides whether that is necessary.
+        let range =
+            self.cluster.status.as_ref().and_then(|status| status.backup.as_ref()?.restorable.as_ref());
         Ok(Cluster {
+            may_share_store: range.is_some_and(|range| !range.other_timelines.is_empty()),
             owner: format!("{}/{}", self.server.namespace, self.cluster.name_any()),
             policy: backup_policy(&self.cluster),
             quota: quota(&EtcdOptions { quota_backend_bytes, ..EtcdOptions::default() }),

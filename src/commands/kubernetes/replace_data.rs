@@ -4,11 +4,16 @@ use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{BackupSource, DataRequest, validate};
-use quorate_backup::survivors::Survivors;
+use quorate_api::{
+    BackupSource, DataRequest,
+    added::{self, Extended},
+    validate,
+};
+use quorate_backup::{survivors::Survivors, timeline::Intent};
+use quorate_hosts::restorer::Purpose;
 use quorate_kubernetes::{
     admin::{
-        Cluster, Server, backup_policy, has_empty_dirs, newest_backup,
+        Cluster, Server, announce_restore, backup_policy, has_empty_dirs, newest_backup,
         replace_data::{self, Stage},
     },
     labels,
@@ -153,9 +158,16 @@ impl Restorer for KubernetesRestorer {
         Ok(Survivors { backup, ..survivors })
     }
 
-    async fn replace(mut self, from: BackupSource, deadline: Deadline) -> Result<(), CommandError> {
+    async fn replace(
+        mut self,
+        from: BackupSource,
+        purpose: Purpose,
+        deadline: Deadline,
+    ) -> Result<(), CommandError> {
         let request = DataRequest { asked: Timestamp::now().to_string(), from };
-        self.server.request_data(&self.cluster, &request).await?;
+        let mut added = added::Bootstrap::default();
+        added.from.drill = matches!(purpose, Purpose::Command(Some(Intent::Drill)));
+        self.server.request_data(&self.cluster, &Extended { released: request.clone(), added }).await?;
         exit::note("sent the request to the operator, which continues if you interrupt this command");
         let status = self.wait(deadline).await.map_err(|error| match error.code {
             ExitCode::TimedOut | ExitCode::NotFound => {
@@ -168,6 +180,8 @@ impl Restorer for KubernetesRestorer {
             }
             _ => error,
         })?;
+        let restored = self.server.cluster(Some(&self.cluster.name_any())).await?;
+        announce_restore(&self.server, &restored, &request.from.store, &exit::warn).await;
         exit::print(&self.summary(&request.from, &status))
     }
 }

@@ -1,16 +1,17 @@
-//! `quorate backup list` and `quorate backup verify` on Kubernetes. A short-lived Pod runs the same command, and this
-//! one passes on its progress, its output and its exit code.
+//! `quorate backup list`, `verify`, `keep` and `release` on Kubernetes. A short-lived Pod runs the same command, and
+//! this one passes on its progress, its output and its exit code.
 
 use kube::ResourceExt;
 use quorate_api::BackupStore;
+use quorate_backup::timeline::Hold;
 use quorate_kubernetes::{
     admin::{Cluster, NOTE, Server, StorePod, backup_policy},
     labels,
-    render::StoreTask,
+    render::{StoreTask, TaskOptions},
 };
 
 use crate::commands::{
-    backup::{identity::check_for_pod, list::ListArgs, verify::VerifyArgs},
+    backup::{identity::check_for_pod, keep::OneBackupArgs, list::ListArgs, verify::VerifyArgs},
     exit::{self, CommandError, ExitCode},
     output::Format,
     progress::{Progress, stoppable_until},
@@ -46,6 +47,19 @@ pub(in crate::commands) async fn verify_backups(args: &VerifyArgs) -> Result<(),
     relay(&server, &cluster, task, &store, args.output, deadline).await
 }
 
+/// Runs `quorate backup keep` or `quorate backup release`.
+pub(in crate::commands) async fn set_hold(
+    args: &OneBackupArgs,
+    hold: Option<&Hold>,
+) -> Result<(), CommandError> {
+    let server = args.which.target.server().await?;
+    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
+    let store = args.store(backup_policy(&cluster).as_ref())?;
+    let arguments = &args.in_pod(hold, &store, &format!("{}/{}", server.namespace, cluster.name_any()));
+    let task = StoreTask::Run { verb: "keep", arguments, identity: None, status: None };
+    relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await
+}
+
 async fn relay(
     server: &Server,
     cluster: &Cluster,
@@ -56,9 +70,11 @@ async fn relay(
 ) -> Result<(), CommandError> {
     let (mut pod, template) =
         (StorePod::new(server), backup_policy(cluster).and_then(|policy| policy.pod_template));
-    if format == Format::Json {
-        pod.add_argument("--output=json");
-    }
+    pod.options = TaskOptions {
+        arguments: Vec::from_iter((format == Format::Json).then(|| "--output=json".to_owned())),
+        cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
+        writes: matches!(task, StoreTask::Run { .. }),
+    };
     let result = stoppable_until(deadline, async {
         let progress = Progress::new();
         let on_progress = |text| progress.set_message(text);
@@ -69,10 +85,11 @@ async fn relay(
     let finished = result.await;
     pod.delete(&exit::warn).await;
     let (log, (code, message)) = finished?;
-    if code == USAGE_ERROR && format == Format::Json {
-        return Err(CommandError::failed(
-            "the operator's image is too old for -o json; upgrade the operator",
-        ));
+    if code == USAGE_ERROR {
+        let feature = if format == Format::Json { "-o json" } else { "this command" };
+        return Err(CommandError::failed(format!(
+            "the operator's image is too old for {feature}; upgrade the operator"
+        )));
     }
     let (output, mut notes) = split(&log);
     exit::print(&output)?;

@@ -86,7 +86,11 @@ sections! {
     }
 
     /// The source of a restore. The EtcdMember that restores it gets a copy.
-    pub struct BackupSource {}
+    pub struct BackupSource {
+        /// Marks the restore as a trial, so that a later restore ignores the backups of this cluster. Otherwise, a
+        /// cluster that backs up to the store and name that it was restored from supersedes the history there.
+        pub drill: bool,
+    }
 
     /// `status` of an EtcdCluster. The reconciler does not publish these fields, so prefer a condition.
     pub struct ClusterStatus {}

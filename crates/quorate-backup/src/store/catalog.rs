@@ -4,12 +4,13 @@ use std::{collections::BTreeSet, pin::pin};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
+use quorate_etcd::snapshot::HASH;
 
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
     layout::{BackupLocation, Owner, RecoveryTarget, header_key, owner_directory},
     log::{Log, Mark, SegmentName},
-    timeline::{Backup, Header, Point, Timeline, TimelineId},
+    timeline::{Point, StoredHeader, StoredTimeline, Timeline, TimelineId},
 };
 
 /// How many directories may lie between the URL of a store and a timeline.
@@ -73,12 +74,32 @@ impl Store {
         &self,
         (id, directory): (TimelineId, String),
         usable: usize,
-    ) -> Result<Timeline, StoreError> {
+    ) -> Result<StoredTimeline, StoreError> {
         let header = self.header(&directory).await?;
-        let mut timeline = Timeline { id, directory, header, backups: Vec::new(), log: Log::default() };
-        if usable == 0 {
-            return Ok(timeline);
+        let timeline = Timeline { id, directory, header: None, backups: Vec::new(), log: Log::default() };
+        let mut timeline = StoredTimeline::from(timeline);
+        if usable > 0 {
+            self.load_backups(&mut timeline, usable).await?;
         }
+        let copy = || timeline.details.values().find_map(|details| details.facts.timeline.clone());
+        if let Some(StoredHeader { header, declaration }) = header.or_else(copy) {
+            (timeline.header, timeline.declaration) = (Some(header), declaration);
+        }
+        Ok(timeline)
+    }
+
+    /// Loads a timeline's header, its newest usable backup, and the change log from there.
+    pub(crate) async fn timeline_end(
+        &self,
+        directory: (TimelineId, String),
+    ) -> Result<StoredTimeline, StoreError> {
+        let mut timeline = self.timeline(directory, 1).await?;
+        let base = timeline.base_point(None);
+        self.load_log(&mut timeline, base, None).await?;
+        Ok(timeline)
+    }
+
+    async fn load_backups(&self, timeline: &mut StoredTimeline, usable: usize) -> Result<(), StoreError> {
         let children = self.directories(&timeline.directory).await?;
         let mut locations: Vec<_> =
             children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
@@ -89,20 +110,29 @@ impl Store {
         while desired > 0
             && let Some(backup) = backups.try_next().await?
         {
-            desired -= usize::from(backup.as_ref().and_then(Backup::usable).is_some());
-            timeline.backups.extend(backup);
+            let Some((backup, details)) = backup else { continue };
+            desired -= usize::from(backup.usable().is_some());
+            timeline.details.insert(backup.place.time, details);
+            timeline.backups.push(backup);
         }
         timeline.backups.reverse();
-        Ok(timeline)
+        Ok(())
     }
 
-    /// Returns a timeline's header. A damaged header counts as missing, which only makes a restore more cautious.
-    async fn header(&self, directory: &str) -> Result<Option<Header>, StoreError> {
-        Ok(self.read(&header_key(directory)).await?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    /// Reads `timeline.json`. A damaged or archived header counts as missing, so its timeline supersedes no other.
+    async fn header(&self, directory: &str) -> Result<Option<StoredHeader>, StoreError> {
+        match self.read(&header_key(directory)).await {
+            Err(error) if error.is_archived() => Ok(None),
+            read => Ok(read?.and_then(|bytes| serde_json::from_slice(&bytes).ok())),
+        }
     }
 
     /// Writes the header of a new timeline, unless a concurrent backup has done so.
-    pub(crate) async fn begin_timeline(&self, directory: &str, header: &Header) -> Result<(), StoreError> {
+    pub(crate) async fn begin_timeline(
+        &self,
+        directory: &str,
+        header: &StoredHeader,
+    ) -> Result<(), StoreError> {
         if self.header(directory).await?.is_some() {
             return Ok(());
         }
@@ -127,6 +157,11 @@ impl Store {
             while let Some(object) = objects.try_next().await? {
                 log.marks.extend(Mark::of(object.location.as_ref()));
                 let Some(name) = SegmentName::of(object.location.as_ref()) else { continue };
+                if object.size <= HASH as u64 {
+                    // An empty segment is lost, but its name still shows how far the cluster had come.
+                    log.marks.push(Mark { revision: name.last, time: name.time });
+                    continue;
+                }
                 let connects = name.first <= covered + 1;
                 covered = if connects { covered.max(name.last) } else { covered };
                 let done = connects && until.is_some_and(|until| name.reaches(until));

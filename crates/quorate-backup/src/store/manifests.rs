@@ -9,7 +9,7 @@ use crate::{
     layout::{BackupLocation, FORMAT, HashKv, Manifest},
     log::Digests,
     protection::ClusterCredentials,
-    timeline::Backup,
+    timeline::{Backup, BackupDetails, BackupFacts},
 };
 
 /// The contents of `manifest.json` and of `verdict.json`.
@@ -18,6 +18,8 @@ use crate::{
 struct Stored {
     #[serde(flatten)]
     manifest: Manifest,
+    #[serde(flatten)]
+    facts: BackupFacts,
     /// The revisions and digests of [`Backup::recent`]. The digests are masked if the backup is encrypted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recent: Vec<(i64, u32)>,
@@ -60,7 +62,7 @@ impl Store {
 
     /// Reads the secrets of a backup, which also shows that the private key fits.
     pub(crate) async fn secrets(&self, location: &BackupLocation) -> Result<Secrets, StoreError> {
-        let Stored { manifest, recent, encoding, plain_size, secrets_sha256 } =
+        let Stored { manifest, recent, encoding, plain_size, secrets_sha256, .. } =
             self.existing(location).await?;
         let secrets = match secrets_sha256 {
             Some(expected) => {
@@ -115,6 +117,7 @@ impl Store {
         &self,
         location: &BackupLocation,
         mut manifest: Manifest,
+        facts: BackupFacts,
         mut recent: Digests,
         plain_size: u64,
     ) -> Result<Manifest, StoreError> {
@@ -132,27 +135,28 @@ impl Store {
         }
         let (recent, encoding) = (recent.into_iter().collect(), protection.encoding.names());
         let plain_size = (!encoding.is_empty()).then_some(plain_size);
-        let stored = Stored { manifest, recent, encoding, plain_size, secrets_sha256 };
+        let stored = Stored { manifest, facts, recent, encoding, plain_size, secrets_sha256 };
         self.put_json(&location.manifest(), &stored).await?;
         Ok(stored.manifest)
     }
 
     /// Reads a backup's manifest and checks the size of its snapshot. Returns `None` for an unfinished upload.
-    pub(super) async fn backup(&self, location: BackupLocation) -> Result<Option<Backup>, StoreError> {
-        let Stored { manifest, recent, encoding, secrets_sha256, .. } = match self.stored(&location).await {
-            Ok(None) => return Ok(None),
-            Ok(Some(stored)) => stored,
-            Err(error @ StoreError::Damaged { .. }) => {
-                let manifest = Err(error.to_string());
-                return Ok(Some(Backup {
-                    place: location,
-                    manifest,
-                    recent: Digests::new(),
-                    encoding: Vec::new(),
-                }));
-            }
-            Err(error) => return Err(error),
-        };
+    pub(super) async fn backup(
+        &self,
+        location: BackupLocation,
+    ) -> Result<Option<(Backup, BackupDetails)>, StoreError> {
+        let Stored { manifest, facts, recent, encoding, secrets_sha256, .. } =
+            match self.stored(&location).await {
+                Ok(None) => return Ok(None),
+                Ok(Some(stored)) => stored,
+                Err(error) if error.is_unusable_object() => {
+                    let (manifest, archived) = (Err(error.to_string()), error.is_archived());
+                    let backup =
+                        Backup { place: location, manifest, recent: Digests::new(), encoding: Vec::new() };
+                    return Ok(Some((backup, BackupDetails { archived, ..BackupDetails::default() })));
+                }
+                Err(error) => return Err(error),
+            };
         let (key, mut recent) = (location.encoded_snapshot(&encoding), Digests::from_iter(recent));
         let mut damage = match self.size(&key).await? {
             Some(size) => (size != manifest.size).then(|| {
@@ -167,7 +171,8 @@ impl Store {
             }
         }
         let manifest = damage.filter(|_| !manifest.bad).map_or(Ok(manifest), Err);
-        Ok(Some(Backup { place: location, manifest, recent, encoding }))
+        let details = BackupDetails { facts, ..BackupDetails::default() };
+        Ok(Some((Backup { place: location, manifest, recent, encoding }, details)))
     }
 
     async fn existing(&self, location: &BackupLocation) -> Result<Stored, StoreError> {

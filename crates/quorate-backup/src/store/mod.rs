@@ -3,6 +3,7 @@
 mod catalog;
 mod directory;
 mod manifests;
+mod markers;
 mod mounts;
 mod open;
 mod owner;
@@ -18,7 +19,7 @@ use serde::Serialize;
 
 pub use self::open::environment;
 use super::{
-    cloud::reason,
+    cloud::{is_archived, reason},
     encoding::{AGE, DecodeError, ZSTD, decode, worker},
     keys::Identities,
     layout::BackupLocation,
@@ -54,7 +55,7 @@ pub enum StoreError {
     /// A request was rejected or timed out.
     #[error("{doing} {place} failed: {why}")]
     Failed {
-        /// `writing`, `reading`, `listing`, `deleting`, `creating` or `decrypting`.
+        /// `writing`, `reading`, `reading the archived object`, `listing`, `deleting`, `creating` or `decrypting`.
         doing: &'static str,
         /// The URL or path of the object or directory.
         place: String,
@@ -76,11 +77,23 @@ pub enum StoreError {
 
 /// The operation in a [`StoreError::Failed`] for a listing.
 const LISTING: &str = "listing";
+/// The operation in a [`StoreError::Failed`] for an object in an archive tier.
+const READING_ARCHIVED: &str = "reading the archived object";
 
 impl StoreError {
     /// Returns whether an object is encrypted and the private key is missing or wrong. The object is not damaged.
     pub fn needs_key(&self) -> bool {
         matches!(self, Self::Failed { doing: DECRYPTING, .. })
+    }
+
+    /// Returns whether an object is in an archive tier.
+    pub fn is_archived(&self) -> bool {
+        matches!(self, Self::Failed { doing: READING_ARCHIVED, .. })
+    }
+
+    /// Returns whether one object is damaged or archived, while the rest of the store may be usable.
+    pub(crate) fn is_unusable_object(&self) -> bool {
+        matches!(self, Self::Damaged { .. }) || self.is_archived()
     }
 
     /// Returns whether the credentials may not list the store. `object_store` reports this only as text.
@@ -129,6 +142,18 @@ impl Store {
     /// Returns the URL or path of a backup.
     pub fn address(&self, location: &BackupLocation) -> String {
         format!("{}{}", self.base, location.folder)
+    }
+
+    /// Returns a client for the prefix that a backup was written to. The URL of a restore may point above or below it.
+    #[must_use]
+    pub fn above(&self, location: &BackupLocation) -> Self {
+        // The key ends in NAMESPACE/NAME/TIMELINE/TIME.
+        Self { prefix: path(location.folder.rsplitn(5, '/').nth(4).unwrap_or_default()), ..self.clone() }
+    }
+
+    /// Returns whether two clients use the same location.
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.base, &self.prefix) == (&other.base, &other.prefix)
     }
 
     /// Returns whether the store is a directory that does not exist.
@@ -202,6 +227,7 @@ impl Store {
     ) -> Result<T, StoreError> {
         match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
             Ok(Ok(done)) => Ok(done),
+            Ok(Err(error)) if is_archived(&error) => Err(self.failed(READING_ARCHIVED, key, reason(&error))),
             Ok(Err(error)) => Err(self.failed(action, key, reason(&error))),
             Err(_) => Err(self.timed_out(action, key)),
         }

@@ -32,9 +32,6 @@ impl FromStr for Branch {
 }
 
 /// Where a cluster's data came from. The default describes a cluster that started empty.
-///
-/// Every platform stores the lineage together with the ID of a restored cluster, and the cluster's first backup
-/// copies it into the backup store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The timeline and the revision that the data was taken from.

@@ -6,24 +6,33 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod compat;
+mod declaration;
 mod lineage;
 #[cfg(test)]
 mod model;
 mod reach;
 mod select;
+mod stored;
+mod succession;
 
 use jiff::Timestamp;
 use quorate_plan::{ClusterId, EtcdVersion};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    declaration::{Declaration, Intent, Provenance, Superseded},
     lineage::{Branch, Lineage},
     reach::{Point, Range},
-    select::Refusal,
+    select::{Refusal, route},
+    stored::{BackupDetails, BackupFacts, Hold, StoredTimeline},
+    succession::is_superseded,
 };
 pub(crate) use self::{
     reach::Choice,
-    select::{candidates, route, select, unrelated},
+    select::{head, select},
+    stored::StoredHeader,
+    succession::{new_header, unrelated},
 };
 pub use crate::timeline_id::TimelineId;
 use crate::{
@@ -50,7 +59,7 @@ pub struct Selection {
 /// The contents of `timeline.json`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// When the first backup of the timeline began.
+    /// When the store learned of the timeline: at its first backup, or just after the restore that began it.
     pub started: Timestamp,
     /// Where the timeline's data came from.
     #[serde(flatten)]
@@ -91,9 +100,7 @@ impl Backup {
     pub fn usable(&self) -> Option<&Manifest> {
         self.manifest.as_ref().ok().filter(|manifest| !manifest.bad)
     }
-}
 
-impl Backup {
     /// Returns whether the backup is encrypted.
     pub fn is_encrypted(&self) -> bool {
         self.encoding.iter().any(|name| name == crate::encoding::AGE)

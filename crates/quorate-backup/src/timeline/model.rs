@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use quorate_plan::ClusterId;
 
-use super::{Backup, Branch, Header, Lineage, Refusal, Selection, Timeline, TimelineId, select};
+use super::{
+    Backup, Branch, Intent, Lineage, Provenance, Refusal, Selection, StoredTimeline, Timeline, TimelineId,
+    new_header, select,
+};
 use crate::{
     layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
     log::{Log, Mark, Revision, SegmentName},
@@ -25,7 +28,7 @@ type Data = Vec<u64>;
 #[derive(Clone)]
 struct Cluster {
     id: ClusterId,
-    lineage: Lineage,
+    provenance: Provenance,
     /// The timeline that the store has of the current data.
     timeline: Option<TimelineId>,
     /// The last revision that a rolled back cluster shares with that timeline.
@@ -55,7 +58,9 @@ struct Model {
     clusters: Vec<Cluster>,
     /// The production cluster, while it is lost and nobody has decided what replaces it.
     lost: Option<Cluster>,
-    timelines: Vec<Timeline>,
+    timelines: Vec<StoredTimeline>,
+    /// Whether a cluster has written to the store without declaring its purpose.
+    undeclared: bool,
     snapshots: BTreeMap<String, Data>,
     /// The revisions of each segment, with their writes.
     segments: BTreeMap<String, Vec<(Revision, u64)>>,
@@ -84,13 +89,13 @@ impl Model {
         self.now
     }
 
-    fn create(&mut self, data: Data, revision: i64, lineage: Lineage, production: bool) -> Cluster {
+    fn create(&mut self, data: Data, revision: i64, provenance: Provenance, production: bool) -> Cluster {
         let now = self.tick();
         let (past, revisions) = ([(now, data.clone())].into(), [(revision, (now, data))].into());
         let id = ClusterId(self.next());
         Cluster {
             id,
-            lineage,
+            provenance,
             timeline: None,
             rolled_back: None,
             revisions,
@@ -104,25 +109,49 @@ impl Model {
         self.timelines.iter_mut().find(|timeline| timeline.id == id).unwrap()
     }
 
+    /// Writes the header of a timeline, unless it exists.
+    fn begin(&mut self, id: TimelineId, provenance: Provenance) -> TimelineId {
+        if self.timelines.iter().all(|timeline| timeline.id != id) {
+            let stored = new_header(&self.timelines, id, provenance, time(self.now));
+            let (directory, header) = (format!("_/demo/{id}"), Some(stored.header));
+            let timeline = Timeline { id, directory, header, backups: Vec::new(), log: Log::default() };
+            self.timelines.push(StoredTimeline { declaration: stored.declaration, ..timeline.into() });
+        }
+        id
+    }
+
+    /// Restores a trial cluster from the start of a timeline, with or without `--drill`.
+    fn trial(&mut self, of: &Cluster) -> Option<Cluster> {
+        let first = self.timeline(of.timeline?).usable().next()?.1.revision;
+        let named = Selection { timeline: of.timeline, ..Selection::default() };
+        let (data, parent) = self.restore(Some(RecoveryTarget::Revision(first)), &named).ok()?;
+        let intent = (self.below(2) == 0).then_some(Intent::Drill);
+        self.undeclared |= intent.is_none();
+        let mut trial = self.create(
+            data,
+            self.now * BUMP,
+            Provenance::of_restore(Some(parent), None).declaring(intent),
+            false,
+        );
+        self.back_up(&mut trial);
+        Some(trial)
+    }
+
     fn back_up(&mut self, cluster: &mut Cluster) {
         let (started, (revision, data)) = (time(self.tick()), cluster.current());
         let data = data.clone();
-        let (id, lineage) = match (cluster.timeline, cluster.rolled_back.take()) {
-            (None, _) => (cluster.id.into(), Some(cluster.lineage)),
-            (Some(id), None) => (id, None),
+        let id = match (cluster.timeline, cluster.rolled_back.take()) {
+            (None, _) => self.begin(cluster.id.into(), cluster.provenance),
+            (Some(id), None) => id,
             (Some(id), Some(revision)) => {
                 let lineage = Lineage { parent: Some(Branch { timeline: id, revision }), replaces: Some(id) };
-                (TimelineId { number: id.number + 1, ..id }, Some(lineage))
+                self.begin(
+                    TimelineId { number: id.number + 1, ..id },
+                    Provenance { lineage, intent: Some(Intent::Successor) },
+                )
             }
         };
         let location = BackupLocation::on_timeline("", Owner::named("demo"), id, started);
-        self.timelines.extend(lineage.map(|lineage| Timeline {
-            id,
-            directory: location.timeline_dir().to_owned(),
-            header: Some(Header { started, lineage }),
-            backups: Vec::new(),
-            log: Log::default(),
-        }));
         let manifest = serde_json::json!({
             "format": 2, "time": started, "sha256": "", "size": 1, "revision": revision, "highestRevision": revision,
             "etcdVersion": "3.6.16", "clusterId": cluster.id,
@@ -198,7 +227,7 @@ impl Model {
             .timelines
             .iter()
             .filter(|candidate| candidate.id.cluster_id == cluster.id)
-            .map(Timeline::started)
+            .map(|timeline| timeline.started())
             .min()
             .unwrap();
         if cluster.production || time(second) >= own_from {
@@ -240,9 +269,7 @@ impl Model {
                 );
                 self.count("latest");
             }
-            Err(Refusal::Ambiguous(_)) if timeline.highest_revision() <= Some(1) => {
-                self.count("blank refused")
-            }
+            Err(Refusal::Ambiguous(_)) if !cluster.production || self.undeclared => self.count("own refused"),
             Err(refusal) => assert!(!intact, "seed {}: an intact history was refused: {refusal}", self.seed),
         }
     }
@@ -256,19 +283,35 @@ impl Model {
                 assert_eq!(found, expected, "seed {}: another timeline was restored", self.seed);
                 self.count("disaster");
             }
-            Err(_) => self.count("disaster refused"),
+            Err(refusal) => {
+                assert!(self.undeclared, "seed {}: {refusal}", self.seed);
+                self.count("disaster refused");
+            }
         }
         let (data, parent) = expected;
-        Some(self.create(data, self.now * BUMP, Lineage { parent: Some(parent), replaces: None }, true))
+        let successor = Provenance::of_restore(Some(parent), None).declaring(Some(Intent::Successor));
+        Some(self.create(data, self.now * BUMP, successor, true))
     }
 
     fn step(&mut self) {
         if let Some(lost) = self.lost.take() {
             // The manifest may first be applied without its restore, and the empty cluster be deleted again.
             if self.below(3) == 0 {
-                let mut empty = self.create(Vec::new(), 1, Lineage::default(), false);
+                // A client has already written its heartbeat.
+                let mut empty = self.create(vec![0], 2, Provenance::default(), false);
+                self.undeclared = true;
                 self.back_up(&mut empty);
-                self.check(&empty);
+                let in_place = Selection { replaces: Some(empty.id), ..Selection::default() };
+                assert!(
+                    matches!(self.restore(None, &in_place), Err(Refusal::Ambiguous(_))),
+                    "seed {}",
+                    self.seed
+                );
+            }
+            // No time that passes makes a trial the successor.
+            if self.below(3) == 0 {
+                self.now += 1_000_000;
+                self.trial(&lost);
             }
             let Some(mut cluster) = self.recreate(&lost) else { return };
             self.back_up(&mut cluster);
@@ -292,23 +335,22 @@ impl Model {
             }
             // A drill, which leaves production running.
             5 if is_stored && cluster.production => {
-                if let Ok((data, parent)) = self.restore(None, &selection) {
-                    let mut drill = self.create(
-                        data,
-                        self.now * BUMP,
-                        Lineage { parent: Some(parent), replaces: None },
-                        false,
-                    );
-                    self.back_up(&mut drill);
-                    self.clusters.push(drill);
-                }
+                let trial = self.trial(&cluster);
+                self.clusters.extend(trial);
             }
             6 if is_stored => {
                 let position = self.below(cluster.revisions.len());
                 let at = cluster.revisions.keys().nth(position).copied().map(RecoveryTarget::Revision);
                 if let Ok((data, parent)) = self.restore(at, &selection) {
-                    let lineage = Lineage { parent: Some(parent), replaces: cluster.timeline };
-                    let mut restored = self.create(data, self.now * BUMP, lineage, cluster.production);
+                    let provenance = Provenance::of_restore(Some(parent), Some(cluster.id));
+                    let mut restored =
+                        self.create(data.clone(), self.now * BUMP, provenance, cluster.production);
+                    self.begin(restored.id.into(), provenance);
+                    if let Ok((latest, _)) =
+                        self.restore(None, &Selection { replaces: Some(restored.id), ..selection })
+                    {
+                        assert_eq!(latest, data, "seed {}: the restore was undone", self.seed);
+                    }
                     restored.past.append(&mut cluster.past);
                     cluster = restored;
                 }
@@ -354,7 +396,7 @@ fn a_restore_returns_what_the_cluster_held_or_refuses() {
     let mut outcomes = BTreeMap::new();
     for seed in 0..SEEDS {
         let mut model = Model { seed, random: seed, continuous: seed % 4 != 0, outcomes, ..Model::default() };
-        let first = model.create(Vec::new(), 1, Lineage::default(), true);
+        let first = model.create(Vec::new(), 1, Provenance::default(), true);
         model.clusters.push(first);
         for step in 0..STEPS {
             model.step();
@@ -368,5 +410,5 @@ fn a_restore_returns_what_the_cluster_held_or_refuses() {
         let refused = format!("{outcome} refused");
         assert!(outcomes[outcome] > 100 && outcomes[&*refused] > 100, "the model is one-sided: {outcomes:?}");
     }
-    assert!(outcomes["latest"] > 100 && outcomes["blank refused"] > 10, "{outcomes:?}");
+    assert!(outcomes["latest"] > 100 && outcomes["own refused"] > 10, "{outcomes:?}");
 }

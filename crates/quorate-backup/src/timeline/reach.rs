@@ -91,9 +91,38 @@ impl Choice<'_> {
 impl Timeline {
     /// Returns the newest usable backup that is not later than the target.
     fn base(&self, at: Option<RecoveryTarget>) -> Option<(&Backup, &Manifest)> {
-        self.usable().rfind(|(backup, manifest)| {
+        let earlier = self.usable().filter(|(backup, manifest)| {
             at.is_none_or(|at| !at.is_before(manifest.highest_revision, backup.place.time))
+        });
+        // Clocks can be wrong, so revisions give the order. Only a timeline without a header can contain a rollback.
+        earlier.max_by_key(|(backup, manifest)| {
+            (at == Some(RecoveryTarget::Time(backup.place.time)), self.header.map(|_| manifest.revision))
         })
+    }
+
+    /// Returns the state of the newest backup with a lower revision than `base`.
+    pub(crate) fn base_before(&self, base: Point) -> Option<Point> {
+        self.base_point(Some(RecoveryTarget::Revision(base.revision - 1)))
+    }
+
+    /// Drops the backups that claim to precede `time`, but hold a revision that the change log shows to be later.
+    /// `revisions` are those of the first segment that ends after that time. Returns whether any backup was dropped.
+    pub(crate) fn drop_misdated(&mut self, time: Timestamp, revisions: &[Revision]) -> bool {
+        let recorded = revisions.iter().filter(|one| !one.late && one.time > time.as_millisecond());
+        let marked = self.log.marks.iter().filter(|mark| mark.time > time).map(|mark| mark.revision + 1);
+        let Some(later) = recorded.map(|one| one.revision).chain(marked).min() else { return false };
+        let count = self.backups.len();
+        self.backups.retain(|backup| {
+            backup.place.time >= time || backup.usable().is_none_or(|manifest| manifest.revision < later)
+        });
+        self.backups.len() < count
+    }
+
+    /// Returns why the backup that a target may need cannot be used, if there is such a backup.
+    pub(super) fn unusable_base(&self, at: RecoveryTarget) -> Option<Refusal> {
+        let earlier = self.backups.iter().filter(|backup| !at.is_before(0, backup.place.time));
+        let reason = earlier.rev().find_map(|backup| backup.manifest.as_ref().err())?;
+        Some(Refusal::NoBase(at, reason.clone()))
     }
 
     /// Returns the state of the backup that [`Self::base`] selects.
@@ -144,10 +173,10 @@ impl Timeline {
             (Some(at), _) => Some(match self.usable().find(|(_, next)| next.revision > end.revision) {
                 Some((_, next)) => format!(
                     "{} is in a gap: nothing was recorded between {end} and the backup of revision {}",
-                    target(at),
+                    at.describe(),
                     next.revision
                 ),
-                None => format!("{} cannot be reached: nothing was recorded after {end}", target(at)),
+                None => format!("{} cannot be reached: nothing was recorded after {end}", at.describe()),
             }),
             (None, _) => {
                 let lost = passed()
@@ -165,9 +194,10 @@ impl Timeline {
                 "skipped the backup of {:.3} because it failed verification",
                 candidate.place.time
             )),
-            Err(_) => {
-                Some(format!("skipped the backup of {:.3} because it is damaged", candidate.place.time))
-            }
+            Err(_) => Some(format!(
+                "skipped the backup of {:.3} because it is damaged or archived",
+                candidate.place.time
+            )),
         };
         let (segments, notes) = (found.segments, passed().filter_map(skipped).collect());
         Some(Choice { timeline: self, backup, manifest, segments, end, within, shortfall, notes })
@@ -194,12 +224,5 @@ impl Timeline {
         let backups = self.usable().map(|(backup, manifest)| (manifest.highest_revision, backup.place.time));
         let marks = self.log.marks.iter().map(|mark| (mark.revision, mark.time));
         backups.chain(marks).filter(|(highest, _)| *highest <= revision).map(|(_, time)| time).max()
-    }
-}
-
-fn target(at: RecoveryTarget) -> String {
-    match at {
-        RecoveryTarget::Time(time) => time.to_string(),
-        RecoveryTarget::Revision(revision) => format!("revision {revision}"),
     }
 }

@@ -1,15 +1,13 @@
 //! Chooses the timeline that a restore uses, or refuses.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use quorate_plan::{EtcdVersion, version::Minor};
 
-use super::{Choice, Lineage, Point, Selection, Timeline, TimelineId};
+use super::{
+    Choice, Lineage, Point, Selection, StoredTimeline, TimelineId, compat,
+    succession::{ancestry, descends_from, get, has_rival, is_current, is_superseded, unrelated},
+};
 use crate::layout::{ChoiceError, RecoveryTarget};
-
-/// How long a cluster with a recorder must be silent to count as ended. A recorder writes every ten seconds.
-const SILENT_LOG: SignedDuration = SignedDuration::from_secs(25);
-/// The shortest interval that is assumed between the backups of a cluster without a recorder.
-const BACKUP_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 
 /// The reason why nothing is restored. The messages follow the URL of the backup store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +30,15 @@ pub enum Refusal {
     /// Every backup of the only timeline is damaged or missing. Holds a description of the newest damage.
     #[error("the cluster has no usable backup: {0}")]
     Damaged(String),
+    /// Every backup before the target is damaged or archived. Holds a description of the newest one.
+    #[error("no usable backup found at or before {0}: {1}")]
+    NoBase(RecoveryTarget, String),
+    /// An optional restore found a timeline without data, such as an incomplete copy of a store has.
+    #[error(
+        "timeline {0} has no backup, so the store may be an incomplete copy; to start empty, delete the directory of \
+         that timeline"
+    )]
+    Incomplete(TimelineId),
     /// Several timelines could be meant. Holds their descriptions.
     #[error(
         "several timelines could be meant; choose one with --timeline or spec.bootstrap.from.timeline: {0}"
@@ -63,33 +70,45 @@ pub enum Refusal {
 /// # Errors
 /// Returns an error unless exactly one state is meant and the store can reproduce it.
 pub fn select<'t>(
-    timelines: &'t [Timeline],
+    timelines: &'t [StoredTimeline],
     at: Option<RecoveryTarget>,
     selection: &Selection,
 ) -> Result<Choice<'t>, Refusal> {
     let head = head(timelines, selection)?;
     let (timeline, reachable) = route(timelines, at, selection)?;
     let mut choice = timeline.reach(reachable).ok_or_else(|| match at {
-        Some(at) => ChoiceError::Later(at).into(),
+        Some(at) => ancestry(timelines, timeline)
+            .into_iter()
+            .find_map(|earlier| earlier.unusable_base(at))
+            .unwrap_or(ChoiceError::Later(at).into()),
         None if timelines.len() > 1 => Refusal::Unusable(timeline.id, describe(timelines)),
         None => timeline.without_backup(),
     })?;
-    if let Some(at) = at.filter(|at| Some(*at) != reachable) {
-        choice.shortfall = Some(format!("timeline {} has no backup at or before revision {at}", head.id));
+    match at {
+        _ if at == reachable => {}
+        Some(at) => {
+            choice.shortfall =
+                Some(format!("timeline {} has no backup at or before {}", head.id, at.describe()));
+        }
+        None => choice
+            .notes
+            .push(format!("timeline {} was restored from this point, and has no backup of its own", head.id)),
     }
     if let Some(cluster) = selection.version {
         check_version(&choice.manifest.etcd_version, cluster)?;
     }
     let others = unrelated(timelines, head);
-    // A cluster that was recreated after a loss backs up its empty database, which nobody wants back.
-    let is_blank = at.is_none() && choice.end.revision <= 1;
-    if is_blank && selection.timeline.is_none() && !others.is_empty() {
-        return Err(Refusal::Ambiguous(describe(timelines)));
-    }
     if !others.is_empty() && selection.timeline.is_none() {
+        // A cluster that an earlier release recreated after a loss backs up its empty database.
+        if head.declaration.is_none() && at.is_none() && choice.end.revision <= 1 {
+            return Err(Refusal::Ambiguous(describe(timelines)));
+        }
         choice
             .notes
             .push(format!("the store also has other timelines of this cluster: {}", others.join(", ")));
+    }
+    if candidates(timelines, selection).len() > 1 || !descends_from(timelines, head, timeline.id) {
+        choice.notes.push(compat::WARNING.to_owned());
     }
     if let Some((_, newer)) = head.usable().next_back().filter(|(_, newest)| newest.time > choice.end.time) {
         choice.notes.push(format!("the store has a newer backup, of revision {}", newer.revision));
@@ -98,138 +117,145 @@ pub fn select<'t>(
     Ok(choice)
 }
 
-/// Returns the timeline that holds the target, and the target. The target is lowered if it lies between the
-/// branch point and the first backup of a timeline that was rolled back.
+/// Returns the timeline that holds the target, and the target. A target between the branch point and the first backup
+/// of a timeline is lowered to that branch point.
 ///
 /// # Errors
 /// Returns an error unless exactly one timeline is meant.
 pub fn route<'t>(
-    timelines: &'t [Timeline],
+    timelines: &'t [StoredTimeline],
     at: Option<RecoveryTarget>,
     selection: &Selection,
-) -> Result<(&'t Timeline, Option<RecoveryTarget>), Refusal> {
+) -> Result<(&'t StoredTimeline, Option<RecoveryTarget>), Refusal> {
     let head = head(timelines, selection)?;
     let found = match at {
-        None => return Ok((head, None)),
-        Some(RecoveryTarget::Time(time)) => {
-            ancestry(timelines, head).into_iter().find(|timeline| timeline.started() <= time).zip(at)
-        }
-        Some(RecoveryTarget::Revision(revision)) => holder(timelines, head, revision),
+        None => branch_point(timelines, head).filter(|_| head.is_empty() && head.log.marks.is_empty()),
+        Some(RecoveryTarget::Time(time)) => at_time(timelines, head, time, selection)?,
+        Some(RecoveryTarget::Revision(revision)) => holder(timelines, head, revision)?,
     };
-    Ok(found.map_or((head, at), |(timeline, at)| (timeline, Some(at))))
+    let in_format_1 = || {
+        let oldest = ancestry(timelines, head).pop().filter(|_| selection.timeline.is_none());
+        std::iter::successors(oldest, |later| compat::predecessor(timelines, later))
+            .skip(1)
+            .find(|timeline| timeline.base_point(at).is_some())
+            .zip(at)
+    };
+    Ok(found.or_else(in_format_1).map_or((head, at), |(timeline, at)| (timeline, Some(at))))
 }
 
-/// Returns the timelines among which a restore has to choose.
-pub fn candidates<'t>(timelines: &'t [Timeline], selection: &Selection) -> Vec<&'t Timeline> {
+/// Returns the timelines that the request and the declarations leave to choose from.
+fn candidates<'t>(timelines: &'t [StoredTimeline], selection: &Selection) -> Vec<&'t StoredTimeline> {
     if let Some(id) = selection.timeline {
         return get(timelines, id).into_iter().collect();
     }
-    let own_timelines: Vec<_> =
+    let own: Vec<_> =
         timelines.iter().filter(|timeline| Some(timeline.id.cluster_id) == selection.replaces).collect();
-    if own_timelines.is_empty() { timelines.iter().collect() } else { own_timelines }
+    let mut left = own.clone();
+    left.retain(|timeline| !is_superseded(timelines, timeline));
+    match own.into_iter().max_by_key(|timeline| timeline.id) {
+        None => timelines.iter().filter(|timeline| is_current(timelines, timeline)).collect(),
+        // The cluster still exists, whatever another cluster has declared.
+        Some(last) if left.is_empty() => vec![last],
+        Some(_) => left,
+    }
 }
 
-/// Returns the IDs of the timelines that `head` does not descend from.
-pub fn unrelated(timelines: &[Timeline], head: &Timeline) -> Vec<String> {
-    let line = ancestry(timelines, head);
-    let others = timelines.iter().filter(|timeline| line.iter().all(|ancestor| ancestor.id != timeline.id));
-    others.map(|timeline| timeline.id.to_string()).collect()
-}
-
-/// Returns the candidate that supersedes all the others.
-fn head<'t>(timelines: &'t [Timeline], selection: &Selection) -> Result<&'t Timeline, Refusal> {
+/// Returns the newest timeline of the history that a request means.
+///
+/// # Errors
+/// Returns an error unless exactly one history is meant.
+pub fn head<'t>(
+    timelines: &'t [StoredTimeline],
+    selection: &Selection,
+) -> Result<&'t StoredTimeline, Refusal> {
+    if let Some(id) = selection.timeline {
+        return get(timelines, id).ok_or_else(|| Refusal::NoTimeline(id, describe(timelines)));
+    }
     let candidates = candidates(timelines, selection);
-    let is_last = |head: &&&Timeline| {
-        candidates.iter().all(|other| other.id == head.id || supersedes(timelines, head, other))
+    let is_last = |head: &&StoredTimeline| {
+        candidates.iter().all(|other| other.id == head.id || compat::supersedes(timelines, head, other))
     };
-    candidates.iter().find(is_last).copied().ok_or_else(|| match selection.timeline {
-        Some(id) => Refusal::NoTimeline(id, describe(timelines)),
-        None => Refusal::Ambiguous(describe(timelines)),
-    })
+    let is_contested =
+        |head: &StoredTimeline| Some(head.id.cluster_id) == selection.replaces && has_rival(timelines, head);
+    let head = candidates.iter().copied().find(is_last).filter(|head| !is_contested(head));
+    head.ok_or_else(|| Refusal::Ambiguous(describe(timelines)))
 }
 
-/// Returns whether `other` had ended when a restore or a rollback in the ancestry of `head` moved on from it.
-fn supersedes(timelines: &[Timeline], head: &Timeline, other: &Timeline) -> bool {
-    let finished = other.last_active();
-    ancestry(timelines, head).into_iter().filter(|step| step.started() > finished).any(|step| {
-        match step.lineage() {
-            Lineage { replaces: Some(former), .. } if former == other.id => true,
-            // A restore that follows the cluster's own ancestry says nothing about other timelines.
-            Lineage { parent: Some(parent), replaces } if replaces != Some(parent.timeline) => {
-                // A drill looks like the successor of a lost cluster, until that cluster has missed a write.
-                head.last_active().duration_since(finished) > longest_silence(other)
-            }
-            _ => false,
-        }
-    })
+/// A timeline, and a target within it.
+type Location<'t> = (&'t StoredTimeline, RecoveryTarget);
+
+/// Returns the state that a timeline began with, if a restore took it from this store.
+fn branch_point<'t>(timelines: &'t [StoredTimeline], timeline: &StoredTimeline) -> Option<Location<'t>> {
+    let parent =
+        timeline.lineage().parent.filter(|parent| parent.timeline.cluster_id != timeline.id.cluster_id)?;
+    Some((get(timelines, parent.timeline)?, RecoveryTarget::Revision(parent.revision)))
 }
 
-/// Returns how long a running cluster on this timeline could go without writing to the store.
-fn longest_silence(timeline: &Timeline) -> SignedDuration {
-    let times: Vec<Timestamp> = timeline.backups.iter().map(|backup| backup.place.time).collect();
-    // The recorder of format 1 wrote nothing while the cluster was idle.
-    let has_marks = timeline.header.is_some() || !timeline.log.marks.is_empty();
-    if has_marks && timeline.log.last_time() >= times.last().copied() {
-        return SILENT_LOG;
+/// Returns the timeline in the ancestry of `head` that the cluster was on at a time.
+fn at_time<'t>(
+    timelines: &'t [StoredTimeline],
+    head: &'t StoredTimeline,
+    time: Timestamp,
+    selection: &Selection,
+) -> Result<Option<Location<'t>>, Refusal> {
+    let Some(timeline) = ancestry(timelines, head).into_iter().find(|timeline| timeline.started() <= time)
+    else {
+        return Ok(None);
+    };
+    // Two timelines claim the same time if their clocks differ.
+    let former = timeline.lineage().replaces.and_then(|id| get(timelines, id));
+    if selection.timeline != Some(timeline.id) && former.is_some_and(|former| former.last_active() > time) {
+        return Err(Refusal::Ambiguous(describe(timelines)));
     }
-    let intervals = times.iter().zip(times.iter().skip(1)).map(|(one, next)| next.duration_since(*one));
-    intervals.fold(BACKUP_INTERVAL, Ord::max).saturating_mul(2)
-}
-
-/// Returns `head` and the timelines before it: first those that its cluster was on, then those that its data
-/// came from.
-fn ancestry<'t>(timelines: &'t [Timeline], head: &'t Timeline) -> Vec<&'t Timeline> {
-    let (mut line, mut pending) = (Vec::<&Timeline>::new(), vec![head]);
-    while let Some(timeline) = pending.pop() {
-        if line.iter().all(|seen| seen.id != timeline.id) {
-            line.push(timeline);
-            let Lineage { parent, replaces } = timeline.lineage();
-            let before = parent.map(|parent| parent.timeline).into_iter().chain(replaces);
-            pending.extend(before.filter_map(|id| get(timelines, id)));
-        }
-    }
-    line
+    let is_early = timeline.backups.iter().all(|backup| backup.place.time > time);
+    Ok(branch_point(timelines, timeline)
+        .filter(|_| is_early)
+        .or(Some((timeline, RecoveryTarget::Time(time)))))
 }
 
 /// Returns the timeline in the ancestry of `head` that a revision belongs to.
 fn holder<'t>(
-    timelines: &'t [Timeline],
-    head: &'t Timeline,
+    timelines: &'t [StoredTimeline],
+    head: &'t StoredTimeline,
     mut revision: i64,
-) -> Option<(&'t Timeline, RecoveryTarget)> {
+) -> Result<Option<Location<'t>>, Refusal> {
     let mut timeline = head;
     // The bound protects against headers that name each other.
     for _ in timelines {
         if timeline.usable().any(|(_, manifest)| manifest.highest_revision <= revision) {
-            return Some((timeline, RecoveryTarget::Revision(revision)));
+            return Ok(Some((timeline, RecoveryTarget::Revision(revision))));
         }
         let Lineage { parent, replaces } = timeline.lineage();
-        let before = match parent {
-            Some(parent) if revision <= parent.revision => parent.timeline,
+        let former = replaces.and_then(|id| get(timelines, id));
+        let source = parent.and_then(|parent| get(timelines, parent.timeline));
+        let before = match (parent, former, source) {
+            (Some(parent), ..) if revision <= parent.revision => source,
             // After a rollback, the parent's later revisions have the same numbers but other contents.
-            Some(parent) if parent.timeline.cluster_id == timeline.id.cluster_id => {
+            (Some(parent), ..) if parent.timeline.cluster_id == timeline.id.cluster_id => {
                 revision = parent.revision;
-                parent.timeline
+                source
+            }
+            // The restore replaced one history with another, and each counts its own revisions.
+            (_, Some(former), Some(source))
+                if !descends_from(timelines, former, source.id)
+                    && source.highest_revision() >= Some(revision) =>
+            {
+                if former.highest_revision() >= Some(revision) {
+                    return Err(Refusal::Ambiguous(describe(timelines)));
+                }
+                Some(source)
             }
             // A restore skips revisions, so the numbers before it are unambiguous.
-            _ => replaces.or(parent.map(|parent| parent.timeline))?,
+            _ => former.or(source),
         };
-        timeline = get(timelines, before)?;
+        let Some(before) = before else { break };
+        timeline = before;
     }
-    None
+    Ok(None)
 }
 
-fn get(timelines: &[Timeline], id: TimelineId) -> Option<&Timeline> {
-    timelines.iter().find(|timeline| timeline.id == id)
-}
-
-fn describe(timelines: &[Timeline]) -> String {
-    let describe = |timeline: &Timeline| {
-        let end = timeline.ranges().last().map(|range| range.until.to_string());
-        let end = end.map_or_else(|| "no usable backup".to_owned(), |end| format!("up to {end}"));
-        format!("{} ({}, {end})", timeline.id, timeline.origin())
-    };
-    timelines.iter().map(describe).collect::<Vec<_>>().join("; ")
+fn describe(timelines: &[StoredTimeline]) -> String {
+    timelines.iter().map(StoredTimeline::summary).collect::<Vec<_>>().join("; ")
 }
 
 /// etcd 3.5 opens the data of a later version without an error, and fails only at the next upgrade.

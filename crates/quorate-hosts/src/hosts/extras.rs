@@ -125,7 +125,7 @@ pub(super) fn drain_notice(host: &str) -> String {
 
 impl StoredState {
     /// Returns the cluster record with all its fields.
-    pub(super) fn stored_record(&self) -> StoredRecord {
+    pub(crate) fn stored_record(&self) -> StoredRecord {
         StoredRecord {
             file: self.cluster.clone(),
             added: self.extras.added.clone(),

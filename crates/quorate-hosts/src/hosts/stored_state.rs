@@ -11,7 +11,7 @@ use quorate_api::{
     added,
     manifest::hosts::{DEFAULT_PORT, HostSpec, is_dns_name},
 };
-use quorate_backup::timeline::Lineage;
+use quorate_backup::timeline::Provenance;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     Admission, MemberName, MemberTemplate, Policy, Side, Sides,
@@ -146,7 +146,7 @@ pub(crate) struct Extras {
     pub replaced_exposed_members: bool,
     /// Where the restored data came from. An agent up to 08effe3 drops this field.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub lineage: Option<Lineage>,
+    pub lineage: Option<Provenance>,
     /// The added fields that were accepted with the spec.
     #[serde(skip_serializing_if = "added::is_default")]
     pub added: added::Manifest,

@@ -73,14 +73,15 @@ fn the_lineage_survives_another_message_and_an_agent_that_drops_it() {
     let lineage = Lineage { parent: "ab-2@7".parse().ok(), replaces: "ab".parse().ok() };
     let mut state = stored_state();
     let message = "restored: /b. parent: timeline ab-2 at revision 7. replaces: timeline ab".to_owned();
-    (state.cluster.restored, state.extras.lineage) = (Some(Restore { revision: 9, message }), Some(lineage));
+    (state.cluster.restored, state.extras.lineage) =
+        (Some(Restore { revision: 9, message }), Some(lineage.into()));
     for (field, value) in
         [("/cluster/restored/message", json!(uuid::Uuid::new_v4().to_string())), ("/extras", json!({}))]
     {
         let mut stored = json!(state);
         *stored.pointer_mut(field).unwrap() = value;
         assert_eq!(
-            serde_json::from_value::<StoredState>(stored).unwrap().stored_record().lineage(),
+            serde_json::from_value::<StoredState>(stored).unwrap().stored_record().provenance().lineage,
             lineage,
             "{field}"
         );

@@ -42,13 +42,16 @@ impl BackupsFile {
         files::write_yaml(&dir.backups(), &file)
     }
 
-    /// Records the outcome of a backup.
+    /// Records the outcome of a backup. Only a verified backup clears a failure.
     pub fn note(&mut self, outcome: Result<&Outcome, String>) {
-        self.failure = outcome.as_ref().err().cloned();
+        if let Err(error) = &outcome {
+            self.failure = Some(error.clone());
+        }
         if let Ok(Outcome { place: path, manifest, .. }) = outcome
             && manifest.verified.is_some()
         {
             let (bytes, time) = (manifest.size.cast_signed(), format!("{:.3}", manifest.time));
+            self.failure = None;
             self.newest = Some(VerifiedBackup {
                 place: path.clone(),
                 revision: manifest.revision,

@@ -17,7 +17,8 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::{
-    ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, timeline::Lineage,
+    ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed,
+    timeline::{Lineage, Provenance},
 };
 use quorate_engine::{Engine, StepError};
 use quorate_pki::Password;
@@ -102,7 +103,7 @@ pub async fn load(
     let (mut restored, parent) = origin.restore_with_parent(&executables, &seed, seen, on_progress).await?;
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
-    let lineage = Lineage { parent, replaces: record.record.cluster_id.map(Into::into) };
+    let lineage = Provenance::of_restore(parent, record.record.cluster_id);
     engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
     Ok((work, restored))
 }
@@ -218,7 +219,7 @@ impl ProcessPlatform {
         name: &MemberName,
         token: &str,
         restored: &Restored,
-        lineage: Option<Lineage>,
+        lineage: Option<Provenance>,
         accepted: &RecordFile,
     ) -> Result<(), ProcessError> {
         let (_, peer_url) = self.place(name)?;

@@ -10,7 +10,7 @@ use quorate_api::{
     EtcdClusterSpec, PinnedDefaults, added,
     manifest::{Manifest, UserSpecs},
 };
-use quorate_backup::{compat::lineage_in_message, timeline::Lineage};
+use quorate_backup::{compat::lineage_in_message, timeline::Provenance};
 use quorate_etcd::Endpoint;
 use quorate_plan::{
     Admission, EtcdOptions, EtcdVersion, MemberName, MemberTemplate, Record, Scheme, Side, Sides, Transport,
@@ -31,15 +31,15 @@ pub struct StoredRecord {
     /// The added fields that were accepted with the spec.
     #[serde(default, skip_serializing_if = "added::is_default")]
     pub added: added::Manifest,
-    /// Where the restored data came from. Use [`Self::lineage`] to read it.
+    /// Where the restored data came from. Use [`Self::provenance`] to read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) lineage: Option<Lineage>,
+    pub(crate) lineage: Option<Provenance>,
 }
 
 impl StoredRecord {
     /// Returns where the cluster's data came from.
-    pub fn lineage(&self) -> Lineage {
-        let in_message = || Some(lineage_in_message(&self.restored.as_ref()?.message));
+    pub fn provenance(&self) -> Provenance {
+        let in_message = || Some(lineage_in_message(&self.restored.as_ref()?.message).into());
         self.lineage.or_else(in_message).unwrap_or_default()
     }
 }

@@ -11,10 +11,10 @@ use quorate_engine::{Clients, observe_world};
 use quorate_plan::{MemberName, Policy, World, restore::losses, status::ClusterStatus};
 use quorate_util::files::{self, FileError};
 
-use super::{RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
+use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
 use crate::process::{
-    Members, ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, restore, state::RecordFile,
-    work_dir::WorkDir,
+    Members, ProcessError, ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, restore,
+    state::RecordFile, work_dir::WorkDir,
 };
 
 /// The first port to try if neither the user nor an existing member determines it.
@@ -49,6 +49,8 @@ pub struct Loaded {
     work: WorkDir,
     /// The result of the restore.
     pub restored: Restored,
+    /// What to tell the backup stores after the switch.
+    pub announcement: Announcement,
 }
 
 impl Cluster<'_> {
@@ -118,7 +120,12 @@ impl Cluster<'_> {
     }
 
     /// Loads the data into a work directory. The cluster is not affected.
-    pub async fn load(&self, origin: &Origin, on_progress: OnProgress<'_>) -> Result<Loaded> {
+    pub async fn load(
+        &self,
+        origin: &Origin,
+        purpose: Purpose,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Loaded> {
         let recovered = async || match origin {
             Origin::Survivor(..) => observe(self.dir).await.map(Some),
             _ => Ok(None),
@@ -133,7 +140,12 @@ impl Cluster<'_> {
                 seen: last_revision(self.dir),
             };
             let (work, restored) = restore::load(self.dir, self.record, request, on_progress).await?;
-            Ok(Loaded { work, restored })
+            let path = ClusterDir::new(work.path()).record();
+            let mut record = files::read_yaml(&path)?
+                .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;
+            let announcement = purpose.declare(&mut record, Some(origin));
+            files::write_yaml(&path, &record)?;
+            Ok(Loaded { work, restored, announcement })
         };
         load_until_switch(recovered, load).await
     }

@@ -3,13 +3,15 @@
 //! Each has two stages. Loading the data does not affect the cluster, so it can be canceled at any time. The switch to
 //! the loaded data is one atomic operation.
 
+mod announcement;
 pub mod local;
 pub mod on_hosts;
 
 use futures::future::OptionFuture;
 use quorate_api::validate;
 use quorate_backup::{
-    EtcdBinaries, RestoreError, SalvageError, ToolError, store::StoreError, survivors::NoSuchSurvivor,
+    EtcdBinaries, Origin, RestoreError, SalvageError, ToolError, store::StoreError,
+    survivors::NoSuchSurvivor, timeline::Intent,
 };
 use quorate_plan::{
     EtcdVersion, World,
@@ -18,17 +20,39 @@ use quorate_plan::{
 };
 use quorate_util::files::FileError;
 
+pub use self::announcement::Announcement;
 use crate::{
     hosts::{HostsError, access::ClusterAccess, backups::check},
     process::{
         ProcessError,
         binaries::{Binaries, BinaryError},
         restore::LoadError,
-        state::RecordFile,
+        state::{RecordFile, StoredRecord},
     },
 };
 
 type Result<T> = std::result::Result<T, RestorerError>;
+
+/// Who requested a restore, and what they declared.
+#[derive(Debug, Clone, Copy)]
+pub enum Purpose {
+    /// `quorate restore` or `quorate recover`, with the intent in its flags.
+    Command(Option<Intent>),
+    /// `spec.bootstrap.from`, which succeeds a history only in the store that the cluster backs up to.
+    Bootstrap,
+}
+
+impl Purpose {
+    /// Adds the intent to the record of the restored cluster.
+    fn declare(self, record: &mut StoredRecord, origin: Option<&Origin>) -> Announcement {
+        let (intent, source) = match self {
+            Self::Command(intent) => (intent, origin),
+            Self::Bootstrap => (Some(Intent::successor_unless(record.added.spec.bootstrap.from.drill)), None),
+        };
+        record.lineage = Some(record.provenance().declaring(intent));
+        Announcement::new(record.clone(), source)
+    }
+}
 
 /// An error from a restore or a recovery.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,7 @@ use quorate_backup::{
 };
 use quorate_plan::{MemberName, World, restore};
 
-use super::{RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
+use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
 use crate::{
     hosts::{
         admin::{Admin, losses},
@@ -48,6 +48,7 @@ pub struct Loaded {
     host: HostEntry,
     replica: Replica,
     restored: Restored,
+    announcement: Announcement,
 }
 
 impl<'a> Cluster<'a> {
@@ -97,7 +98,7 @@ impl<'a> Cluster<'a> {
 
     /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
     /// [`Self::discard_upload`].
-    pub async fn load(&self, data: &Data, on_progress: OnProgress<'_>) -> Result<Loaded> {
+    pub async fn load(&self, data: &Data, purpose: Purpose, on_progress: OnProgress<'_>) -> Result<Loaded> {
         let recovered = async || match data {
             // The planner knows only lost members as a reason to recover, and not a change of addresses.
             Data::Survivor(..) => {
@@ -107,10 +108,15 @@ impl<'a> Cluster<'a> {
             }
             Data::Backup(_) => Ok(None),
         };
-        load_until_switch(recovered, async || self.create_member(data, on_progress).await).await
+        load_until_switch(recovered, async || self.create_member(data, purpose, on_progress).await).await
     }
 
-    async fn create_member(&self, data: &Data, on_progress: OnProgress<'_>) -> Result<Loaded> {
+    async fn create_member(
+        &self,
+        data: &Data,
+        purpose: Purpose,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Loaded> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
@@ -134,8 +140,12 @@ impl<'a> Cluster<'a> {
             }
         };
         on_progress("restoring", 0, 0);
-        let (replica, restored) = admin.seed_with_parent(replica, &host, seen, notes, parent).await?;
-        Ok(Loaded { host, replica, restored })
+        let (mut replica, restored) = admin.seed_with_parent(replica, &host, seen, notes, parent).await?;
+        let mut record = replica.register.stored_record();
+        let announcement =
+            purpose.declare(&mut record, if let Data::Backup(origin) = data { Some(origin) } else { None });
+        replica.register.extras.lineage = record.lineage;
+        Ok(Loaded { host, replica, restored, announcement })
     }
 
     /// Deletes what an unfinished [`Self::load`] has uploaded.
@@ -146,10 +156,14 @@ impl<'a> Cluster<'a> {
     }
 
     /// Switches the cluster to the loaded data.
-    pub async fn switch(&self, Loaded { host, replica, restored }: Loaded) -> Result<Restored> {
+    pub async fn switch(
+        &self,
+        Loaded { host, replica, mut restored, announcement }: Loaded,
+    ) -> Result<Restored> {
         self.admin.found(&replica, &host).await?;
         // Clear an earlier `quorate down`. Hosts that are offline miss this request, so errors are ignored.
         let _ = self.admin.down(&replica.register, false).await;
+        restored.notes.extend(announcement.send().await);
         Ok(restored)
     }
 }

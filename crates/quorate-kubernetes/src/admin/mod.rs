@@ -24,5 +24,5 @@ pub use self::{
     operator::OperatorState,
     restart::Restarts,
     server::{Server, is_name},
-    store_pod::{NOTE, StorePod, newest_backup},
+    store_pod::{NOTE, StorePod, announce_restore, newest_backup},
 };

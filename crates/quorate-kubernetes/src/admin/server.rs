@@ -13,7 +13,10 @@ use kube::{
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     core::{ApiResource, DynamicObject},
 };
-use quorate_api::{DataRequest, EtcdBackup, EtcdCluster, EtcdMember};
+use quorate_api::{
+    DataRequest, EtcdBackup, EtcdCluster, EtcdMember,
+    added::{self, Extended},
+};
 use quorate_plan::join::JoinRequest;
 use serde_json::{Value, json};
 
@@ -258,7 +261,11 @@ impl Server {
     }
 
     /// Annotates a cluster with a request to replace its data.
-    pub async fn request_data(&self, cluster: &Cluster, request: &DataRequest) -> Result<(), AdminError> {
+    pub async fn request_data(
+        &self,
+        cluster: &Cluster,
+        request: &Extended<DataRequest, added::Bootstrap>,
+    ) -> Result<(), AdminError> {
         let annotations = json!({ labels::REPLACE_DATA: serde_json::to_string(request)?, labels::REPLACE_DATA_REFUSED: null });
         self.annotate::<EtcdCluster>(cluster, annotations).await
     }

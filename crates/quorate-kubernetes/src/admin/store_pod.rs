@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 use quorate_api::{BackupStore, EtcdMember};
-use quorate_backup::timeline::TimelineId;
+use quorate_backup::timeline::{Provenance, TimelineId};
 use quorate_plan::backups::{Backups, StoreCheck, VerifiedBackup};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     controllers::backup::{PodProgress, progress},
     labels,
-    render::{self, RenderContext, StoreTask},
+    render::{self, RenderContext, StoreTask, TaskOptions},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -43,19 +43,7 @@ pub async fn newest_backup(
         return shown;
     };
     let task = StoreTask::Check { cluster_id, expected: shown.as_ref().map(|backup| backup.place.as_str()) };
-    // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
-    let mut pod = StorePod::new(server);
-    let finished = timeout(CHECK_TIMEOUT, async {
-        pod.start(cluster, task, &policy.store, policy.pod_template.as_ref(), on_progress).await?;
-        pod.wait_for_exit(on_progress).await
-    });
-    let finished = finished.await;
-    pod.delete(warn).await;
-    let check = match finished {
-        Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no result within {} s", CHECK_TIMEOUT.as_secs())),
-    };
+    let check = check(StorePod::new(server), cluster, task, &policy.store, on_progress, warn).await;
     match check {
         Ok(check) => {
             let checked =
@@ -70,25 +58,61 @@ pub async fn newest_backup(
     }
 }
 
+/// Tells the store that a cluster was just restored from about that restore. The operator does so only for the store
+/// in `spec.backup`.
+pub async fn announce_restore(server: &Server, cluster: &Cluster, store: &BackupStore, warn: &dyn Fn(&str)) {
+    let restored = cluster.annotations().get(labels::LINEAGE).and_then(|text| {
+        let (id, json) = text.split_once('/')?;
+        Some((id.parse::<TimelineId>().ok()?.cluster_id, serde_json::from_str::<Provenance>(json).ok()?))
+    });
+    let is_due =
+        |(_, provenance): &(_, Provenance)| provenance.is_successor() && provenance.lineage.parent.is_some();
+    let Some((cluster_id, provenance)) = restored.filter(is_due) else { return };
+    let pod = StorePod { options: TaskOptions::announcing(provenance), ..StorePod::new(server) };
+    let checked =
+        check(pod, cluster, StoreTask::Check { cluster_id, expected: None }, store, &drop, warn).await;
+    if let Some(reason) = checked.map_or_else(Some, |check| check.problem) {
+        warn(&quorate_backup::unannounced(&reason));
+    }
+}
+
+async fn check(
+    mut pod: StorePod<'_>,
+    cluster: &Cluster,
+    task: StoreTask<'_>,
+    store: &BackupStore,
+    on_progress: &dyn Fn(String),
+    warn: &dyn Fn(&str),
+) -> Result<StoreCheck, String> {
+    // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
+    let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
+    let finished = timeout(CHECK_TIMEOUT, async {
+        pod.start(cluster, task, store, template.as_ref(), on_progress).await?;
+        pod.wait_for_exit(on_progress).await
+    });
+    let finished = finished.await;
+    pod.delete(warn).await;
+    match finished {
+        Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no result within {} s", CHECK_TIMEOUT.as_secs())),
+    }
+}
+
 /// A Pod that reads a store. Its name outlives a canceled call, so that the Pod can still be deleted.
 pub struct StorePod<'s> {
     server: &'s Server,
     name: Option<String>,
     /// Whether the Pod's log shows its progress.
     logs_progress: bool,
-    /// Arguments to add to those of the task.
-    extra_arguments: Vec<String>,
+    /// What the task needs in addition to its defaults.
+    pub options: TaskOptions,
 }
 
 impl<'s> StorePod<'s> {
     /// Prepares a Pod, without creating it.
     pub fn new(server: &'s Server) -> Self {
-        Self { server, name: None, logs_progress: false, extra_arguments: Vec::new() }
-    }
-
-    /// Adds an argument to the command line of the task.
-    pub fn add_argument(&mut self, argument: &str) {
-        self.extra_arguments.push(render::literal(argument));
+        Self { server, name: None, logs_progress: false, options: TaskOptions::default() }
     }
 
     /// Creates the Pod, and waits until its container runs or has exited. Returns the Pod's name.
@@ -117,10 +141,7 @@ impl<'s> StorePod<'s> {
         let members: Vec<_> = members.iter().collect();
         let pod = render::store_pod(task, store, template, &members, &context).ok_or_else(unknown)?;
         let mut pod = pod.map_err(|error| AdminError::Refused(error.to_string()))?;
-        let containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
-        for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
-            container.command.get_or_insert_default().extend_from_slice(&self.extra_arguments);
-        }
+        self.options.apply(&mut pod);
         let name = self.name.insert(writer.create_backup_pod(&pod, template).await?.name_any()).clone();
         let start = Instant::now();
         on_progress(format!("reading the backup store in Pod {name}"));

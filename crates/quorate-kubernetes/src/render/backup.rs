@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use quorate_api::{
     BackupIdentity, BackupPolicy, BackupSource, BackupStore, EtcdBackup, EtcdCluster, EtcdMember,
 };
-use quorate_backup::{pod, timeline::Lineage};
+use quorate_backup::{pod, timeline::Provenance};
 use quorate_member::guard::protocol::{CLIENT_PORT, POD_DIR};
 use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Listen};
 use serde_json::{Map, Value, json};
@@ -54,7 +54,7 @@ pub fn backup_pod(
     members: &[&EtcdMember],
     context: &RenderContext,
 ) -> Option<Result<Pod, RenderError>> {
-    backup_pod_with_lineage(backup, None, Lineage::default(), None, members, context)
+    backup_pod_with_lineage(backup, None, Provenance::default(), None, members, context)
 }
 
 /// Renders the Pod that takes a backup of the etcd cluster that `status` describes, with the compression and
@@ -65,7 +65,7 @@ pub fn backup_pod(
 pub fn backup_pod_with_lineage(
     backup: &EtcdBackup,
     status: Option<&ClusterStatus>,
-    lineage: Lineage,
+    lineage: Provenance,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
     context: &RenderContext,
@@ -271,7 +271,7 @@ fn writing_pod(
     mut arguments: Vec<String>,
     store: &BackupStore,
     status: Option<&ClusterStatus>,
-    lineage: Lineage,
+    lineage: Provenance,
     policy: Option<&BackupPolicy>,
     members: &[&EtcdMember],
     context: &RenderContext,

@@ -26,6 +26,7 @@ mod reserved;
 mod restore;
 mod secret;
 mod service;
+mod task_options;
 mod template;
 
 pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, scheduled_backup, store_pod};
@@ -49,6 +50,7 @@ pub use secret::{
     user_secret,
 };
 pub use service::{client_service, peer_service};
+pub use task_options::TaskOptions;
 pub use template::{check, check_service};
 
 use super::{error::Template, labels};

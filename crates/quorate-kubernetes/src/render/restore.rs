@@ -9,7 +9,7 @@ use quorate_backup::{
     self as backup,
     layout::RecoveryTarget,
     pod,
-    timeline::{Lineage, Selection, TimelineId},
+    timeline::{Provenance, Selection, TimelineId},
 };
 use quorate_plan::status::ConditionType;
 use serde_json::{Value, json};
@@ -45,14 +45,14 @@ pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
     requested.is_some() && member.annotations().get(labels::REPLACE_DATA) == requested
 }
 
-/// Returns the lineage of the etcd cluster that the status describes.
-pub fn lineage(cluster: &EtcdCluster) -> Lineage {
-    let Some(status) = &cluster.status else { return Lineage::default() };
+/// Returns the lineage and the intent of the etcd cluster that the status describes.
+pub fn lineage(cluster: &EtcdCluster) -> Provenance {
+    let Some(status) = &cluster.status else { return Provenance::default() };
     // An older operator leaves the annotation unchanged when it restores the cluster again.
     let stored = cluster.annotations().get(labels::LINEAGE).and_then(|text| text.split_once('/'));
     let stored = stored.filter(|(id, _)| Some(*id) == status.cluster_id.as_deref());
     let in_message =
-        || Some(backup::compat::lineage_in_message(&status.get(ConditionType::Restored)?.message));
+        || Some(backup::compat::lineage_in_message(&status.get(ConditionType::Restored)?.message).into());
     stored.and_then(|(_, json)| serde_json::from_str(json).ok()).or_else(in_message).unwrap_or_default()
 }
 

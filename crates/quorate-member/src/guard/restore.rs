@@ -105,7 +105,7 @@ fn is_refusal(error: &(dyn Error + 'static)) -> bool {
         None if error.is::<KeyError>() => return true,
         None => error.downcast_ref(),
     };
-    matches!(restore, Some(RestoreError::Store(error)) if error.needs_key())
+    matches!(restore, Some(RestoreError::Store(error)) if error.needs_key() || error.is_archived())
         || matches!(
             restore,
             Some(

@@ -10,7 +10,7 @@ use std::{path::Path, time::Duration};
 use jiff::Timestamp;
 use quorate_backup::{
     ClusterCredentials, OnProgress, Restored,
-    timeline::{Branch, Lineage},
+    timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
     Admission, ClusterState, Desired, DriftCause, Incarnation, MemberName, MemberTemplate, Peer, Side,
@@ -209,8 +209,7 @@ impl Admin {
         let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);
         restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
-        state.extras.lineage =
-            Some(Lineage { parent, replaces: state.cluster.record.cluster_id.map(Into::into) });
+        state.extras.lineage = Some(Provenance::of_restore(parent, state.cluster.record.cluster_id));
         let member = state.member_mut(&order.name)?;
         member.started = true;
         member.admission = Some(Admission {

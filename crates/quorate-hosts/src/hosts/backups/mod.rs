@@ -4,23 +4,27 @@ mod attempts;
 pub(crate) mod policy;
 pub(in crate::hosts) mod secrets;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate_api::{BackupStore, EtcdBackupSpec};
 use quorate_backup::{
-    EtcdBinaries, Job, OnProgress, Outcome, check_store,
+    EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, announce_and_check,
     layout::Owner,
     store::{Store, environment},
 };
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http};
 use quorate_plan::{Incarnation, Policy, Report, backups::StoreCheck};
+use tokio::time::timeout;
 
 pub use self::secrets::BackupAccess;
 use crate::{
     hosts::{HostsError, access::ClusterAccess},
     process::work_dir::WorkDir,
 };
+
+/// How long a backup to another store waits for the store in `spec.backup`, which may be a hung network share.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
 ///
@@ -37,12 +41,12 @@ pub async fn back_up(
     let work = WorkDir::begin_when_unlocked(cluster.scratch()).await?;
     let outcome = async {
         let store = &open(&spec.store).await?.protected(cluster.protection().await?);
-        let (member, client) = source(cluster, false).await?;
+        let Voters { first, client, others } = voters(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
-        let lineage = cluster.read_stored_record().await?.lineage();
+        let provenance = cluster.read_stored_record().await?.provenance();
         // Look for the binaries first, so that a backup that cannot be verified fails before anything is
         // written.
-        let binaries = (!spec.skip_verification).then(|| etcd_binaries(cluster, &member)).transpose()?;
+        let binaries = (!spec.skip_verification).then(|| etcd_binaries(cluster, &first)).transpose()?;
         let job = Job {
             store,
             owner: Owner::named(&spec.cluster),
@@ -50,15 +54,25 @@ pub async fn back_up(
             scratch: work.path(),
             keep: spec.keep.as_deref(),
         };
-        job.run_with(lineage, &client, on_progress).await?.proven().map_err(HostsError::Failed)
+        let live = LiveCluster { member: &client, others: &others, provenance };
+        job.run_on(live, on_progress).await?.proven().map_err(HostsError::Failed)
     }
     .await;
-    if let Err(error) =
-        cluster.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
+    if !is_elsewhere(cluster, &spec.store).await
+        && let Err(error) =
+            cluster.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
     {
         warn(&format!("cannot save the result of this backup in the cluster status: {error}"));
     }
     outcome
+}
+
+/// Returns whether `spec.backup` names another store. The status describes only that store, which alone is checked.
+async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool {
+    let policy = cluster.read_record().await.ok().and_then(|record| record.spec.backup);
+    let Some(policy) = policy.filter(|policy| policy.store != *store) else { return false };
+    let is_same = async { Some(open(store).await.ok()?.is_same(&open(&policy.store).await.ok()?)) };
+    timeout(OPEN_TIMEOUT, is_same).await != Ok(Some(true))
 }
 
 /// Checks what a store can restore of a cluster.
@@ -68,8 +82,12 @@ pub async fn back_up(
 pub async fn check(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<StoreCheck, HostsError> {
     let observed = cluster.observed().await?;
     let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
-    Ok(match (open(store).await, observed.record.cluster_id) {
-        (Ok(store), Some(id)) => check_store(&store, &Owner::named(&observed.cluster), id, expected).await,
+    let record = cluster.read_stored_record().await?;
+    Ok(match (open(store).await, record.record.cluster_id) {
+        (Ok(store), Some(id)) => {
+            announce_and_check(&store, &Owner::named(&observed.cluster), (id, record.provenance()), expected)
+                .await
+        }
         (Ok(_), None) => StoreCheck::default(),
         (Err(error), _) => StoreCheck::failed(expected, &error),
     })
@@ -88,31 +106,37 @@ pub fn store_url(store: &BackupStore) -> Result<String, HostsError> {
     Ok(store.address(""))
 }
 
-async fn open(store: &BackupStore) -> Result<Store, HostsError> {
+pub(crate) async fn open(store: &BackupStore) -> Result<Store, HostsError> {
     Ok(Store::open_async(&store_url(store)?, environment()).await?)
 }
 
-/// Returns the member to take a backup from, or if possible the `leader`, and a client for it.
-async fn source(
-    cluster: &impl ClusterAccess,
-    leader: bool,
-) -> Result<(Incarnation, MemberClient), HostsError> {
+/// The healthy voters of a cluster.
+struct Voters {
+    first: Incarnation,
+    client: MemberClient,
+    others: Vec<MemberClient>,
+}
+
+/// Returns the healthy voters. The first is the member to take a backup from, or if possible the `leader`.
+async fn voters(cluster: &impl ClusterAccess, leader: bool) -> Result<Voters, HostsError> {
     let observed = cluster.observed().await?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
     let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
-    let leads = |(_, report): &(_, &Report)| leader && report.leader == Some(report.id);
-    let chosen = quorate_backup::source(reports.clone().filter(leads))
-        .or_else(|| quorate_backup::source(reports))
-        .and_then(|member| Some((member.clone(), endpoints.get(&member.name)?.clone())));
-    let (member, endpoint) = chosen.ok_or_else(|| {
-        HostsError::NotFound(format!(
+    let (mut voters, http) = (quorate_backup::sources(reports), Http::with(credentials));
+    let leads = |report: &Report| leader && report.leader == Some(report.id);
+    voters.sort_by_key(|member| !member.report.as_ref().is_some_and(leads));
+    let mut clients = voters.into_iter().filter_map(|member| {
+        Some((member, MemberClient::new(endpoints.get(&member.name)?.clone(), http.clone(), None)))
+    });
+    let (first, client) = clients.next().ok_or_else(|| {
+HostsError::NotFound(format!(
             "cannot back up cluster {}: no member is serving; run `quorate status` to find out why. If quorum is \
              permanently lost, see docs/troubleshooting/disaster-recovery.md",
             world.cluster
         ))
     })?;
-    Ok((member, MemberClient::new(endpoint, Http::with(credentials), None)))
+    Ok(Voters { first: first.clone(), client, others: clients.map(|(_, client)| client).collect() })
 }
 
 /// Returns the etcd and etcdutl binaries of the exact version that `member` runs.

@@ -29,7 +29,7 @@ use tracing::{error, info, warn};
 use super::{
     BackupAccess,
     attempts::{self, Attempt},
-    back_up, check, open, source,
+    back_up, check, open, voters,
 };
 use crate::{
     hosts::HostsError,
@@ -298,7 +298,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let flusher = self.flusher.lock().insert(Flusher::default()).clone();
         let recorder = Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher);
         // The leader is the first to apply a write, and the last member to be stopped.
-        let member = async || source(self.cluster, true).await.map(|(_, member)| member);
+        let member = async || voters(self.cluster, true).await.map(|voters| voters.client);
         supervise(recorder, member, async || self.back_up(spec).await, self.recording).await;
     }
 

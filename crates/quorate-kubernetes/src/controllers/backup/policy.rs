@@ -26,14 +26,14 @@ use super::{
     progress::progress,
     recorder,
     schedule::{expired, next, superseded},
-    status::{is_scheduled, last_finished, newest, of_backups, verified},
+    status::{is_scheduled, last_finished, of_backups, verified},
 };
 use crate::{
     cache::store::{Identity, Key},
     controllers::{queue::WorkQueue, reconcile::Requeue},
     error::CallError,
     labels,
-    render::{self, StoreTask},
+    render::{self, StoreTask, TaskOptions},
 };
 
 /// The age at which a Pod that reads the store is deleted, because its creator has exited: an earlier operator
@@ -95,7 +95,8 @@ impl<'p> Policies<'p> {
             Some(policy) => {
                 // A backup in another store says nothing about what this store can restore.
                 let here = all.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
-                known.newest = newest(here.filter_map(|backup| verified(backup)));
+                let here = of_backups(&Vec::from_iter(here.cloned()), Timestamp::now());
+                (known.newest, known.failure) = (here.newest, known.failure.or(here.failure));
                 match unusable {
                     None => self.check(&key, &cluster, policy, &all, &known, before).await,
                     Some(_) => None,
@@ -217,7 +218,8 @@ impl<'p> Policies<'p> {
         else {
             return Ok(Err("the cluster has no members".to_owned()));
         };
-        let pod = pod.map_err(|error| error.to_string())?;
+        let mut pod = pod.map_err(|error| error.to_string())?;
+        TaskOptions::announcing(render::lineage(cluster)).apply(&mut pod);
         Ok(self
             .caches
             .create_pod(&self.caches.workers, &pod, Some(policy))

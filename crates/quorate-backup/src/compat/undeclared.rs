@@ -1,0 +1,96 @@
+//! The released functions that know neither the intent of a restore nor the details of a backup.
+
+use std::collections::BTreeMap;
+
+use quorate_etcd::MemberClient;
+
+use crate::{
+    BackupError, Job, LiveCluster, OnProgress, Outcome,
+    audit::{Audit, Finding},
+    catalog,
+    in_pod::{PodError, PodWork},
+    layout::{BackupLocation, Owner},
+    store::{Store, StoreError},
+    timeline::{Lineage, Timeline},
+};
+
+/// Loads the timelines of one cluster, or of all clusters, completely. Each cluster's timelines are oldest first.
+///
+/// # Errors
+/// Returns an error if the backup store cannot be read.
+pub async fn inventory(
+    store: &Store,
+    of: Option<&Owner>,
+) -> Result<BTreeMap<Owner, Vec<Timeline>>, StoreError> {
+    let clusters = catalog(store, of).await?.into_iter().map(|(owner, timelines)| {
+        (owner, timelines.into_iter().map(|stored| stored.timeline).filter(|one| !one.is_empty()).collect())
+    });
+    Ok(clusters.collect())
+}
+
+impl Audit<'_> {
+    /// Like [`Self::run`], and returns only the findings.
+    pub async fn timeline(
+        &self,
+        timeline: &Timeline,
+        on_backup: &dyn Fn(&BackupLocation),
+        on_progress: OnProgress<'_>,
+    ) -> Vec<Finding> {
+        self.run(&timeline.clone().into(), on_backup, on_progress).await.findings
+    }
+}
+
+impl PodWork {
+    /// Like [`Self::back_up_as`], without an intent.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored.
+    pub async fn back_up(
+        &self,
+        verify: bool,
+        keep: Option<&str>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, PodError> {
+        self.back_up_as(None, verify, keep, on_progress).await
+    }
+
+    /// Like [`Self::record_as`], without an intent.
+    ///
+    /// # Errors
+    /// Returns an error if recording keeps failing.
+    pub async fn record(
+        &self,
+        stop: impl Future<Output = ()>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), PodError> {
+        self.record_as(None, stop, on_progress).await
+    }
+}
+
+impl Job<'_> {
+    /// Takes the backup from a member of a cluster that was never restored.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`]
+    /// instead.
+    pub async fn run(
+        self,
+        member: &MemberClient,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, BackupError> {
+        self.run_with(Lineage::default(), member, on_progress).await
+    }
+
+    /// Like [`Self::run`], and records the cluster's lineage if this is its first backup in the store.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored.
+    pub async fn run_with(
+        self,
+        lineage: Lineage,
+        member: &MemberClient,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, BackupError> {
+        self.run_on(LiveCluster { member, others: &[], provenance: lineage.into() }, on_progress).await
+    }
+}

@@ -1,0 +1,60 @@
+//! Relates the timelines of releases up to 08effe3, which declare nothing, by the rules of those releases.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Lineage, StoredTimeline, succession::ancestry};
+
+/// How long a cluster with a recorder must be silent to count as ended. A recorder writes every ten seconds.
+const SILENT_LOG: SignedDuration = SignedDuration::from_secs(25);
+/// The shortest interval that is assumed between the backups of a cluster without a recorder.
+const BACKUP_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
+
+/// The note for a choice that depends on these rules.
+pub(super) const WARNING: &str = "WARNING: this timeline was chosen by its times, because an earlier release did not \
+    record which timeline succeeds which; check it with `quorate backup list`, or pass --timeline";
+
+/// Returns whether `other` had ended when a restore or a rollback in the ancestry of `head` moved on from it.
+pub(super) fn supersedes(
+    timelines: &[StoredTimeline],
+    head: &StoredTimeline,
+    other: &StoredTimeline,
+) -> bool {
+    let finished = other.last_active();
+    ancestry(timelines, head)
+        .into_iter()
+        .filter(|step| step.declaration.is_none() && step.started() > finished)
+        .any(|step| {
+            match step.lineage() {
+                Lineage { replaces: Some(former), .. } if former == other.id => true,
+                // A restore that follows the cluster's own ancestry says nothing about other timelines.
+                Lineage { parent: Some(parent), replaces } if replaces != Some(parent.timeline) => {
+                    // A drill looks like the successor of a lost cluster, until that cluster has missed a write.
+                    head.last_active().duration_since(finished) > longest_silence(other)
+                }
+                _ => false,
+            }
+        })
+}
+
+/// Returns how long a running cluster on this timeline could go without writing to the store.
+fn longest_silence(timeline: &StoredTimeline) -> SignedDuration {
+    let times: Vec<Timestamp> = timeline.backups.iter().map(|backup| backup.place.time).collect();
+    // The recorder of format 1 wrote nothing while the cluster was idle.
+    let has_marks = timeline.header.is_some() || !timeline.log.marks.is_empty();
+    if has_marks && timeline.log.last_time() >= times.last().copied() {
+        return SILENT_LOG;
+    }
+    let intervals = times.iter().zip(times.iter().skip(1)).map(|(one, next)| next.duration_since(*one));
+    intervals.fold(BACKUP_INTERVAL, Ord::max).saturating_mul(2)
+}
+
+/// Returns the timeline of format 1 that had ended last when `timeline`, also of format 1, began.
+pub(super) fn predecessor<'t>(
+    timelines: &'t [StoredTimeline],
+    timeline: &StoredTimeline,
+) -> Option<&'t StoredTimeline> {
+    let is_format_1 = |timeline: &StoredTimeline| timeline.usable().any(|(_, manifest)| manifest.format == 1);
+    let earlier =
+        timelines.iter().filter(|other| is_format_1(other) && other.last_active() < timeline.started());
+    earlier.max_by_key(|other| other.started()).filter(|_| is_format_1(timeline))
+}

@@ -1,0 +1,108 @@
+//! What a restore was meant to do, and what a new timeline therefore declares about the existing ones.
+
+use std::{fmt, str::FromStr};
+
+use quorate_plan::ClusterId;
+use serde::{Deserialize, Serialize};
+
+use super::{Branch, Lineage, TimelineId};
+
+/// How a cluster is meant to relate to the earlier clusters of its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Intent {
+    /// The cluster takes the place of the earlier history.
+    Successor,
+    /// The cluster is a trial. Another cluster restores its timeline only by name.
+    Drill,
+    /// The cluster started empty, or is a copy of which nothing was declared.
+    Independent,
+}
+
+impl Intent {
+    /// Returns the intent of a restore in place or of `spec.bootstrap.from`.
+    pub fn successor_unless(drill: bool) -> Self {
+        if drill { Self::Drill } else { Self::Successor }
+    }
+}
+
+impl fmt::Display for Intent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl FromStr for Intent {
+    type Err = serde_json::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        serde_json::from_value(text.into())
+    }
+}
+
+/// What each platform stores about a restore, until the backup store has it. The default describes a cluster that
+/// started empty.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// What the restore did.
+    #[serde(flatten)]
+    pub lineage: Lineage,
+    /// What the restore meant. Releases up to 08effe3 do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub intent: Option<Intent>,
+}
+
+impl Provenance {
+    /// Describes a restore whose user has declared nothing. `replaces` is the cluster ID before a restore in place.
+    pub fn of_restore(parent: Option<Branch>, replaces: Option<ClusterId>) -> Self {
+        let intent = if replaces.is_some() { Intent::Successor } else { Intent::Independent };
+        Self { lineage: Lineage { parent, replaces: replaces.map(Into::into) }, intent: Some(intent) }
+    }
+
+    /// Applies the intent that the user has declared, if any.
+    #[must_use]
+    pub fn declaring(self, intent: Option<Intent>) -> Self {
+        Self { intent: intent.or(self.intent), ..self }
+    }
+
+    /// Returns whether the store must learn of the restore even before the first backup.
+    pub fn is_successor(&self) -> bool {
+        self.intent == Some(Intent::Successor)
+    }
+
+    /// Returns the flags that pass the provenance to the Pods that write to the store.
+    pub fn flags(&self) -> Vec<String> {
+        self.lineage
+            .flags()
+            .into_iter()
+            .chain(self.intent.map(|intent| format!("--intent={intent}")))
+            .collect()
+    }
+}
+
+impl From<Lineage> for Provenance {
+    fn from(lineage: Lineage) -> Self {
+        Self { lineage, intent: None }
+    }
+}
+
+/// What a timeline declares about the other timelines of its cluster name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Declaration {
+    /// The purpose of the timeline.
+    pub intent: Intent,
+    /// The timelines whose place this one takes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub supersedes: Vec<Superseded>,
+}
+
+/// A timeline that was declared to have ended. Later writes to it refute the declaration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Superseded {
+    /// The ID of the timeline.
+    pub timeline: TimelineId,
+    /// The highest revision that the store had of the timeline.
+    pub revision: i64,
+    /// Whether the restore stopped the timeline's cluster, whose recorder may still have been uploading its buffer.
+    pub stopped: bool,
+}

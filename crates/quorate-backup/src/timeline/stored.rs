@@ -1,0 +1,149 @@
+//! A timeline with the facts that the store has recorded since 08effe3.
+
+use std::{
+    collections::BTreeMap,
+    ops::{Deref, DerefMut},
+};
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{Backup, Declaration, Header, Intent, Timeline};
+use crate::log::Mark;
+
+/// The contents of `timeline.json`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredHeader {
+    #[serde(flatten)]
+    pub header: Header,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub declaration: Option<Declaration>,
+}
+
+/// The fields of `manifest.json` that [`Manifest`](crate::layout::Manifest) lacks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BackupFacts {
+    /// Whether a second member had the same hash as the member that sent the snapshot.
+    pub confirmed: bool,
+    /// The number of keys just before the snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<i64>,
+    /// The retention period that this backup applied to the older ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<String>,
+    /// The end of the change log, if the cluster still had the history from there. The log then has no gap before
+    /// this backup, unless a segment is lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) logged: Option<i64>,
+    /// A copy of `timeline.json`, which is written once, and so is the first object that a lifecycle rule archives.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) timeline: Option<StoredHeader>,
+}
+
+/// The contents of `keep.json`, which exempts a backup from retention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hold {
+    /// The user's reason.
+    pub reason: Option<String>,
+}
+
+/// What is known of a backup besides its [`Backup`].
+#[derive(Debug, Clone, Default)]
+pub struct BackupDetails {
+    /// The facts in the manifest.
+    pub facts: BackupFacts,
+    /// Whether a part of the backup is in an archive tier.
+    pub archived: bool,
+    /// The exemption from retention.
+    pub hold: Option<Hold>,
+    /// Whether the last `quorate backup verify` found damage in the backup or in the change log after it.
+    pub failed_audit: bool,
+}
+
+/// Everything that was loaded of one timeline.
+#[derive(Debug, Clone)]
+pub struct StoredTimeline {
+    /// The fields that 08effe3 has.
+    pub timeline: Timeline,
+    /// The declaration, which the timelines of releases up to 08effe3 lack.
+    pub declaration: Option<Declaration>,
+    /// The details of each backup, by its time.
+    pub(crate) details: BTreeMap<Timestamp, BackupDetails>,
+}
+
+impl StoredTimeline {
+    /// Returns the details of one of the timeline's backups.
+    pub fn details(&self, backup: &Backup) -> BackupDetails {
+        self.details.get(&backup.place.time).cloned().unwrap_or_default()
+    }
+
+    /// Returns the purpose of the timeline, if it was recorded.
+    pub fn intent(&self) -> Option<Intent> {
+        self.declaration.as_ref().map(|declaration| declaration.intent)
+    }
+
+    /// Describes where the timeline's data came from, and for which purpose.
+    pub fn declared_origin(&self) -> String {
+        match (self.intent(), self.lineage().replaces) {
+            (Some(Intent::Drill), _) => format!("drill, {}", self.origin()),
+            (Some(Intent::Successor), None) => format!("successor, {}", self.origin()),
+            _ => self.origin(),
+        }
+    }
+
+    /// Returns whether the timeline has data, and not all of its backups are archived.
+    pub fn has_online_data(&self) -> bool {
+        !self.is_empty()
+            && (self.backups.is_empty() || self.details.values().any(|details| !details.archived))
+    }
+
+    /// Drops what a restore of `revision` does not need, and requires the change log to reach that revision.
+    pub fn end_at(&mut self, revision: i64) {
+        self.backups
+            .retain(|backup| backup.usable().is_some_and(|manifest| manifest.highest_revision <= revision));
+        self.log.segments.retain(|name| name.first <= revision);
+        self.log.marks = vec![Mark { revision, ..Mark::FIRST }];
+    }
+
+    pub(crate) fn stored_header(&self) -> Option<StoredHeader> {
+        self.header.map(|header| StoredHeader { header, declaration: self.declaration.clone() })
+    }
+
+    /// Describes what tells the timeline from others: its origin, its time range and its key count.
+    pub(crate) fn summary(&self) -> String {
+        let ranges = self.ranges();
+        let range = ranges.first().zip(ranges.last()).map_or_else(
+            || "no usable backup".to_owned(),
+            |(first, last)| format!("from {:.0} up to {}", first.from.time, last.until),
+        );
+        let keys = self.usable().next_back().and_then(|(backup, manifest)| {
+            Some(format!(
+                ", key count {} at revision {}",
+                self.details(backup).facts.keys?,
+                manifest.revision
+            ))
+        });
+        format!("{} ({}, {range}{})", self.id, self.declared_origin(), keys.unwrap_or_default())
+    }
+}
+
+impl From<Timeline> for StoredTimeline {
+    fn from(timeline: Timeline) -> Self {
+        Self { timeline, declaration: None, details: BTreeMap::new() }
+    }
+}
+
+impl Deref for StoredTimeline {
+    type Target = Timeline;
+
+    fn deref(&self) -> &Timeline {
+        &self.timeline
+    }
+}
+
+impl DerefMut for StoredTimeline {
+    fn deref_mut(&mut self) -> &mut Timeline {
+        &mut self.timeline
+    }
+}

@@ -1,0 +1,45 @@
+//! The options of a Pod for a [`StoreTask`](super::StoreTask).
+
+use k8s_openapi::api::core::v1::{EnvVar, Pod};
+use quorate_backup::{pod, timeline::Provenance};
+
+use super::{literal, names::BACKUPS};
+use crate::labels;
+
+/// What a task needs in addition to its defaults.
+#[derive(Debug, Clone, Default)]
+pub struct TaskOptions {
+    /// Arguments to add to the command line.
+    pub arguments: Vec<String>,
+    /// The etcd cluster ID. It is passed in the environment, which the image of an older operator ignores.
+    pub cluster_id: Option<String>,
+    /// Whether the task writes to the store.
+    pub writes: bool,
+}
+
+impl TaskOptions {
+    /// Returns the options with which a check tells the store of a restore.
+    pub fn announcing(provenance: Provenance) -> Self {
+        match provenance.is_successor() {
+            true => Self { arguments: provenance.flags(), writes: true, cluster_id: None },
+            false => Self::default(),
+        }
+    }
+
+    /// Applies the options to the task's Pod.
+    pub fn apply(&self, pod: &mut Pod) {
+        let containers = pod.spec.iter_mut().flat_map(|spec| &mut spec.containers);
+        for container in containers.filter(|container| container.name == labels::BACKUP_CONTAINER) {
+            container.command.get_or_insert_default().extend(self.arguments.iter().map(|word| literal(word)));
+            if let Some(id) = &self.cluster_id {
+                let variable =
+                    EnvVar { name: pod::CLUSTER_ID.into(), value: Some(literal(id)), value_from: None };
+                container.env.get_or_insert_default().push(variable);
+            }
+            let mounts = container.volume_mounts.iter_mut().flatten();
+            mounts
+                .filter(|mount| self.writes && mount.name == BACKUPS)
+                .for_each(|mount| mount.read_only = None);
+        }
+    }
+}
