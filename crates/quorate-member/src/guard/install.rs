@@ -1,14 +1,16 @@
 //! Copies the Quorate binary into a member's Pod from an init container, because the etcd image lacks it.
 
 use std::{
-    fs::{self, Permissions},
-    io,
+    fs::{self, File, Permissions},
+    io::{self, Read},
     os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
 };
 
 /// The running binary. This path works even if the file has been replaced.
 const SELF: &str = "/proc/self/exe";
+/// The number of bytes that are written between two syncs.
+const CHUNK: u64 = 1 << 20;
 
 /// The binary could not be copied.
 #[derive(Debug, thiserror::Error)]
@@ -25,16 +27,13 @@ pub struct InstallError {
 /// Atomically copies the running binary to `quorate` in `dir` and returns its path. Also creates the symlink
 /// `etcdctl`, for use inside the Pod.
 ///
-/// The copy is not synced, which would stall other members on the same disk. After a power loss, the kubelet runs
-/// the init container again.
-///
 /// # Errors
 /// Fails if a file cannot be written.
 pub fn install(dir: &Path) -> Result<PathBuf, InstallError> {
     let path = dir.join("quorate");
     let temporary = dir.join(".quorate.new");
     let copy = || -> io::Result<()> {
-        fs::copy(SELF, &temporary)?;
+        copy_in_chunks(&File::open(SELF)?, &File::create(&temporary)?)?;
         fs::set_permissions(&temporary, Permissions::from_mode(0o755))?;
         fs::rename(&temporary, &path)?;
         match symlink("quorate", dir.join("etcdctl")) {
@@ -50,4 +49,13 @@ pub fn install(dir: &Path) -> Result<PathBuf, InstallError> {
             Err(InstallError { path, source })
         }
     }
+}
+
+/// Copies a file without stalling the members that write to the same disk. Omitting the syncs would not help: when
+/// the container exits, unmounting its overlay file system flushes the whole copy at once.
+fn copy_in_chunks(source: &File, mut target: &File) -> io::Result<()> {
+    while io::copy(&mut source.take(CHUNK), &mut target)? > 0 {
+        target.sync_data()?;
+    }
+    Ok(())
 }
