@@ -31,6 +31,7 @@
 
 mod act;
 mod auth;
+mod bootstrap;
 mod compare;
 pub mod compat;
 mod connection_limit;

@@ -16,7 +16,7 @@ use quorate_plan::{
 };
 use quorate_telemetry::metrics::Metrics;
 
-use super::{platform::Observed, source_members};
+use super::{bootstrap, platform::Observed, source_members};
 
 /// The etcd clients of a cluster, one for each member. A client is reused while the member's endpoint and the
 /// credentials stay the same, unless the reconciler closes its connections between reconcile passes.
@@ -163,7 +163,8 @@ pub async fn observe_world(
         .map(|member| {
             report(clients, member, desired, observed.ready_by_kubelet.contains(&member.name), formed)
         });
-    let responses = join_all(queries).await;
+    let starting = !formed && bootstrap::is_starting(&incarnations, jiff::Timestamp::now());
+    let responses = if starting { Vec::new() } else { join_all(queries).await };
     let mut silent = BTreeMap::new();
     let next = successor.iter_mut().filter_map(|successor| successor.member.as_mut());
     for (member, response) in incarnations.iter_mut().chain(next).zip(responses) {

@@ -49,12 +49,27 @@ impl Host {
     }
 }
 
+/// Gives the DNS records of new Pods time to appear. Returns early if `peers`, the name of all members, already has
+/// the addresses of `count` Pods.
+pub(super) async fn allow_for_new_records(peers: &str, count: Option<usize>) {
+    let published = async {
+        if let Some(count) = count {
+            let found = Host { name: peers.to_owned(), port: 0 }.addresses().await;
+            let v4 = found.iter().filter(|address| address.is_ipv4()).count();
+            if v4.max(found.len() - v4) == count {
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    };
+    let _ = tokio::time::timeout(FIRST_LOOK_UP_DELAY, published).await;
+}
+
 /// Waits until the hosts of all these URLs resolve.
 pub async fn resolve(urls: impl Iterator<Item = &str>) {
     let mut missing: BTreeSet<Host> = urls.filter_map(Host::of).collect();
     let start = Instant::now();
     let mut last_warning = start;
-    tokio::time::sleep(FIRST_LOOK_UP_DELAY).await;
     loop {
         missing = unresolved(missing).await;
         if missing.is_empty() {
@@ -98,6 +113,17 @@ mod tests {
         ] {
             let found = Host::of(url);
             assert_eq!(found.as_ref().map(|host| (host.name.as_str(), host.port)), expected, "{url}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_lookup_is_delayed_unless_all_members_are_published() {
+        for (count, delay) in
+            [(Some(1), Duration::ZERO), (Some(3), FIRST_LOOK_UP_DELAY), (None, FIRST_LOOK_UP_DELAY)]
+        {
+            let start = tokio::time::Instant::now();
+            allow_for_new_records("127.0.0.1", count).await;
+            assert_eq!(start.elapsed(), delay, "{count:?}");
         }
     }
 

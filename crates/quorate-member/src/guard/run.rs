@@ -249,6 +249,10 @@ impl Guard {
         let found = async {
             if *resolved != admission {
                 self.state.set_phase(Phase::Resolving, None);
+                // An existing cluster also has Pods that are not in the admission, so their number proves nothing.
+                let initial = admission.as_ref().filter(|admission| admission.state == ClusterState::New);
+                let count = initial.map(|admission| admission.initial_cluster.len());
+                names::allow_for_new_records(&self.state.assignment.peers, count).await;
                 let urls = admission
                     .iter()
                     .flat_map(|admission| &admission.initial_cluster)
