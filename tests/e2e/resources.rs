@@ -133,6 +133,12 @@ fn a_limit_range_below_the_default_requests_lowers_them() {
     namespace.kubectl.must(&["delete", "pod", &follower], "");
     until("the Pod is recreated", || namespace.pod_ready(&follower), |ready| *ready);
     assert_eq!(requests(&follower), small);
+    assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
+    let recorder = "--selector=quorate.dev/records";
+    namespace.kubectl.must(&["delete", "pods", recorder], "");
+    let ready = "--output=jsonpath={.items[*].status.containerStatuses[0].ready}";
+    let ready = || namespace.kubectl.must(&["get", "pods", recorder, ready], "");
+    until("the recorder is recreated", ready, |ready| ready == "true");
 }
 
 #[test]

@@ -132,6 +132,24 @@ fn a_large_database_gets_scratch_space_without_restarting_the_recorder() {
 }
 
 #[test]
+fn a_pod_that_verifies_requests_memory_for_the_database() {
+    let requests = |is_new: bool, resources: &str, mib: i64| {
+        let mut member = member("{size: 3}");
+        member.metadata.annotations = is_new.then(|| [(labels::RESOURCE_DEFAULTS.into(), "2".into())].into());
+        let backup = format!(
+            "store: {{url: s3://a}}, podTemplate: {{spec: {{containers: [{{name: backup, resources: {{{resources}}}}}]}}}}"
+        );
+        pods(&restored(&backup, mib << 20), &member)
+            .map(|pod| container(&pod.unwrap())["resources"]["requests"]["memory"].clone())
+    };
+    assert_eq!(requests(true, "", 100), ["228Mi", "64Mi", "64Mi"]);
+    assert_eq!(requests(true, "", 8000), ["512Mi", "64Mi", "64Mi"]);
+    assert_eq!(requests(true, "limits: {memory: 200Mi}", 100), ["200Mi", "64Mi", "64Mi"]);
+    assert_eq!(requests(true, "requests: {memory: 32Mi}", 100), ["32Mi"; 3]);
+    assert_eq!(requests(false, "", 100), ["64Mi"; 3], "an older cluster keeps its defaults");
+}
+
+#[test]
 fn a_directory_is_a_store_only_on_a_persistent_volume() {
     for (url, volume, fits) in [
         ("file:///mnt/nfs/etcd", "nfs: {server: a, path: /}", true),

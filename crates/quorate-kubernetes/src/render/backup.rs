@@ -90,6 +90,9 @@ pub fn backup_pod_with_lineage(
     let mut pod = writing_pod(arguments, &spec.store, status, lineage, policy, members, context)?;
     prefer_recorder_node(&mut pod, &spec.store, &spec.cluster);
     request_scratch_space(&mut pod, status.filter(|_| !spec.skip_verification), template);
+    if !spec.skip_verification {
+        ResourceDefaults::of(members.iter().copied()).add_temporary_etcd(&mut pod, database_mib(status));
+    }
     Some(merged(pod, &spec.store, template, &base, format!("Pod {}", backup.name_any())))
 }
 
@@ -223,6 +226,7 @@ pub fn store_pod(
             &json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}}),
         );
         request_scratch_space(&mut pod, status, template);
+        ResourceDefaults::of([member]).add_temporary_etcd(&mut pod, database_mib(status));
         let long = json!({
             "metadata": {"annotations": {pod::TASK: verb}},
             "spec": {"activeDeadlineSeconds": pod::TASK_DEADLINE.as_secs()},
@@ -391,11 +395,15 @@ fn request_scratch_space(pod: &mut Value, status: Option<&ClusterStatus>, templa
     if sets("requests") || sets("limits") || template::container(template, "volumes", WORK).is_some() {
         return;
     }
-    let largest = status.and_then(|status| status.members.iter().filter_map(|member| member.db_size).max());
-    let Some(mib) = largest.map(|bytes| bytes >> 20).filter(|mib| *mib >= OVERHEAD_MIB) else { return };
+    let Some(mib) = database_mib(status).filter(|mib| *mib >= OVERHEAD_MIB) else { return };
     let resources = json!({"requests": {"ephemeral-storage": format!("{}Mi", 2 * mib + OVERHEAD_MIB)}});
     let container = json!({"name": labels::BACKUP_CONTAINER, "resources": resources});
     merge::merge(pod, &json!({"spec": {"containers": [container]}}));
+}
+
+/// Returns the size of the largest member's database in MiB.
+fn database_mib(status: Option<&ClusterStatus>) -> Option<i64> {
+    status?.members.iter().filter_map(|member| member.db_size).max().map(|bytes| bytes >> 20)
 }
 
 /// Returns the volume and the mount for the client certificate.

@@ -17,6 +17,11 @@ const MEMBER: Requests = [("cpu", "200m"), ("memory", "128Mi")];
 /// For backup Pods and the recorder.
 const BACKUP: Requests = [("cpu", "100m"), ("memory", "64Mi")];
 const LEGACY: Requests = [("cpu", "10m"), ("memory", "64Mi")];
+/// The memory in MiB of a backup container with a temporary etcd, without the database.
+const TEMPORARY_ETCD_MIB: i64 = 128;
+/// The highest default for such a container. A Pod that fits on no node takes no backup at all, whereas the kernel can
+/// reclaim the pages of a larger database.
+const MAX_TEMPORARY_ETCD_MIB: i64 = 512;
 
 type Requests = [(&'static str, &'static str); 2];
 
@@ -60,6 +65,16 @@ impl ResourceDefaults {
     /// Returns the `resources` of a container that works with backups.
     pub(super) fn of_backup(self) -> Value {
         self.resources(BACKUP)
+    }
+
+    /// Raises the memory request of a backup Pod that loads the database into a temporary etcd.
+    pub(super) fn add_temporary_etcd(self, pod: &mut Value, database_mib: Option<i64>) {
+        if self == Self::Current
+            && let Some(request) = pod.pointer_mut("/spec/containers/0/resources/requests/memory")
+        {
+            let mib = MAX_TEMPORARY_ETCD_MIB.min(TEMPORARY_ETCD_MIB + database_mib.unwrap_or_default());
+            *request = format!("{mib}Mi").into();
+        }
     }
 
     fn resources(self, current: Requests) -> Value {
