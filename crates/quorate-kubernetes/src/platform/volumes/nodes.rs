@@ -5,10 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cache::partial_types::{Node, NodeSelectorTerm, PersistentVolume};
 
 /// The labels with which local volume drivers pin a volume to one node: the Kubernetes host name label (which
-/// may differ from the node's name), and the labels of TopoLVM and OpenEBS. Zone labels do not count, because
-/// a zone without nodes can get new ones.
-const NODE_NAME_LABELS: [&str; 3] =
-    ["kubernetes.io/hostname", "topology.topolvm.io/node", "openebs.io/nodename"];
+/// may differ from the node's name), and the labels of TopoLVM, OpenEBS and Azure. Other labels do not count,
+/// because a zone or a node pool without nodes can get new ones.
+const NODE_NAME_LABELS: [&str; 5] = [
+    "kubernetes.io/hostname",
+    "topology.topolvm.io/node",
+    "openebs.io/nodename",
+    "openebs.io/nodeid",
+    "topology.localdisk.csi.acstor.io/node",
+];
 /// The taint with which an administrator marks a node as permanently shut down:
 /// <https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown>.
 pub(super) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -92,8 +97,10 @@ mod tests {
         let host = on("kubernetes.io/hostname", &["node1"]);
         let term = |all: &[&Value]| json!({ "matchExpressions": all });
         assert_eq!(placed(json!([term(&[&host, &zone])])), [label("kubernetes.io/hostname", "node1")]);
-        let lvm = on("topology.topolvm.io/node", &["b"]);
-        assert_eq!(placed(json!([term(&[&lvm])])), [label("topology.topolvm.io/node", "b")]);
+        for key in ["topology.topolvm.io/node", "openebs.io/nodeid", "topology.localdisk.csi.acstor.io/node"]
+        {
+            assert_eq!(placed(json!([term(&[&on(key, &["b"])])])), [label(key, "b")]);
+        }
         assert_eq!(placed(json!([term(&[&zone])])), [], "a zone has other nodes, or gets some");
         assert_eq!(
             placed(json!([term(&[&host]), term(&[&zone])])),
