@@ -79,6 +79,12 @@ tests:
         summary: 'etcd cluster demo in prod had 15 failed proposals in 15 minutes'
         description: 'The affected writes returned an error to their clients. Proposals fail during leader elections, without a quorum, and when the leader is overloaded.'
         runbook_url: docs/runbooks/EtcdProposalsFail.md
+- name: clients cancel their lease streams
+  interval: 1m
+  input_series:
+  - {series: 'grpc_server_handled_total{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-1", grpc_service="etcdserverpb.Lease", grpc_method="LeaseKeepAlive", grpc_code="Unavailable"}', values: '0+6x30'}
+  alert_rule_test:
+  - {eval_time: 20m, alertname: EtcdManyFailedRequests}
 - name: 10% of the puts fail, and all reads succeed
   interval: 1m
   input_series:

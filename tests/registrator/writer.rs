@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 use quorate_registrator::{
     diff::{DesiredKey, Entries},
@@ -15,7 +16,10 @@ use tokio::{
 };
 
 use crate::{
-    common::etcd::{Cluster, binary},
+    common::{
+        HANG_TIMEOUT,
+        etcd::{Cluster, binary},
+    },
     registrator::{
         cases::settings,
         stage::{eventually, registry::Registry},
@@ -223,4 +227,30 @@ async fn a_killed_predecessor_is_not_a_duplicate_even_if_etcd_is_full() {
     assert_eq!(new.metric("registrator_twins"), 0);
     new.leave().await;
     assert_eq!(registry.value(KEY).await, None);
+}
+
+#[tokio::test]
+async fn etcd_does_not_count_lease_renewals_as_failures() {
+    let (etcd, _) = stage().await;
+    let url = format!("{}/metrics", etcd.members[0].metrics_url);
+    let renewals = async |code: &str| -> u64 {
+        let reply = Http::new().get(&url, HANG_TIMEOUT).await.unwrap();
+        let series = format!("{code}\",grpc_method=\"LeaseKeepAlive\"");
+        let text = String::from_utf8_lossy(&reply.body);
+        let lines =
+            text.lines().filter(|line| line.starts_with("grpc_server_handled") && line.contains(&series));
+        lines.map(|line| line.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap()).sum()
+    };
+    let agent = MemberClient::new(Endpoint::at(&etcd.members[0].client_url), Http::new(), None);
+    let lease = agent.new_lease(600).await.unwrap();
+    for _ in 0..20 {
+        agent.keep_alive(lease).await.unwrap();
+    }
+    assert_eq!(renewals("OK").await, 20);
+
+    let running = Running::start(&etcd, &[], QUICK).await;
+    running.set_desired(&[(KEY, "a")]);
+    eventually("the lease is renewed", || async { renewals("").await >= 40 }).await;
+    assert!(renewals("Unavailable").await <= 1, "only the first renewal finds no lease");
+    running.leave().await;
 }

@@ -1,5 +1,6 @@
 # Prometheus alerting rules for Quorate, its etcd clusters and the registrator. For the Prometheus Operator, use this file
-# as the `spec` of a PrometheusRule. Each runbook_url is a path in the Quorate repository.
+# as the `spec` of a PrometheusRule. Each runbook_url is a path in the Quorate repository, which the chart prefixes with
+# metrics.prometheusRule.runbookBaseUrl.
 #
 # The operator's series move to another scrape target when its leader changes. The rules aggregate over targets, so that
 # a failover does not reset a pending alert.
@@ -213,7 +214,7 @@ groups:
       runbook_url: docs/runbooks/EtcdProposalsFail.md
   - alert: EtcdManyFailedRequests
     expr: >-
-      100 * sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!="", grpc_code=~"Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss"}[5m])) / sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!=""}[5m])) > 5
+      100 * sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!="", grpc_code=~"Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss"}[5m]) unless rate(grpc_server_handled_total{grpc_method="LeaseKeepAlive", grpc_code="Unavailable"}[5m])) / sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!=""}[5m])) > 5
     for: 10m
     labels: {severity: warning}
     annotations:

@@ -84,7 +84,14 @@ impl MemberClient {
     /// # Errors
     /// Fails if the call fails or the lease has expired.
     pub async fn keep_alive(&self, id: i64) -> Result<()> {
-        self.change(Call::Coordinate, async move |mut etcd| etcd.lease.keep_alive(id).await).await
+        self.change(Call::Coordinate, async move |mut etcd| {
+            let (sender, mut responses) = etcd.lease.keep_alive(id).await?;
+            // etcd counts a canceled stream as a failed request, so let etcd end it.
+            drop(sender);
+            let _ = responses.message().await;
+            Ok(())
+        })
+        .await
     }
 
     /// Revokes a lease, which deletes its keys.

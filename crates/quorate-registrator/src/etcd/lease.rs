@@ -49,7 +49,12 @@ impl Store {
                 // and does not reconnect when its member stops. etcd-client waits for the first response, and
                 // turns the TTL of 0 that etcd returns for a missing lease into an error.
                 match client.lease_client().keep_alive(id).await {
-                    Ok(_) => Ok(true),
+                    Ok((sender, mut responses)) => {
+                        // etcd counts a canceled stream as a failed request, so let etcd end it.
+                        drop(sender);
+                        let _ = responses.message().await;
+                        Ok(true)
+                    }
                     Err(Error::LeaseKeepAliveError(message)) if message.contains("not found") => Ok(false),
                     Err(error) => Err(error),
                 }
