@@ -88,7 +88,7 @@ impl Cli {
     /// # Errors
     /// Returns an error if the command line is invalid, or if it requests help or the version.
     pub fn of(words: impl IntoIterator<Item = OsString>) -> Result<Self, clap::Error> {
-        let words: Vec<_> = words.into_iter().collect();
+        let words = with_target_flags_last(words.into_iter().collect());
         let binary = words.first().and_then(|binary| Path::new(binary).file_stem());
         let plugin = binary.is_some_and(|name| name == PLUGIN);
         let definition = || if plugin { as_plugin(Self::command()) } else { Self::command() };
@@ -105,6 +105,26 @@ impl Cli {
             .map_err(|error| command.error(ErrorKind::ArgumentConflict, error))?;
         Ok(cli)
     }
+}
+
+/// Moves the Kubernetes flags that precede the command behind it, because kubectl accepts them in both places.
+fn with_target_flags_last(mut words: Vec<OsString>) -> Vec<OsString> {
+    const FLAGS: [&str; 4] = ["-n", "--namespace", "--context", "--kubeconfig"];
+    let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let Some(arguments) = words.get_mut(1..end) else { return words };
+    let mut leading = 0;
+    while let Some(word) = arguments.get(leading).and_then(|word| word.to_str()) {
+        leading += match word.split_once('=') {
+            None if FLAGS.contains(&word) => 2,
+            Some((flag, _)) if FLAGS.contains(&flag) => 1,
+            _ if word.starts_with("-n") => 1,
+            _ => break,
+        };
+    }
+    if leading < arguments.len() {
+        arguments.rotate_left(leading);
+    }
+    words
 }
 
 /// Makes the cluster name of `scale` required. While it is optional, clap takes a name that is followed by a
@@ -228,6 +248,9 @@ mod tests {
             ("quorate status", false),
             ("quorate status --dir x", false),
             ("quorate status -A", true),
+            ("kubectl-quorate -n prod status", true),
+            ("quorate --context=c -nprod member list demo", true),
+            ("quorate --namespace prod scale demo 5", true),
             ("quorate status -n a", true),
             ("quorate status -n a demo -o json", true),
             ("quorate status --context c", true),
@@ -263,6 +286,7 @@ mod tests {
             ("quorate status -A -n a", "cannot be used with"),
             ("quorate scale three", "invalid value 'three'"),
             ("quorate scale demo -n prod five", "invalid value 'five'"),
+            ("quorate -n", "unexpected argument"),
             ("quorate status -n", "a value is required"),
         ] {
             let error = parse(line).map(|cli| cli.command).unwrap_err();
