@@ -168,6 +168,9 @@ metrics:
     labels: {}
     # -- The age of the newest verified backup, in hours, above which `EtcdBackupTooOld` fires. Defaults to 26.
     backupMaxAgeHours:
+    # -- The URL at which you browse Quorate's repository, such as `https://git.example.com/quorate/blob/main`. It turns
+    # the `runbook_url` of each alert, a path in that repository, into a link.
+    runbookBaseUrl: ""
   dashboard:
     # -- Create a ConfigMap with `files/dashboard.json`, which Grafana's sidecar discovers by its label.
     enabled: false

@@ -38,6 +38,18 @@ fn the_crds_match_the_types_and_have_the_keep_policy() {
 }
 
 #[test]
+fn the_crds_are_never_left_out_silently() {
+    let links = output_text(&run("find".as_ref(), &["charts", "-type", "l"])).unwrap();
+    assert_eq!(links, "", "Flux drops symbolic links");
+    let copy = tempfile::tempdir().unwrap();
+    let chart = copy.path().to_str().unwrap();
+    output_text(&run("cp".as_ref(), &["-R", "charts/quorate/.", chart])).unwrap();
+    std::fs::remove_dir_all(copy.path().join("files/crds")).unwrap();
+    let error = output_text(&run(&tool("helm"), &["template", "quorate", chart])).unwrap_err();
+    assert!(error.contains("has no CRDs"), "{error}");
+}
+
+#[test]
 fn alerts_and_dashboard_match_their_source_files() {
     let helm = tool("helm");
     let on = ["metrics.prometheusRule.enabled=true", "metrics.dashboard.enabled=true"];
@@ -48,6 +60,13 @@ fn alerts_and_dashboard_match_their_source_files() {
     assert_eq!(rule["spec"], rules);
     let weekly = render(&helm, &[on[0], "metrics.prometheusRule.backupMaxAgeHours=170"]).unwrap();
     assert!(only(&weekly, "PrometheusRule").to_string().contains("success_timestamp_seconds) > 170 * 3600"));
+    let linked =
+        render(&helm, &[on[0], "metrics.prometheusRule.runbookBaseUrl=https://example.com/q/"]).unwrap();
+    let links = rules.to_string().replace("\"docs/runbooks/", "\"https://example.com/q/docs/runbooks/");
+    assert!(
+        links.contains("example.com/q/")
+            && only(&linked, "PrometheusRule")["spec"] == links.parse::<Value>().unwrap()
+    );
     let map = only(&all, "ConfigMap");
     assert_eq!(map["metadata"]["labels"]["grafana_dashboard"], "1");
     let shown: Value = serde_json::from_str(map["data"]["quorate.json"].as_str().unwrap()).unwrap();

@@ -7,7 +7,11 @@ because deleting a CRD deletes every object of its kind.
 {{- if .Values.crds.keep }}
 {{- $mark = "metadata:\n  annotations:\n    helm.sh/resource-policy: keep" }}
 {{- end }}
-{{- range $path, $_ := .Files.Glob "files/crds/quorate.dev_*.yaml" }}
+{{- $files := .Files.Glob "files/crds/quorate.dev_*.yaml" }}
+{{- if not $files }}
+{{- fail "this copy of the chart has no CRDs in files/crds; use a complete copy, or install the CRDs yourself and set crds.install=false" }}
+{{- end }}
+{{- range $path, $_ := $files }}
 ---
 {{ regexReplaceAll "(?m)^metadata:$" ($.Files.Get $path) $mark }}
 {{- end }}
