@@ -1,4 +1,5 @@
-//! The chart `etcd-cluster` as a dependency of an application's chart: install, upgrade, uninstall and reinstall.
+//! The chart `etcd-cluster` as a dependency of an application's chart: install, upgrade, roll back, uninstall and
+//! reinstall.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,10 @@ use serde_json::Value;
 
 use crate::{
     adoption::until,
-    common::tree::{output_text, run, tool},
+    common::{
+        SECONDS,
+        tree::{output_text, run, tool},
+    },
     namespace::TestNamespace,
     tls::secret,
 };
@@ -124,4 +128,33 @@ fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() 
     release.deploy(&["--set=etcd.spec.bootstrap.adopt=true", "--set=etcdctl={get,/app/greeting}"]);
     assert_eq!(namespace.status(CLUSTER).cluster_id, status.cluster_id);
     assert!(release.etcdctl().contains("hello"));
+}
+
+#[test]
+fn the_status_names_what_a_rollback_leaves_in_place() {
+    let release = Release::new();
+    let deploy = |values: &[&str]| {
+        release.helm(&[&["upgrade", "--install", CLUSTER, "charts/etcd-cluster", "--wait"], values].concat());
+    };
+    let reports = |kind: &str, text: &str| {
+        release.namespace.wait(CLUSTER, text, SECONDS(60), |status| {
+            status.condition(kind).is_some_and(|condition| condition.message.contains(text))
+        });
+    };
+    deploy(&["--set=spec.version=3.7.3,spec.tls.peer.mode=Disabled,spec.tls.client.mode=Disabled"]);
+    deploy(&["--reset-values"]);
+    reports("SpecApplied", "etcd stays at 3.7.3");
+    reports("SpecApplied", "client TLS stays disabled");
+    deploy(&["--set=spec.auth.mode=Disabled"]);
+    deploy(&["--set=spec.auth.mode=Enabled"]);
+    reports("AuthReady", "authentication is enabled");
+
+    release.helm(&["rollback", CLUSTER, "2", "--wait"]);
+    reports("SpecApplied", "authentication stays enabled");
+    release.helm(&["rollback", CLUSTER, "3", "--wait"]);
+    reports("AuthReady", "authentication is disabled");
+
+    release.namespace.quorate(&["scale", CLUSTER, "5"]);
+    deploy(&["--reuse-values", "--force-conflicts"]);
+    assert_eq!(release.get(&["etcd", CLUSTER], "{.spec.size}"), "3");
 }

@@ -152,6 +152,7 @@ fn the_notes_name_the_credentials_and_the_risks() {
     for (values, text) in [
         (json!({"spec": {"deletionPolicy": "Delete"}}), "together with its data"),
         (json!({"spec": {"storage": {"emptyDir": {}}}}), "together with its data"),
+        (json!({"spec": {"tls": {"client": {"serverOnly": true}}}}), "password is in the Secret demo-login"),
         (json!({"users": full()["users"]}), "every client can access all keys"),
     ] {
         let risky = notes(values);

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{EtcdCluster, Tls, validate};
+use quorate_api::{EtcdCluster, PinnedDefaults, Tls, validate};
 use quorate_member as member;
-use quorate_plan::{Admission, Desired, Sides, certificates::Source};
+use quorate_plan::{Admission, Desired, Side, Sides, certificates::Source};
 
 use super::{
     effective::{Effective, check_added_fields, core_spec},
@@ -47,6 +47,7 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     }
     desired.warnings = render::warnings(&spec);
     desired.warnings.extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
+    desired.warnings.extend(kept_settings(cluster, &desired));
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
     if let Some(join) = record.open_join() {
         desired.hold_for(join);
@@ -58,6 +59,19 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());
     Ok(desired)
+}
+
+/// Names the omitted fields for which the cluster keeps another value than a new cluster would get. Rolling back to
+/// a spec without such a field does not undo its change.
+fn kept_settings(cluster: &EtcdCluster, desired: &Desired) -> Vec<String> {
+    let (spec, version) = (&cluster.spec, desired.version.to_string());
+    let version = (spec.version.is_none() && version != PinnedDefaults::of_new_cluster().version)
+        .then(|| format!("spec.version is unset, so etcd stays at {version}"));
+    let plain = Side::ALL.into_iter().filter(|side| {
+        Tls::requested_source(spec.tls.as_ref(), *side).is_none() && *desired.tls.get(*side) == Source::None
+    });
+    let plain = plain.map(|side| format!("spec.tls.{side}.mode is unset, so {side} TLS stays disabled"));
+    version.into_iter().chain(plain).collect()
 }
 
 /// Returns where the peer and client certificates come from.

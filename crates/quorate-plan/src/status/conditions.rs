@@ -332,7 +332,9 @@ fn spec_applied(view: &View<'_>) -> Fact {
     if let Some(message) = outgoing::pending(world) {
         return Fact::new(SpecApplied, false, Reason::Replacing, message);
     }
-    let warnings = world.desired.warnings.iter().map(|warning| format!("; {warning}"));
+    let keeps_auth = world.desired.auth.is_none() && world.auth.as_ref().is_some_and(|store| store.enabled);
+    let kept = keeps_auth.then(|| "spec.auth.mode is unset, so authentication stays enabled".to_owned());
+    let warnings = world.desired.warnings.iter().chain(&kept).map(|warning| format!("; {warning}"));
     Fact::new(
         SpecApplied,
         true,
