@@ -297,6 +297,12 @@ spec:
                         x-kubernetes-validations:
                         - message: use NAMESPACE/NAME, with _ as the namespace in local mode
                           rule: self.matches('^[^/ ]+/[^/ ]+$')
+                      drill:
+                        description: >-
+                          Marks the restore as a trial, so that a later restore ignores the backups of
+                          this cluster. Otherwise, a cluster that backs up to the store and name that it was
+                          restored from supersedes the history there.
+                        type: boolean
                       identity:
                         description: Private keys for an encrypted backup or change log.
                         nullable: true
