@@ -38,6 +38,11 @@ fn a_trial_after_a_total_loss_never_becomes_the_successor() {
     production.succeed(&["down", "--wipe"]);
 
     copy(store.path(), &["--at", &early, "--drill"]).succeed(&["down", "--wipe"]);
+    // The second try in a scratch directory is a restore in place.
+    let scratch = Up::prepare(&production.binary, 3);
+    for _ in 0..2 {
+        succeeds(&restore(&scratch, url, &["--at", &early, "--yes"]));
+    }
     assert_eq!(restored(&production, url, "latest").0, orders);
     // The drill has the newest timeline, but a restore depends on the log of production.
     let segment = log(&store.path().join("_/demo").join(&lost)).remove(0).key();

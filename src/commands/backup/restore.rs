@@ -60,7 +60,7 @@ pub struct RestoreArgs {
     #[arg(long, conflicts_with = "prefix")]
     drill: bool,
     /// Declare that a new cluster takes the place of the lost cluster of the same name, so that a later restore uses
-    /// the new cluster's backups. A restore in place does so by default.
+    /// the new cluster's backups. A restore in place does so by default, unless the cluster is a drill or a copy.
     #[arg(long, conflicts_with_all = ["prefix", "drill"])]
     supersede: bool,
     /// The manifest of a new cluster to create from the backup (not on Kubernetes). Defaults to cluster.yaml
@@ -94,7 +94,7 @@ impl RestoreArgs {
 
     /// Returns what the flags declare about the restore.
     pub(in crate::commands) fn purpose(&self) -> Purpose {
-        Purpose::Command((self.drill || self.supersede).then(|| Intent::successor_unless(self.drill)))
+        Purpose::Command(self.drill.then_some(Intent::Drill).or(self.supersede.then_some(Intent::Successor)))
     }
 
     pub(in crate::commands) fn names_store(&self) -> bool {

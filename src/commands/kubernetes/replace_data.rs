@@ -4,12 +4,8 @@ use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{
-    BackupSource, DataRequest,
-    added::{self, Extended},
-    validate,
-};
-use quorate_backup::{survivors::Survivors, timeline::Intent};
+use quorate_api::{BackupSource, DataRequest, validate};
+use quorate_backup::survivors::Survivors;
 use quorate_hosts::restorer::Purpose;
 use quorate_kubernetes::{
     admin::{
@@ -165,9 +161,8 @@ impl Restorer for KubernetesRestorer {
         deadline: Deadline,
     ) -> Result<(), CommandError> {
         let request = DataRequest { asked: Timestamp::now().to_string(), from };
-        let mut added = added::Bootstrap::default();
-        added.from.drill = matches!(purpose, Purpose::Command(Some(Intent::Drill)));
-        self.server.request_data(&self.cluster, &Extended { released: request.clone(), added }).await?;
+        let intent = if let Purpose::Command(intent) = purpose { intent } else { None };
+        self.server.request_data(&self.cluster, &request, intent).await?;
         exit::note("sent the request to the operator, which continues if you interrupt this command");
         let status = self.wait(deadline).await.map_err(|error| match error.code {
             ExitCode::TimedOut | ExitCode::NotFound => {

@@ -15,14 +15,28 @@ pub enum Intent {
     Successor,
     /// The cluster is a trial. Another cluster restores its timeline only by name.
     Drill,
-    /// The cluster started empty, or is a copy of which nothing was declared.
+    /// The cluster started empty, or is a copy of which nothing was declared. It supersedes only its own past.
     Independent,
 }
 
 impl Intent {
-    /// Returns the intent of a restore in place or of `spec.bootstrap.from`.
-    pub fn successor_unless(drill: bool) -> Self {
-        if drill { Self::Drill } else { Self::Successor }
+    /// Returns the intent of `spec.bootstrap.from`, for a cluster that has `spec.backup` or not.
+    pub fn of_bootstrap(drill: bool, backs_up: bool) -> Self {
+        match (drill, backs_up) {
+            (true, _) => Self::Drill,
+            (false, true) => Self::Successor,
+            (false, false) => Self::Independent,
+        }
+    }
+
+    /// Returns the default intent of a restore in place, given that of the cluster's previous restore. Trying another
+    /// point in a scratch cluster must not make that cluster the successor of production.
+    pub fn in_place_after(previous: Option<Self>) -> Self {
+        if previous.is_some_and(Self::stands_alone) { Self::Independent } else { Self::Successor }
+    }
+
+    pub(super) fn stands_alone(self) -> bool {
+        self != Self::Successor
     }
 }
 
@@ -68,6 +82,7 @@ impl Provenance {
     /// Returns whether the store must learn of the restore even before the first backup.
     pub fn is_successor(&self) -> bool {
         self.intent == Some(Intent::Successor)
+            || (self.intent == Some(Intent::Independent) && self.lineage.replaces.is_some())
     }
 
     /// Returns the flags that pass the provenance to the Pods that write to the store.

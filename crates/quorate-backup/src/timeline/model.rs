@@ -147,7 +147,7 @@ impl Model {
                 let lineage = Lineage { parent: Some(Branch { timeline: id, revision }), replaces: Some(id) };
                 self.begin(
                     TimelineId { number: id.number + 1, ..id },
-                    Provenance { lineage, intent: Some(Intent::Successor) },
+                    Provenance { lineage, intent: Some(Intent::Independent) },
                 )
             }
         };
@@ -342,7 +342,10 @@ impl Model {
                 let position = self.below(cluster.revisions.len());
                 let at = cluster.revisions.keys().nth(position).copied().map(RecoveryTarget::Revision);
                 if let Ok((data, parent)) = self.restore(at, &selection) {
-                    let provenance = Provenance::of_restore(Some(parent), Some(cluster.id));
+                    let intent = Intent::in_place_after(cluster.provenance.intent);
+                    self.undeclared |= !cluster.production;
+                    let provenance =
+                        Provenance::of_restore(Some(parent), Some(cluster.id)).declaring(Some(intent));
                     let mut restored =
                         self.create(data.clone(), self.now * BUMP, provenance, cluster.production);
                     self.begin(restored.id.into(), provenance);

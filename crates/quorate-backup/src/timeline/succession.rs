@@ -46,6 +46,10 @@ pub fn unrelated(timelines: &[StoredTimeline], head: &StoredTimeline) -> Vec<Str
     others.map(|timeline| timeline.id.to_string()).collect()
 }
 
+fn stands_alone(timeline: &StoredTimeline) -> bool {
+    timeline.intent().is_some_and(Intent::stands_alone)
+}
+
 /// Returns the header of the new timeline `id`, given the existing timelines with the ends of their logs.
 pub(crate) fn new_header(
     existing: &[StoredTimeline],
@@ -58,30 +62,30 @@ pub(crate) fn new_header(
     let is_former = |timeline: &&StoredTimeline| Some(timeline.id.cluster_id) == former_id;
     let former = existing.iter().filter(is_former).max_by_key(|timeline| timeline.id);
     lineage.replaces = former.map(|former| former.id).or(lineage.replaces);
-    // A restore along the cluster's own history says nothing about other histories. Any other has chosen among them.
-    let has_chosen = lineage
-        .parent
-        .and_then(|parent| get(existing, parent.timeline))
-        .is_some_and(|parent| former.is_none_or(|former| !descends_from(existing, former, parent.id)));
-    let declare = |intent| {
-        let ended = existing.iter().filter(|timeline| {
-            is_former(timeline) && (intent == Intent::Successor || timeline.id.cluster_id == id.cluster_id)
-                || has_chosen && intent == Intent::Successor
+    let is_copy = |step: &&StoredTimeline| stands_alone(step) && step.lineage().parent.is_some();
+    // A restore along the original's own history says nothing about other histories. Any other has chosen among them.
+    let has_chosen = intent == Some(Intent::Successor)
+        && lineage.parent.and_then(|parent| get(existing, parent.timeline)).is_some_and(|parent| {
+            former.is_none_or(|former| {
+                !descends_from(existing, former, parent.id) || ancestry(existing, former).iter().any(is_copy)
+            })
         });
+    let is_rollback = former_id == Some(id.cluster_id);
+    let declare = |intent| {
+        let ended =
+            existing.iter().filter(|timeline| has_chosen || (is_former(timeline) && intent != Intent::Drill));
         let mut supersedes = Vec::from_iter(ended.map(|timeline| Superseded {
             timeline: timeline.id,
             revision: timeline.highest_revision().unwrap_or_default(),
-            stopped: is_former(&timeline) && timeline.id.cluster_id != id.cluster_id,
+            stopped: is_former(&timeline) && !is_rollback,
         }));
         let intent = match intent {
-            Intent::Successor if supersedes.is_empty() => Intent::Independent,
-            // The steps of a drill belong to that drill.
-            Intent::Successor
-                if !has_chosen && former.and_then(StoredTimeline::intent) == Some(Intent::Drill) =>
-            {
+            Intent::Drill => Intent::Drill,
+            _ if is_rollback && former.and_then(StoredTimeline::intent) == Some(Intent::Drill) => {
                 Intent::Drill
             }
-            intent => intent,
+            _ if supersedes.is_empty() => Intent::Independent,
+            _ => Intent::Successor,
         };
         // Earlier declarations are repeated, so that they outlast the deletion of the timeline that made them.
         let earlier = former.and_then(|former| former.declaration.as_ref()).filter(|_| !has_chosen);
@@ -114,9 +118,12 @@ pub(super) fn is_current(timelines: &[StoredTimeline], timeline: &StoredTimeline
 /// Returns whether the user of the cluster on the timeline `own` could mean another history: that of a lost cluster
 /// whose name it has taken, or the later writes of the cluster that it is a copy of.
 pub(super) fn has_rival(timelines: &[StoredTimeline], own: &StoredTimeline) -> bool {
-    let stands_alone =
-        |timeline: &StoredTimeline| matches!(timeline.intent(), Some(Intent::Independent | Intent::Drill));
-    let line = ancestry_until(timelines, own, stands_alone);
+    // An ancestor that has not ended is another cluster.
+    let line = Vec::from_iter(
+        ancestry_until(timelines, own, stands_alone)
+            .into_iter()
+            .filter(|step| step.id == own.id || !is_current(timelines, step)),
+    );
     let is_offshoot = |other| line.iter().any(|step| descends_from(timelines, other, step.id));
     let is_contained = |other: &StoredTimeline| {
         let mut branches = ancestry(timelines, own).into_iter().filter_map(|step| step.lineage().parent);

@@ -13,8 +13,12 @@ use quorate_util::files::{self, FileError};
 
 use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
 use crate::process::{
-    Members, ProcessError, ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, restore,
-    state::RecordFile, work_dir::WorkDir,
+    Members, ProcessError, ProcessPlatform,
+    binaries::Binaries,
+    cluster_dir::ClusterDir,
+    restore,
+    state::{RecordFile, StoredRecord},
+    work_dir::WorkDir,
 };
 
 /// The first port to try if neither the user nor an existing member determines it.
@@ -143,7 +147,9 @@ impl Cluster<'_> {
             let path = ClusterDir::new(work.path()).record();
             let mut record = files::read_yaml(&path)?
                 .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;
-            let announcement = purpose.declare(&mut record, Some(origin));
+            let previous =
+                files::read_yaml::<StoredRecord>(&self.dir.record())?.and_then(|old| old.provenance().intent);
+            let announcement = purpose.declare(&mut record, previous, Some(origin));
             files::write_yaml(&path, &record)?;
             Ok(Loaded { work, restored, announcement })
         };

@@ -43,11 +43,23 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// Adds the intent to the record of the restored cluster.
-    fn declare(self, record: &mut StoredRecord, origin: Option<&Origin>) -> Announcement {
+    /// Adds the intent to the record of the restored cluster. `previous` is the intent of the restore before.
+    fn declare(
+        self,
+        record: &mut StoredRecord,
+        previous: Option<Intent>,
+        origin: Option<&Origin>,
+    ) -> Announcement {
+        let in_place = record.provenance().lineage.replaces.map(|_| Intent::in_place_after(previous));
         let (intent, source) = match self {
-            Self::Command(intent) => (intent, origin),
-            Self::Bootstrap => (Some(Intent::successor_unless(record.added.spec.bootstrap.from.drill)), None),
+            Self::Command(intent) => (intent.or(in_place), origin),
+            Self::Bootstrap => (
+                Some(Intent::of_bootstrap(
+                    record.added.spec.bootstrap.from.drill,
+                    record.spec.backup.is_some(),
+                )),
+                None,
+            ),
         };
         record.lineage = Some(record.provenance().declaring(intent));
         Announcement::new(record.clone(), source)

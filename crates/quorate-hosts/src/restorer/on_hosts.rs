@@ -142,8 +142,12 @@ impl<'a> Cluster<'a> {
         on_progress("restoring", 0, 0);
         let (mut replica, restored) = admin.seed_with_parent(replica, &host, seen, notes, parent).await?;
         let mut record = replica.register.stored_record();
-        let announcement =
-            purpose.declare(&mut record, if let Data::Backup(origin) = data { Some(origin) } else { None });
+        let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
+        let announcement = purpose.declare(
+            &mut record,
+            previous,
+            if let Data::Backup(origin) = data { Some(origin) } else { None },
+        );
         replica.register.extras.lineage = record.lineage;
         Ok(Loaded { host, replica, restored, announcement })
     }

@@ -13,10 +13,8 @@ use kube::{
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     core::{ApiResource, DynamicObject},
 };
-use quorate_api::{
-    DataRequest, EtcdBackup, EtcdCluster, EtcdMember,
-    added::{self, Extended},
-};
+use quorate_api::{DataRequest, EtcdBackup, EtcdCluster, EtcdMember, added::Extended};
+use quorate_backup::timeline::Intent;
 use quorate_plan::join::JoinRequest;
 use serde_json::{Value, json};
 
@@ -24,7 +22,10 @@ use super::{
     cluster::Cluster,
     error::{AdminError, of_call},
 };
-use crate::{api_server::writes::ApiWriter, certificates::SecretView, labels, render::SecretData};
+use crate::{
+    api_server::writes::ApiWriter, certificates::SecretView, labels, render::RequestedIntent,
+    render::SecretData,
+};
 
 /// How many lines [`Server::log_tail`] requests.
 const TAIL_LINES: i64 = 10_000;
@@ -264,8 +265,10 @@ impl Server {
     pub async fn request_data(
         &self,
         cluster: &Cluster,
-        request: &Extended<DataRequest, added::Bootstrap>,
+        request: &DataRequest,
+        intent: Option<Intent>,
     ) -> Result<(), AdminError> {
+        let request = &Extended { released: request, added: RequestedIntent { intent } };
         let annotations = json!({ labels::REPLACE_DATA: serde_json::to_string(request)?, labels::REPLACE_DATA_REFUSED: null });
         self.annotate::<EtcdCluster>(cluster, annotations).await
     }

@@ -61,13 +61,9 @@ pub async fn newest_backup(
 /// Tells the store that a cluster was just restored from about that restore. The operator does so only for the store
 /// in `spec.backup`.
 pub async fn announce_restore(server: &Server, cluster: &Cluster, store: &BackupStore, warn: &dyn Fn(&str)) {
-    let restored = cluster.annotations().get(labels::LINEAGE).and_then(|text| {
-        let (id, json) = text.split_once('/')?;
-        Some((id.parse::<TimelineId>().ok()?.cluster_id, serde_json::from_str::<Provenance>(json).ok()?))
-    });
     let is_due =
         |(_, provenance): &(_, Provenance)| provenance.is_successor() && provenance.lineage.parent.is_some();
-    let Some((cluster_id, provenance)) = restored.filter(is_due) else { return };
+    let Some((cluster_id, provenance)) = render::last_restore(cluster).filter(is_due) else { return };
     let pod = StorePod { options: TaskOptions::announcing(provenance), ..StorePod::new(server) };
     let checked =
         check(pod, cluster, StoreTask::Check { cluster_id, expected: None }, store, &drop, warn).await;

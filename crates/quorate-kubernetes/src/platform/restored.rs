@@ -5,7 +5,7 @@ use quorate_api::{EtcdCluster, added};
 use quorate_backup::timeline::{Intent, Provenance};
 
 use super::{cluster::KubernetesPlatform, formed::formed};
-use crate::error::KubernetesError;
+use crate::{error::KubernetesError, render};
 
 impl KubernetesPlatform {
     /// Returns the description and the lineage of the restored data, if the only member was created for a restore.
@@ -22,7 +22,7 @@ impl KubernetesPlatform {
             let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
             let (guard, _) = guards.query(&pod).await.ok_or_else(stale)?;
             let added: added::Member = self.shared.writer.stores.members.added(&member.identity.key());
-            let intent = Some(Intent::successor_unless(added.spec.restores.drill));
+            let intent = Some(render::intent(cluster, added.spec.restores.drill));
             let lineage = guards.lineage(&pod).await.ok_or_else(stale)?;
             return Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent })));
         }

@@ -9,9 +9,10 @@ use quorate_backup::{
     self as backup,
     layout::RecoveryTarget,
     pod,
-    timeline::{Provenance, Selection, TimelineId},
+    timeline::{Intent, Provenance, Selection, TimelineId},
 };
-use quorate_plan::status::ConditionType;
+use quorate_plan::{ClusterId, status::ConditionType};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
@@ -45,15 +46,36 @@ pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
     requested.is_some() && member.annotations().get(labels::REPLACE_DATA) == requested
 }
 
+/// The part of a request to replace the data that [`DataRequest`] lacks.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RequestedIntent {
+    pub intent: Option<Intent>,
+}
+
+/// Returns the intent of the restore that is in progress. `drill` is the field of its source.
+pub(crate) fn intent(cluster: &EtcdCluster, drill: bool) -> Intent {
+    let Some(request) = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| !drill) else {
+        return Intent::of_bootstrap(drill, cluster.spec.backup.is_some());
+    };
+    let requested = serde_json::from_str::<RequestedIntent>(request).unwrap_or_default().intent;
+    requested
+        .unwrap_or_else(|| Intent::in_place_after(last_restore(cluster).and_then(|(_, last)| last.intent)))
+}
+
+/// Returns the cluster ID and the provenance that the last restore of an EtcdCluster has recorded.
+pub(crate) fn last_restore(cluster: &impl ResourceExt) -> Option<(ClusterId, Provenance)> {
+    let (id, json) = cluster.annotations().get(labels::LINEAGE)?.split_once('/')?;
+    Some((id.parse::<TimelineId>().ok()?.cluster_id, serde_json::from_str(json).ok()?))
+}
+
 /// Returns the lineage and the intent of the etcd cluster that the status describes.
 pub fn lineage(cluster: &EtcdCluster) -> Provenance {
     let Some(status) = &cluster.status else { return Provenance::default() };
     // An older operator leaves the annotation unchanged when it restores the cluster again.
-    let stored = cluster.annotations().get(labels::LINEAGE).and_then(|text| text.split_once('/'));
-    let stored = stored.filter(|(id, _)| Some(*id) == status.cluster_id.as_deref());
+    let stored = last_restore(cluster).filter(|(id, _)| Some(id.to_string()) == status.cluster_id);
     let in_message =
         || Some(backup::compat::lineage_in_message(&status.get(ConditionType::Restored)?.message).into());
-    stored.and_then(|(_, json)| serde_json::from_str(json).ok()).or_else(in_message).unwrap_or_default()
+    stored.map(|(_, provenance)| provenance).or_else(in_message).unwrap_or_default()
 }
 
 /// Returns the volumes and mounts through which a Pod accesses a backup store.
