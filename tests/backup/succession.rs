@@ -109,7 +109,13 @@ fn an_undone_mistake_does_not_return_before_the_next_backup() {
     put(&up, "mistake");
     up.succeed(&["backup", "--store", url]);
     succeeds(&restore(&up, url, &["--yes", "--at", &good]));
-    assert_eq!(restored(&up, url, "latest").0, before);
+    let (found, output) = restored(&up, url, "latest");
+    assert_eq!(found, before);
+    assert!(
+        output.contains("revision  200000000"),
+        "the revisions of the restored cluster are not reused: {output}"
+    );
+    assert_contains_all(&up.succeed(&["backup", "list", "--store", url]), &[&id(&up)]);
     assert_contains_all(&succeeds(&restore(&up, url, &["--yes"])), &["has no backup of its own"]);
     assert_eq!(with_client(&up, keys::all), before);
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     layout::{BackupLocation, ChoiceError, Manifest, Owner, RecoveryTarget, choose},
     log::Chain,
+    restore::first_revision,
     store::{Store, StoreError},
     timeline::{Branch, Refusal, Selection, StoredTimeline, TimelineId, head, route, select},
 };
@@ -213,13 +214,20 @@ async fn load_and_select(
     Ok(FoundBackup {
         location: choice.backup.place.clone(),
         manifest: choice.manifest.clone(),
-        newest: timelines.iter().filter_map(|timeline| timeline.highest_revision()).max(),
+        newest: highest_seen(&timelines),
         chain: Chain { segments: choice.segments, gap: None },
         missing,
         branch: Branch { timeline: choice.timeline.id, revision },
         damaged,
         request: (source.clone(), *selection),
     })
+}
+
+/// Returns the highest revision that clients may have seen. A restored cluster without a backup has also served some.
+fn highest_seen(timelines: &[StoredTimeline]) -> Option<i64> {
+    let stored = timelines.iter().filter_map(|timeline| timeline.highest_revision()).max()?;
+    let unknown = timelines.iter().filter(|timeline| timeline.highest_revision().is_none());
+    Some(unknown.fold(stored, |seen, _| first_revision(seen, None)))
 }
 
 /// Returns the timeline directories of the cluster that a source means.

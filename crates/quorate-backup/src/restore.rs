@@ -93,7 +93,7 @@ pub async fn check(file: &Path) -> Result<(), SourceError> {
 
 /// Returns the first revision of a restored cluster, which is above any revision that a client may have seen.
 /// `seen` is the highest known revision from before the restore.
-fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
+pub(crate) fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
     let highest = seen.unwrap_or_default().max(snapshot);
     highest.saturating_add(MIN_REVISION_BUMP.max(highest / 5))
 }
