@@ -53,7 +53,7 @@ data:
           return {status = "Healthy", message = condition.message}
         end
         -- The cluster may be created later in the same sync.
-        if condition.reason == "NoCluster" then
+        if condition.reason == "NoCluster" or condition.reason == "Updating" then
           return {status = "Progressing", message = condition.message}
         end
         return {status = "Degraded", message = condition.message}

@@ -65,13 +65,37 @@ impl Gateway {
         (code.parse().unwrap(), serde_json::from_str(response).unwrap_or_default())
     }
 
-    /// Returns whether a user can log in and put a key.
-    pub fn can_put(&self, address: &str, (user, password): (&str, &str), key: &str) -> bool {
+    /// Returns the token of a new login.
+    pub fn log_in(&self, address: &str, (user, password): (&str, &str)) -> Option<String> {
         let (_, login) =
             self.post(address, "auth/authenticate", &json!({"name": user, "password": password}), None);
-        login["token"]
-            .as_str()
-            .is_some_and(|token| self.post(address, "kv/put", &put(key), Some(token)).0 == 200)
+        login["token"].as_str().map(str::to_owned)
+    }
+
+    /// Returns the status code of a put with this token.
+    pub fn put(&self, address: &str, token: &str, key: &str) -> u16 {
+        self.post(address, "kv/put", &put(key), Some(token)).0
+    }
+
+    /// Returns whether a user can log in and put a key.
+    pub fn can_put(&self, address: &str, login: (&str, &str), key: &str) -> bool {
+        self.log_in(address, login).is_some_and(|token| self.put(address, &token, key) == 200)
+    }
+
+    /// Makes a call as the admin user, which must succeed.
+    pub fn as_admin(&self, address: &str, password: &str, path: &str, body: &Value) {
+        let token = self.log_in(address, ("quorate-admin", password)).expect("the admin logs in");
+        assert_eq!(self.post(address, path, body, Some(&token)).0, 200, "{path}");
+    }
+
+    /// Returns a token whose raft index is far above that of earlier backups. No revision shows the difference.
+    pub fn late_token(&self, address: &str, admin: &str, login: (&str, &str)) -> String {
+        // curl repeats the request for each number.
+        let list_alarms = || self.as_admin(address, admin, "maintenance/alarm?[1-500]", &json!({}));
+        thread::scope(|scope| (0..10).for_each(|_| drop(scope.spawn(list_alarms))));
+        let token = self.log_in(address, login).unwrap();
+        assert!(token.rsplit('.').next().unwrap().parse::<u64>().unwrap() > 5000);
+        token
     }
 
     /// Returns the status codes of a read, a write and an administrative call without a login.

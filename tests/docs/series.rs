@@ -114,6 +114,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         version: "3.6.16".parse().unwrap(),
         options: EtcdOptions::default(),
         tls: Default::default(),
+        awaited_credentials: None,
         client_plaintext: false,
         server_only: false,
         rotation_window: None,

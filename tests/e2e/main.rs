@@ -47,6 +47,7 @@ mod pressure;
 mod report;
 mod resources;
 mod restore;
+mod restored_clients;
 mod rolling_change;
 mod rules;
 mod scaling;

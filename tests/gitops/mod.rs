@@ -102,6 +102,7 @@ fn the_health_of_a_user() {
     let cases = [
         (status(2, "Ready=True/Granted"), "Current Healthy: Granted"),
         (status(1, "Ready=True/Granted"), UNOBSERVED),
+        (status(2, "Ready=False/Updating"), "InProgress Progressing: Updating"),
         (status(2, "Ready=False/NoCluster"), "InProgress Progressing: NoCluster"),
         (status(2, "Ready=False/NameTaken"), "InProgress Degraded: NameTaken"),
     ];

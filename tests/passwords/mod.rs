@@ -2,6 +2,7 @@
 
 mod advisories;
 mod on_hosts;
+mod restores;
 mod rotation;
 
 use std::{fs, path::PathBuf, time::Duration};

@@ -4,6 +4,7 @@ use std::fs;
 
 use super::SERVER_ONLY;
 use crate::common::{
+    gateway::{Gateway, user_files},
     hosts::{Hosts, succeeded},
     users::app,
 };
@@ -44,7 +45,23 @@ fn every_host_gets_the_password_and_etcd_never_stores_it() {
     let store = hosts.dir().join("store").display().to_string();
     hosts.succeed(&["backup", "--to", &store, "--skip-verification"]);
     let before = hosts.wait("the cluster ID is known", |status| status.cluster_id.is_some()).cluster_id;
+    let gateway = Gateway::new(&user_files(&hosts.dir().join("tls")), &["ca.crt"], None);
+    let admin = fs::read_to_string(hosts.dir().join("login/password")).unwrap();
+    let login = ("app", "second-password");
+    let leader = || hosts.member_on(hosts.leader()).client_url.replace("https://", "");
+    let assert_clients_work = |token: &str| {
+        assert_eq!(gateway.put(&leader(), token, "/app/a"), 401, "the old token is rejected");
+        assert!(gateway.can_put(&leader(), login, "/app/a"));
+    };
+    let token = gateway.late_token(&leader(), &admin, login);
     hosts.succeed(&["restore", "--from", &store, "--yes"]);
+    assert_clients_work(&token);
     hosts.wait("the restore", |status| status.cluster_id != before && status.is("Ready"));
     log_in("second-password", "");
+
+    // Without the other hosts, the recovered cluster keeps its single member.
+    let (token, survivor) = (gateway.log_in(&leader(), login).unwrap(), hosts.leader());
+    hosts.switch("off", &Vec::from_iter((1..=3).filter(|host| *host != survivor)));
+    hosts.sh(survivor, "quorate recover --yes");
+    assert_clients_work(&token);
 }

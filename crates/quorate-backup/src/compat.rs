@@ -3,8 +3,13 @@
 mod renamed;
 mod undeclared;
 
+use std::path::Path;
+
 pub use self::undeclared::inventory;
-use crate::{EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, timeline::Lineage};
+use crate::{
+    ClientAccess, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, ToolError, restore_for,
+    timeline::Lineage,
+};
 
 /// Returns the lineage of a restore that has none stored as data, from the message of the `Restored` condition.
 ///
@@ -27,6 +32,20 @@ pub fn without_log_prefix(message: &str) -> &str {
     message.trim_start_matches("error: ").trim_start_matches("quorate: ")
 }
 
+/// Creates the data directory of the seed member from a snapshot that passed [`check`](crate::check). All users keep
+/// the passwords in the snapshot.
+///
+/// # Errors
+/// Returns an error if a newer minor version of etcd wrote the data, or if `etcdutl` or etcd rejects it.
+pub async fn restore(
+    binaries: &EtcdBinaries,
+    file: &Path,
+    seed: &Seed<'_>,
+    seen: Option<i64>,
+) -> Result<Restored, ToolError> {
+    restore_for(ClientAccess::default(), binaries, file, seed, seen).await
+}
+
 impl Lineage {
     /// Reads the lineage from the message of the `Restored` condition.
     pub fn of(message: &str) -> Self {
@@ -46,7 +65,10 @@ impl Origin {
         seen: Option<i64>,
         on_progress: OnProgress<'_>,
     ) -> Result<Restored, RestoreError> {
-        Ok(self.restore_with_parent(binaries, seed, seen, on_progress).await?.0)
+        Ok(self
+            .restore_with_parent(binaries, seed, seen, async { ClientAccess::default() }, on_progress)
+            .await?
+            .0)
     }
 }
 

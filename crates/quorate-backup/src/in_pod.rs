@@ -193,7 +193,10 @@ impl PodWork {
 }
 
 /// Reads the mounted admin password, if the cluster has one.
-fn password() -> Result<Option<Password>, FileError> {
+///
+/// # Errors
+/// Returns an error if a file of the Secret cannot be read.
+pub fn password() -> Result<Option<Password>, FileError> {
     let login = |name| files::read(&Path::new(pod::LOGIN).join(name));
     Ok(Password::of_login(login("username")?.as_ref(), login("password")?.as_ref()))
 }

@@ -19,6 +19,7 @@ mod cloud;
 pub mod compat;
 mod confirm;
 mod continuity;
+pub mod credentials_pod;
 mod encoding;
 mod find;
 mod flush;
@@ -52,7 +53,7 @@ mod verify;
 pub use self::{
     announce::{announce, unannounced},
     check::{announce_and_check, catalog, check_interval, check_store},
-    compat::inventory,
+    compat::{inventory, restore},
     confirm::sources,
     encoding::Encoding,
     find::{FindError, Source, meant_timeline},
@@ -62,7 +63,11 @@ pub use self::{
     origin::{Fetched, Origin, RestoreError, SelectError},
     past_state::PastState,
     protection::{ClusterCredentials, Protection},
-    restore::{Restored, Seed, SourceError, check, database::cluster_version, restore},
+    restore::{
+        ClientAccess, Restored, Seed, SourceError, check,
+        database::{cluster_version, raft_index},
+        restore_for,
+    },
     retention::{Retained, retained},
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,

@@ -20,7 +20,7 @@ use super::{
     log::Digests,
     protection::ClusterCredentials,
     replay::{ReplayError, replay},
-    restore::{Restored, Seed, SourceError, check, restore},
+    restore::{ClientAccess, Restored, Seed, SourceError, check, database, restore_for, revisions_since},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
     temporary_etcd::{EtcdBinaries, ToolError},
@@ -215,6 +215,7 @@ impl Origin {
 
     /// Creates the data directory of the seed member, with revisions above `seen`. The directory is unusable
     /// unless this call succeeds. Also returns the parent, as [`Self::fetch_with_parent`] does.
+    /// `clients` is awaited after the data was fetched, because the former cluster keeps serving meanwhile.
     ///
     /// # Errors
     /// Returns an error if the data cannot be fetched, or etcd rejects it.
@@ -223,14 +224,16 @@ impl Origin {
         binaries: &EtcdBinaries,
         seed: &Seed<'_>,
         seen: Option<i64>,
+        clients: impl Future<Output = ClientAccess>,
         on_progress: OnProgress<'_>,
     ) -> Result<(Restored, Option<Branch>), RestoreError> {
         let work = seed.folder.join("fetched");
         files::create_empty_dir(&work)?;
-        let (Fetched { file, notes, newest }, parent) =
+        let (Fetched { file, notes, newest }, parent, raft_index) =
             self.fetch_with_parent(binaries, &work, on_progress).await?;
         on_progress("restoring", 0, 0);
-        let mut restored = restore(binaries, &file, seed, seen.max(newest)).await?;
+        let clients = clients.await.with_index(raft_index);
+        let mut restored = restore_for(clients, binaries, &file, seed, seen.max(newest)).await?;
         files::remove_dir(&work)?;
         restored.notes.splice(..0, notes);
         Ok((restored, parent))
@@ -251,6 +254,7 @@ impl Origin {
     }
 
     /// Like [`Self::fetch`], but also returns the timeline and the revision of the data if it is from a backup store.
+    /// The last value is a raft index that the store shows the cluster to have reached, or 0.
     ///
     /// # Errors
     /// See [`Self::fetch`].
@@ -259,7 +263,7 @@ impl Origin {
         binaries: &EtcdBinaries,
         work: &Path,
         on_progress: OnProgress<'_>,
-    ) -> Result<(Fetched, Option<Branch>), RestoreError> {
+    ) -> Result<(Fetched, Option<Branch>, u64), RestoreError> {
         let mut file = work.join("snapshot.db");
         match self {
             Self::File(path) | Self::Survivor(_, path) => file.clone_from(path),
@@ -269,11 +273,12 @@ impl Origin {
                 store.download(store.prefix(), *size, &file, on_progress).await?;
             }
             Self::Backup(store, found, _) => {
-                let (fetched, parent) = fetch_backup(store, found, binaries, work, on_progress).await?;
-                return Ok((fetched, Some(parent)));
+                let (fetched, parent, raft_index) =
+                    fetch_backup(store, found, binaries, work, on_progress).await?;
+                return Ok((fetched, Some(parent), raft_index));
             }
         }
-        Ok((Fetched { file, notes: vec![("restored".into(), self.to_string())], newest: None }, None))
+        Ok((Fetched { file, notes: vec![("restored".into(), self.to_string())], newest: None }, None, 0))
     }
 }
 
@@ -284,7 +289,7 @@ async fn fetch_backup(
     binaries: &EtcdBinaries,
     work: &Path,
     on_progress: OnProgress<'_>,
-) -> Result<(Fetched, Branch), RestoreError> {
+) -> Result<(Fetched, Branch, u64), RestoreError> {
     let (file, mut found) = (work.join("snapshot.db"), found.clone());
     let recent = loop {
         let fetched = match store.secrets(&found.location).await {
@@ -305,6 +310,9 @@ async fn fetch_backup(
             }
         }
     };
+    // The replay resets the index in the file.
+    let later = revisions_since(found.manifest.revision, found.newest);
+    let raft_index = database::raft_index(&file).await.saturating_add(later);
     let mut notes = vec![("restored".into(), describe(store, &found))];
     if !found.chain.segments.is_empty() {
         let log = (store, &found.chain.segments[..], recent);
@@ -319,7 +327,7 @@ async fn fetch_backup(
         notes.push(("replayed".into(), replayed.to_string()));
     }
     notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
-    Ok((Fetched { file, notes, newest: found.newest }, found.branch))
+    Ok((Fetched { file, notes, newest: found.newest }, found.branch, raft_index))
 }
 
 /// Chooses another backup if `error` shows that `found` is damaged or archived. No other error, such as a wrong key,

@@ -1,6 +1,7 @@
 //! Restores a snapshot into the data directory of the first member of a new cluster.
 
 mod bolt;
+mod clients;
 pub(super) mod database;
 
 use std::{
@@ -8,11 +9,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use futures::FutureExt;
 use quorate_etcd::snapshot::{Checksum, HASH, check_free_space};
 use quorate_plan::{ClusterId, MemberId, MemberName, Report, version::Minor};
 use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
 
+pub use self::clients::ClientAccess;
 use super::{EtcdBinaries, TemporaryEtcd, ToolError};
 
 /// The minimum revision bump, which exceeds a week of 1,500 writes a second. Without it, clients that watch
@@ -98,12 +101,18 @@ pub(crate) fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
     highest.saturating_add(MIN_REVISION_BUMP.max(highest / 5))
 }
 
-/// Creates the data directory of the seed member from a snapshot that passed [`check`], and disarms any
-/// alarms in it. The directory is unusable unless this call succeeds.
+/// Returns how many writes followed a snapshot until the revision `seen`, without the bumps of other restores.
+pub(super) fn revisions_since(snapshot: i64, seen: Option<i64>) -> u64 {
+    (seen.unwrap_or_default().saturating_sub(snapshot).max(0) % MIN_REVISION_BUMP).unsigned_abs()
+}
+
+/// Creates the data directory of the seed member from a snapshot that passed [`check`], disarms any alarms in
+/// it, and prepares it for the `clients`. The directory is unusable unless this call succeeds.
 ///
 /// # Errors
 /// Returns an error if a newer minor version of etcd wrote the data, or if `etcdutl` or etcd rejects it.
-pub async fn restore(
+pub async fn restore_for(
+    clients: ClientAccess,
     binaries: &EtcdBinaries,
     file: &Path,
     seed: &Seed<'_>,
@@ -111,12 +120,15 @@ pub async fn restore(
 ) -> Result<Restored, ToolError> {
     check_version(binaries, file).await?;
     let revision = revision(binaries, file).await?;
+    let clients =
+        clients.with_index(database::raft_index(file).await.saturating_add(revisions_since(revision, seen)));
     // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
     unpack(binaries, file, seed, &[&bump, "--mark-compacted=true"]).await?;
     let database = seed.folder.join(DATABASE);
     let suspended = database::suspend_leases(&database).await?;
-    let etcd = TemporaryEtcd::start(binaries, seed.name, seed.folder, &[]).await?;
+    let has_passwords = database::has_passwords(&database).await?;
+    let etcd = TemporaryEtcd::start_with(binaries, seed.name, seed.folder, &[], Some(&[])).boxed().await?;
     let Report { cluster_id, id, revision, db_size, db_size_in_use, .. } = etcd.report().await?;
     // Free pages count against the quota, and every member that joins would receive them.
     let has_room = || check_free_space(seed.folder, db_size_in_use.unsigned_abs()).is_ok();
@@ -128,12 +140,7 @@ pub async fn restore(
     notes.extend(leases(suspended.iter().map(|lease| lease.id).collect()).map(|text| ("leases", text)));
     let alarms = etcd.disarm().await?.into_iter();
     notes.extend(alarms.map(|alarm| ("alarm", format!("disarmed the {alarm} alarm in the restored data"))));
-    if etcd.has_authentication().await {
-        notes.push((
-            "users",
-            "authentication is enabled, with the users and passwords from the backup".to_owned(),
-        ));
-    }
+    notes.extend(clients.prepare(binaries, &etcd, has_passwords).boxed().await?);
     etcd.stop().await?;
     if !suspended.is_empty() {
         database::set_leases(&database, suspended).await?;

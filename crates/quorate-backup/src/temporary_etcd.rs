@@ -23,7 +23,6 @@ use quorate_util::{
     subprocess::{self, Watchdog},
 };
 use rustix::process::{Pid, Signal, kill_process};
-use rustls::ClientConfig;
 use tokio::process::Child;
 
 use super::{flush, retry::retry_on_timeout};
@@ -31,8 +30,6 @@ use super::{flush, retry::retry_on_timeout};
 /// The user with all permissions when authentication is enabled. etcd uses the common name of a client
 /// certificate as the user name.
 const ROOT: &str = "root";
-/// A user that does not exist in any cluster.
-const UNKNOWN_USER: &str = "quorate-nobody";
 /// The validity of the temporary certificates, which is longer than processing any database takes.
 const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(24 * 3600);
 /// How long etcd may take to become ready. It reads its whole database first.
@@ -136,7 +133,6 @@ pub struct TemporaryEtcd {
     child: Child,
     _watchdog: Option<Watchdog>,
     client: MemberClient,
-    unprivileged: MemberClient,
     private_dir: PathBuf,
 }
 
@@ -178,10 +174,8 @@ impl TemporaryEtcd {
         files::write(&private_dir.join("ca.crt"), ca.certificate())?;
         files::write(&private_dir.join("server.crt"), &server.certificate)?;
         files::write_private(&private_dir.join("server.key"), server.key.reveal())?;
-        let config = |user: &str| -> Result<ClientConfig, ToolError> {
-            let user = issue(user, &[])?;
-            Ok(tls_config(ca.certificate(), Some((&user.certificate, &user.key)))?)
-        };
+        let root = issue(ROOT, &[])?;
+        let config = tls_config(ca.certificate(), Some((&root.certificate, &root.key)))?;
         let [client_port, peer_port, http_port] =
             free_ports().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
         let client_url = format!("https://127.0.0.1:{client_port}");
@@ -220,12 +214,9 @@ impl TemporaryEtcd {
         let watchdog = Watchdog::over(&mut command);
         let child = command.spawn().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
         let endpoint = Endpoint { client_url, peer_url, metrics_url };
-        let client = |config: ClientConfig| {
-            let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
-            MemberClient::new(endpoint.clone(), Http::with(credentials), None)
-        };
-        let (client, unprivileged) = (client(config(ROOT)?), client(config(UNKNOWN_USER)?));
-        let mut etcd = Self { child, _watchdog: watchdog, client, unprivileged, private_dir };
+        let credentials = Credentials { client: Some(Arc::new(config)), ..Credentials::default() };
+        let client = MemberClient::new(endpoint, Http::with(credentials), None);
+        let mut etcd = Self { child, _watchdog: watchdog, client, private_dir };
         etcd.wait().await?;
         Ok(etcd)
     }
@@ -258,12 +249,9 @@ impl TemporaryEtcd {
         retry_on_timeout(|| self.client.report()).await
     }
 
-    /// Returns whether authentication is enabled, in which case etcd allows `HashKV` only for root.
+    /// Returns whether authentication is known to be enabled.
     pub async fn has_authentication(&self) -> bool {
-        // Request a future revision, so that etcd does not compute a hash.
-        retry_on_timeout(|| self.unprivileged.hash_kv(i64::MAX))
-            .await
-            .is_err_and(|failure| failure.is_forbidden())
+        retry_on_timeout(|| self.client.auth_status()).await.is_ok_and(|(is_enabled, _)| is_enabled)
     }
 
     /// Disarms all alarms and returns their names. Alarms of former members would otherwise block writes.

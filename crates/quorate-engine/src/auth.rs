@@ -8,18 +8,21 @@ use quorate_etcd::{Failure, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     self as plan, ClusterId, Membership, World,
-    auth::{AuthChange, AuthStore, ROLE_PREFIX},
+    auth::{ADMIN, AuthChange, AuthStore, Permission, ROLE_PREFIX, UserState},
 };
 use tokio::time::Instant;
 use tracing::debug;
 
 use super::{
+    logins::LoginChecks,
     observe::{Clients, preferred_client},
     platform::Platform,
 };
 
 /// How long the store counts as unknown after a failed call, so that the rules after `users` can run.
 const BACKOFF: Duration = Duration::from_secs(3);
+/// How long the store of a busy cluster with authentication is trusted without asking for its revision.
+const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// Returns the prefix of the role that marks users with the current password. A fingerprint of the admin
 /// password completes the name.
@@ -31,6 +34,7 @@ pub(super) fn password_role_prefix() -> String {
 pub(super) struct AuthCache {
     read: Option<Read>,
     failed: Option<Instant>,
+    logins: LoginChecks,
 }
 
 struct Read {
@@ -65,13 +69,18 @@ impl AuthCache {
                 && read.store.password_role == password_role
         }) {
             world.auth = Some(Arc::clone(&read.store));
-            let recent = index == read.quiet_index || read.at.elapsed() < world.policy.compare;
+            let max_age =
+                if read.store.enabled { MAX_AGE.min(world.policy.compare) } else { world.policy.compare };
+            let recent = index == read.quiet_index || read.at.elapsed() < max_age;
             if recent && plan::auth_changes(world, Timestamp::now()).is_empty() {
                 return;
             }
         }
         match Box::pin(read(client, operator, password_role, world.auth.take())).await {
             Ok(store) => {
+                if self.read.as_ref().is_none_or(|read| !Arc::ptr_eq(&read.store, &store)) {
+                    self.logins.expire();
+                }
                 world.auth = Some(Arc::clone(&store));
                 self.read = Some(Read { store, cluster, at: Instant::now(), quiet_index: index + 1 });
             }
@@ -80,6 +89,29 @@ impl AuthCache {
                 self.failed = Some(Instant::now());
             }
         }
+    }
+
+    /// Adds the managed users that cannot log in with their published password to the observed state.
+    pub async fn check_logins(&mut self, world: &mut World, clients: &Clients, platform: &impl Platform) {
+        let store = world.auth.as_deref().filter(|store| store.enabled);
+        let (Some(store), Some(admin), Some(client)) =
+            (store, clients.password(), preferred_client(clients, world, None))
+        else {
+            return;
+        };
+        let all_log_in = store.password_role.is_some();
+        let mut users = Vec::from_iter((all_log_in && store.users.contains_key(ADMIN)).then_some(ADMIN));
+        for (user, desired) in world.desired.users.iter().flatten() {
+            let logs_in = all_log_in || desired.iter().any(Permission::is_password_mark);
+            users
+                .extend((logs_in && store.state(user, desired) == UserState::Ready).then_some(user.as_str()));
+        }
+        let password_of = |user: &str| {
+            let own =
+                password_for(platform, world, Some(&admin), &AuthChange::UserAddWithPassword(user.into()));
+            Some(own.ok()?.unwrap_or_else(|| admin.of_user(user)))
+        };
+        world.rejected_logins = self.logins.run(client, users, password_of).await;
     }
 
     /// Applies a change to etcd and to the cache. A failure clears the cache. `password` is the password of a user that
@@ -98,9 +130,12 @@ impl AuthCache {
             _ => Box::pin(client.change_auth(change.clone(), admin)).await,
         };
         match (&result, &mut self.read) {
-            (Ok(()), Some(read)) => Arc::make_mut(&mut read.store).apply(change),
+            (Ok(()), Some(read)) => {
+                Arc::make_mut(&mut read.store).apply(change);
+                self.logins.record(change);
+            }
             (Ok(()), None) => {}
-            (Err(_), _) => *self = Self { read: None, failed: Some(Instant::now()) },
+            (Err(_), _) => (self.read, self.failed) = (None, Some(Instant::now())),
         }
         result
     }

@@ -35,6 +35,7 @@ mod bootstrap;
 mod compare;
 pub mod compat;
 mod connection_limit;
+mod logins;
 mod maintenance;
 mod observe;
 mod platform;
@@ -309,6 +310,7 @@ impl<P: Platform> Engine<P> {
         }
         self.maintenance.observe(&mut world, &self.clients).await;
         self.auth.observe(&mut world, &self.clients).await;
+        Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
         self.server_only.apply(&mut world, &self.clients, &self.platform).await;
         self.compare(&world);
         Ok(Observation { world, generation, first_starts })

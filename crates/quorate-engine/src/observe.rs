@@ -221,6 +221,7 @@ pub async fn observe_world(
         domain: observed.domain,
         hosts: observed.hosts,
         auth: None,
+        rejected_logins: [].into(),
         findings: Findings::default(),
         policy,
     }

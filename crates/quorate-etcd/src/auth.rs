@@ -5,9 +5,9 @@ use etcd_client::{PermissionType, RoleRevokePermissionOptions, UserAddOptions};
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 use quorate_pki::Password;
-use quorate_plan::auth::{AccessLevel, AuthChange, AuthStore, Permission, ROLE_PREFIX};
+use quorate_plan::auth::{ADMIN, AccessLevel, AuthChange, AuthStore, Permission, ROLE_PREFIX, ROOT};
 
-use super::{Call, MemberClient, client::Result};
+use super::{Call, MemberClient, client::Result, login::is_wrong_password};
 
 /// The number of concurrent reads. Concurrent reads share one fsync of the log.
 const CONCURRENCY: usize = 16;
@@ -107,6 +107,42 @@ impl MemberClient {
     /// Returns whether etcd accepts the password in this client's credentials.
     pub async fn can_log_in(&self) -> bool {
         self.grpc(Call::ChangeAuth, async move |etcd| Ok(etcd.log_in().await)).await == Ok(true)
+    }
+
+    /// Returns whether `user` can log in with `password`.
+    ///
+    /// # Errors
+    /// Fails if etcd does not judge the password, for example because authentication is disabled.
+    pub async fn accepts_password(&self, user: &str, password: &Password) -> Result<bool> {
+        let (user, password) = (user.to_owned(), password.reveal().to_owned());
+        self.grpc(Call::ChangeAuth, async move |mut etcd| {
+            match etcd.auth.authenticate(user, password).await {
+                Err(error) if is_wrong_password(&error) => Ok(false),
+                response => response.map(|_| true),
+            }
+        })
+        .await
+    }
+
+    /// Returns whether a user exists.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](crate::Failure).
+    pub async fn has_user(&self, user: &str) -> Result<bool> {
+        let all = self.grpc(Call::ReadAuth, async move |mut etcd| etcd.auth.user_list().await).await?;
+        Ok(all.users().iter().any(|name| name == user))
+    }
+
+    /// Replaces the admin user with one that has this password and the `root` role. The caller must be another user.
+    ///
+    /// # Errors
+    /// Fails if a call fails. It is safe to repeat.
+    pub async fn recreate_admin(&self, password: &Password) -> Result<()> {
+        if self.has_user(ADMIN).await? {
+            self.change_auth(AuthChange::UserDelete(ADMIN.into()), None).await?;
+        }
+        self.add_user(ADMIN.into(), password.clone()).await?;
+        self.change_auth(AuthChange::UserGrant(ADMIN.into(), ROOT.into()), None).await
     }
 
     /// Creates a user with this password.

@@ -46,6 +46,8 @@ pub use history::{Change, History, HistoryError, WatchEvent};
 pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentity};
 pub use keys::Key;
 pub use login::Login;
+pub use maintenance::ADVANCED_ENTRIES;
+pub use metrics::report_in_metrics;
 pub use peer::PeerMember;
 pub use ranges::{Entry, GuardedChange, KeyRange, Page};
 pub use replay::{Pipeline, PipelineError};

@@ -99,7 +99,7 @@ impl Login {
                     *self.0.token.lock() = token;
                     return true;
                 }
-                Ok(Err(error)) if error.to_string().contains("authentication failed") => {}
+                Ok(Err(error)) if is_wrong_password(&error) => {}
                 Ok(Err(_)) | Err(_) => return false,
             }
         }
@@ -108,4 +108,9 @@ impl Login {
         *self.0.refused.lock() = Some(Instant::now());
         false
     }
+}
+
+/// Returns whether a login failed because the user is unknown, has another password or has none.
+pub(super) fn is_wrong_password(error: &etcd_client::Error) -> bool {
+    error.to_string().contains("authentication failed")
 }

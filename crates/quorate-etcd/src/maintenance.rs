@@ -15,6 +15,8 @@ const TRACKED_PREFIXES: usize = 1000;
 const BATCH_SIZE: usize = 25;
 /// The number of such batches in one call.
 const ROUNDS: usize = 20;
+/// The number of raft entries that [`MemberClient::advance_log`] appends.
+pub const ADVANCED_ENTRIES: u64 = (BATCH_SIZE * ROUNDS) as u64;
 
 impl MemberClient {
     /// Defragments the member's database.

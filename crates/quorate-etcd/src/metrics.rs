@@ -24,6 +24,11 @@ impl MemberClient {
     }
 }
 
+/// Returns the report in the response of a member's `/metrics`. It lacks the cluster ID, the alarms and the readiness.
+pub fn report_in_metrics(body: &[u8]) -> Option<Report> {
+    Metrics::read(body).report()
+}
+
 /// Metrics in the Prometheus text format, with one `name{label="value"} number` on each line.
 pub(super) struct Metrics<'a>(Cow<'a, str>);
 

@@ -35,6 +35,8 @@ named_enum! {
         Abandoning, BothServe, Finished, Finishing, Joining, NoWayBack, Retiring,
         // MemoryPressure, CPUPressure and Evicted
         OutOfMemory, NearMemoryLimit, CpuStarved = "CPUStarved", CpuThrottled = "CPUThrottled", Evicted,
+        // AuthReady
+        LoginFailed,
         ;
         /// The operation that is in progress.
         Operation(OperationKind),

@@ -2,7 +2,10 @@
 
 use clap::{Args, ValueEnum};
 use quorate_api::{BackupIdentity, BackupSource, BackupStore};
-use quorate_backup::{ClusterCredentials, layout::Owner, pod::FROM_BACKUP, timeline::TimelineId};
+use quorate_backup::{
+    ClusterCredentials, credentials_pod::Request, in_pod::write_termination_message, layout::Owner,
+    pod::FROM_BACKUP, timeline::TimelineId,
+};
 use quorate_kubernetes::labels;
 use quorate_plan::auth::ADMIN;
 use quorate_util::yaml;
@@ -74,6 +77,20 @@ pub async fn run(args: &CredentialsArgs) -> Result<(), CommandError> {
     }
     let documents: Result<Vec<_>, _> = secrets.iter().map(yaml::to_string).collect();
     exit::print(&documents?.join("---\n"))
+}
+
+/// The arguments of `quorate backup send-credentials`.
+#[derive(Debug, Args)]
+pub struct SendArgs {
+    /// The operator's request.
+    #[arg(long, value_name = "JSON")]
+    request: String,
+}
+
+/// Writes the credentials in a backup to the container's termination message, encrypted for the operator.
+pub async fn send(args: &SendArgs) -> Result<(), CommandError> {
+    let request: Request = serde_json::from_str(&args.request)?;
+    Ok(write_termination_message(&request.answer().await?)?)
 }
 
 fn secrets(cluster: &str, credentials: &ClusterCredentials) -> Vec<Value> {

@@ -25,7 +25,7 @@ use crate::commands::{
     client::{
         Client,
         local::check_running,
-        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable},
+        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable, serves_clients},
         wait,
     },
     cluster_dir,
@@ -191,7 +191,7 @@ async fn replace_while_running(
         // The switch deletes the status of the previous cluster.
         let status = status::read(dir).unwrap_or_default();
         let done = status.cluster_id == cluster_id
-            && (status.holds(ConditionType::Available) || status.holds(ConditionType::Asleep));
+            && (serves_clients(&status) || status.holds(ConditionType::Asleep));
         Ok((status, done))
     }))
     .await

@@ -7,7 +7,10 @@ use std::time::Duration;
 use quorate_api::{BackupPolicy, BackupSource};
 use quorate_backup::survivors::Survivors;
 use quorate_hosts::restorer::{Purpose, RestorerError};
-use quorate_plan::MemberName;
+use quorate_plan::{
+    MemberName,
+    status::{ClusterStatus, ConditionType, Reason},
+};
 
 use crate::commands::{
     exit::{self, CommandError},
@@ -16,6 +19,12 @@ use crate::commands::{
 
 /// How long a command without `--timeout` waits for a restored cluster in local mode or on hosts to become available.
 pub(in crate::commands) const AVAILABLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Returns whether a restored cluster is available, and the reconciler has updated its users and its listener.
+pub(in crate::commands) fn serves_clients(status: &ClusterStatus) -> bool {
+    status.holds(ConditionType::Available)
+        && !matches!(status.reason(ConditionType::AuthReady), Some(Reason::Changing | Reason::NotRead))
+}
 
 /// Replaces the data of one cluster.
 pub(in crate::commands) trait Restorer {

@@ -35,6 +35,9 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
         }
         (Some(BackupCommand::Release(backup)), _) => Box::pin(set_hold(backup, None)).await,
         (Some(BackupCommand::Credentials(args)), _) => Box::pin(credentials::run(args)).await,
+        (Some(BackupCommand::SendCredentials(args)), _) => {
+            Box::pin(credentials::send(args)).await.inspect_err(pod::report)
+        }
         (Some(BackupCommand::Check(args)), _) => pod::check(args).await.inspect_err(pod::report),
         (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
         (Some(BackupCommand::Record(args)), _) => pod::record(args, format).await.inspect_err(pod::report),

@@ -12,13 +12,12 @@ use quorate_hosts::{
         on_hosts::{Cluster, Data},
     },
 };
-use quorate_plan::status::ConditionType;
 
 use crate::commands::{
     backup::restore::{self, MOVED_ASIDE, Receiver},
     client::{
         hosts::until,
-        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable},
+        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable, serves_clients},
     },
     exit::CommandError,
     progress::{Progress, detachable, stoppable_until},
@@ -86,7 +85,7 @@ impl Restorer for HostsRestorer<'_> {
         restore::print_notes(&restored.notes)?;
         let cluster_id = Some(restored.cluster_id.to_string());
         detachable(until(cluster.admin, deadline.or(AVAILABLE_TIMEOUT), |_, status| {
-            status.cluster_id == cluster_id && status.holds(ConditionType::Available)
+            status.cluster_id == cluster_id && serves_clients(status)
         }))
         .await
     }

@@ -101,6 +101,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             tls: Sides::each(|side| {
                 Source::of(Tls::requested_source(spec.tls.as_ref(), side), false, &[], &[])
             }),
+            awaited_credentials: None,
             client_plaintext: Tls::client_plaintext(spec.tls.as_ref()),
             server_only,
             rotation_window: Tls::rotation_window(spec.tls.as_ref()),

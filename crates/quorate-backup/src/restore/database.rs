@@ -33,6 +33,31 @@ struct Attachment {
     lease: i64,
 }
 
+/// The field of etcd's `User` that holds the hash of the password.
+#[derive(Message)]
+struct User {
+    #[prost(bytes = "vec", tag = "2")]
+    password: Vec<u8>,
+}
+
+/// Returns whether any user has a password.
+pub async fn has_passwords(file: &Path) -> Result<bool, FileError> {
+    with(file, false, |bolt| {
+        let mut found = false;
+        bolt.read("authUsers", |_, value| {
+            Ok(User::decode(value).map(|user| found |= !user.password.is_empty())?)
+        })?;
+        Ok(found)
+    })
+    .await
+}
+
+/// Returns the index of the last raft entry that was applied to a snapshot or database, or 0 if it is unreadable.
+pub async fn raft_index(file: &Path) -> u64 {
+    let read = with(file, false, |bolt| value(&bolt, "meta", "consistent_index")).await;
+    read.ok().flatten().and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_be_bytes)
+}
+
 /// Returns the leases with their granted TTL, ignoring any remaining TTL from a lease checkpoint.
 pub async fn leases(file: &Path) -> Result<Vec<Lease>, FileError> {
     with(file, false, |bolt| {
@@ -93,14 +118,18 @@ pub fn cluster_version(file: &Path) -> io::Result<Option<String>> {
 }
 
 fn text(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<String>> {
-    let mut text = None;
+    Ok(value(bolt, bucket, name)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+fn value(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<Vec<u8>>> {
+    let mut found = None;
     bolt.read(bucket, |key, value| {
         if key == name.as_bytes() {
-            text = Some(String::from_utf8_lossy(value).into_owned());
+            found = Some(value.to_vec());
         }
         Ok(())
     })?;
-    Ok(text)
+    Ok(found)
 }
 
 /// Turns a database into a snapshot by appending its checksum.

@@ -24,7 +24,7 @@ impl Admin {
         seen: Option<i64>,
         notes: Vec<(String, String)>,
     ) -> Result<(Replica, Restored), HostsError> {
-        let (mut replica, restored) = self.seed_with_parent(replica, host, seen, notes, None).await?;
+        let (mut replica, restored) = self.seed_with_parent(replica, host, seen, notes, None, 0).await?;
         replica.register.extras.lineage = None;
         Ok((replica, restored))
     }

@@ -89,6 +89,9 @@ pub(super) struct SeedOrder {
     pub peer_url: String,
     pub token: String,
     pub seen: Option<i64>,
+    /// Releases up to 08effe3 neither send nor read this field.
+    #[serde(default)]
+    pub clients: quorate_backup::ClientAccess,
 }
 
 impl Request {

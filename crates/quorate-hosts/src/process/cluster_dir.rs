@@ -176,6 +176,11 @@ impl MemberDir {
         self.root.join("stderr.log")
     }
 
+    /// Returns the file with the path of the etcd binary that the member was last started with.
+    pub(crate) fn binary(&self) -> PathBuf {
+        self.root().join("etcd.path")
+    }
+
     /// Returns the path of the file that identifies the member's process.
     pub fn pid(&self) -> PathBuf {
         self.root.join("pid")

@@ -130,6 +130,8 @@ impl Members {
         crash::keep_stack(&dir);
         let errors =
             File::create(dir.stderr()).map_err(|error| FileError::io("creating", &dir.stderr(), error))?;
+        // Without this file, a restore only needs `--etcd`.
+        let _ = fs::write(dir.binary(), binary.as_os_str().as_encoded_bytes());
         let first_start = !file.started;
         // Recorded before the start, so that whatever happens next, an empty data directory counts as lost
         // data.

@@ -17,13 +17,15 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::{
-    ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed,
+    ClientAccess, ClusterCredentials, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed,
+    raft_index,
     timeline::{Lineage, Provenance},
 };
-use quorate_engine::{Engine, StepError};
+use quorate_engine::{Clients, Engine, StepError, observe_world};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, server_only, transport::Listen,
+    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, World, server_only,
+    transport::Listen,
 };
 use quorate_util::files::{self, FileError};
 
@@ -31,7 +33,7 @@ use super::{
     Members, ProcessError, ProcessPlatform,
     binaries::Binaries,
     cluster_dir::ClusterDir,
-    manifest::added_fields,
+    manifest::{added_fields, desired},
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore, StoredRecord},
@@ -100,12 +102,51 @@ pub async fn load(
     let token = format!("{}-{name}", record.uid);
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
     let seen = seen.max(record.restored.as_ref().map(|restored| restored.revision));
-    let (mut restored, parent) = origin.restore_with_parent(&executables, &seed, seen, on_progress).await?;
+    let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
+    let (mut restored, parent) =
+        origin.restore_with_parent(&executables, &seed, seen, clients, on_progress).await?;
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
     let lineage = Provenance::of_restore(parent, record.record.cluster_id);
     engine.platform().record_seed(&name, &token, &restored, Some(lineage), record)?;
     Ok((work, restored))
+}
+
+/// Describes how clients log in. A new cluster without an admin password gets one, if it needs one.
+fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, ProcessError> {
+    let desired = desired(dir, record, &Binaries::default(), Vec::new())?;
+    let admin =
+        if desired.needs_password() { Some(tls::ensure_password(dir)?) } else { tls::read_password(dir)? };
+    Ok(ClientAccess::of(&desired, admin))
+}
+
+/// Adds the raft indexes of the members that are being replaced, as far as they can be read.
+async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> ClientAccess {
+    for member in observe(dir).await.map(|world| world.incarnations).unwrap_or_default() {
+        clients = match &member.report {
+            Some(report) => clients.with_reports([report]),
+            None => {
+                clients.with_index(raft_index(&dir.member(&member.name).data().join("member/snap/db")).await)
+            }
+        };
+    }
+    clients
+}
+
+/// Observes the cluster whose data is being replaced.
+pub(crate) async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
+    let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
+    Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
+}
+
+/// Returns the etcd binaries that the members run, or were last started with.
+pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
+    let members = Members::new(dir.clone(), Binaries::default());
+    let used = readable_members(dir).unwrap_or_default().into_iter().filter_map(|(member, file)| {
+        let recorded = files::read(&member.binary()).ok().flatten().map(PathBuf::from);
+        Some(Binaries::at(file.version, recorded.or_else(|| members.program(&file.name))?))
+    });
+    used.fold(Binaries::default(), Binaries::or)
 }
 
 /// Gives a cluster that has never formed the CAs and the admin password from its backup.

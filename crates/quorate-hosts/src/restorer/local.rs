@@ -1,22 +1,21 @@
 //! Restore and recovery in local mode. The data is loaded next to the cluster. The process that holds the lock on the
 //! cluster directory, which is the command or the running `up`, then switches to that data.
 
-use std::{fs, path::PathBuf, sync::Arc};
+use std::{fs, path::PathBuf};
 
 use quorate_backup::{
     OnProgress, Origin, Restored, Salvaged, salvage,
     survivors::{Candidate, Survivors, narrow},
 };
-use quorate_engine::{Clients, observe_world};
-use quorate_plan::{MemberName, Policy, World, restore::losses, status::ClusterStatus};
+use quorate_plan::{MemberName, restore::losses, status::ClusterStatus};
 use quorate_util::files::{self, FileError};
 
 use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
 use crate::process::{
-    Members, ProcessError, ProcessPlatform,
+    Members, ProcessError,
     binaries::Binaries,
     cluster_dir::ClusterDir,
-    restore,
+    restore::{self, observe},
     state::{RecordFile, StoredRecord},
     work_dir::WorkDir,
 };
@@ -111,13 +110,20 @@ impl Cluster<'_> {
         Ok(Origin::Survivor(name, file))
     }
 
+    /// Returns the binaries from `--etcd`, or else those of the members and from `PATH`.
+    async fn binaries(&self) -> Result<Binaries> {
+        let (found, used) = (Binaries::find(self.etcd).await, restore::binaries_of_members(self.dir));
+        let is_known = self.etcd.is_empty() && used.versions().next().is_some();
+        Ok(if is_known { used.or(found.unwrap_or_default()) } else { found? })
+    }
+
     async fn snapshot(
         &self,
         name: &MemberName,
         work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Salvaged> {
-        let binaries = etcd_binaries(self.record, &Binaries::find(self.etcd).await?)?;
+        let binaries = etcd_binaries(self.record, &self.binaries().await?)?;
         let copy = work.path().join(&name.0);
         fs::create_dir_all(&copy).map_err(|error| FileError::io("creating", &copy, error))?;
         Ok(salvage(&binaries, &self.dir.member(name).data(), &copy, on_progress).await?)
@@ -131,11 +137,11 @@ impl Cluster<'_> {
         on_progress: OnProgress<'_>,
     ) -> Result<Loaded> {
         let recovered = async || match origin {
-            Origin::Survivor(..) => observe(self.dir).await.map(Some),
+            Origin::Survivor(..) => Ok(Some(observe(self.dir).await?)),
             _ => Ok(None),
         };
         let load = async || {
-            let binaries = Binaries::find(self.etcd).await?;
+            let binaries = self.binaries().await?;
             let request = restore::Request {
                 origin,
                 programs: etcd_binaries(self.record, &binaries)?,
@@ -220,9 +226,4 @@ pub fn last_revision(dir: &ClusterDir) -> Option<i64> {
 
 fn members(dir: &ClusterDir) -> Members {
     Members::new(dir.clone(), Binaries::default())
-}
-
-async fn observe(dir: &ClusterDir) -> Result<World> {
-    let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
-    Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }

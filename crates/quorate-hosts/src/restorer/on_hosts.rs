@@ -120,14 +120,14 @@ impl<'a> Cluster<'a> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
-        let (host, seen, notes, parent) = match data {
+        let (host, seen, notes, parent, raft_index) = match data {
             Data::Survivor(name, host) => {
-                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))], None)
+                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))], None, 0)
             }
             Data::Backup(origin) => {
                 let binaries = etcd_binaries(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
                 let work = WorkDir::begin(admin.folder.scratch())?;
-                let (Fetched { file, mut notes, newest }, parent) =
+                let (Fetched { file, mut notes, newest }, parent, raft_index) =
                     origin.fetch_with_parent(&binaries, work.path(), on_progress).await?;
                 if replica.register.cluster.record.cluster_id.is_none()
                     && let Some(credentials) = origin.credentials(&replica.register.cluster.name).await?
@@ -136,11 +136,18 @@ impl<'a> Cluster<'a> {
                 }
                 self.has_uploaded.set(true);
                 let host = admin.send(&replica, &file, on_progress).await?;
-                (host, highest_revision(&admin.observe(&replica).await?).max(newest), notes, parent)
+                (
+                    host,
+                    highest_revision(&admin.observe(&replica).await?).max(newest),
+                    notes,
+                    parent,
+                    raft_index,
+                )
             }
         };
         on_progress("restoring", 0, 0);
-        let (mut replica, restored) = admin.seed_with_parent(replica, &host, seen, notes, parent).await?;
+        let (mut replica, restored) =
+            admin.seed_with_parent(replica, &host, seen, notes, parent, raft_index).await?;
         let mut record = replica.register.stored_record();
         let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
         let announcement = purpose.declare(

@@ -3,6 +3,7 @@
 pub mod cached;
 pub(crate) mod managed_fields;
 pub(crate) mod partial_types;
+pub(crate) mod pod_progress;
 pub(crate) mod pod_resources;
 pub mod store;
 pub mod users;

@@ -17,6 +17,7 @@ mod authorities;
 mod cert_manager;
 mod entries;
 mod external;
+mod from_backup;
 mod leaves;
 mod secrets;
 mod source;

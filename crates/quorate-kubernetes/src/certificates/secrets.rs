@@ -2,7 +2,7 @@
 //! or watch them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     time::{Duration, Instant},
 };
@@ -76,12 +76,19 @@ pub struct Secrets {
     cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
     /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
     pub(crate) forms: CredentialSpecs,
+    /// The users whose Secrets hold a password that etcd rejects, by cluster UID.
+    pub(crate) rejected: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Secrets {
     /// Creates an empty cache.
     pub fn new(writer: ApiWriter) -> Self {
-        Self { writer, cache: Mutex::default(), forms: CredentialSpecs::default() }
+        Self {
+            writer,
+            cache: Mutex::default(),
+            forms: CredentialSpecs::default(),
+            rejected: Mutex::default(),
+        }
     }
 
     /// Returns the named Secret, from the cache if it was read less than `age` ago.

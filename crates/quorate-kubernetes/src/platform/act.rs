@@ -304,6 +304,7 @@ impl Platform for KubernetesPlatform {
 
     /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
+        self.shared.secrets.rejected.lock().insert(self.objects.uid.clone(), world.rejected_logins.clone());
         self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
         if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();

@@ -14,7 +14,7 @@ use quorate_pki::Password;
 use quorate_plan::{MemberName, backups::Backups, status::ClusterStatus};
 use tokio::sync::{Notify, mpsc};
 
-use super::{guards::Guards, nodes::Nodes, volumes::Volumes};
+use super::{credentials_fetch::Fetch, guards::Guards, nodes::Nodes, volumes::Volumes};
 use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
     cache::{store::Key, users::UserStore},
@@ -89,6 +89,8 @@ pub struct KubernetesPlatform {
     pub(super) credentials: OperatorCredentials,
     /// The admin password, if the cluster has one. The outer `None` means that it has not been read yet.
     pub(super) password: Mutex<Option<Option<Password>>>,
+    /// The progress of reading the credentials from the backup that a new cluster starts from.
+    pub(super) backup_credentials: Mutex<Option<Box<Fetch>>>,
     /// The passwords of the users that have `spec.password`, as of the last observation.
     pub(super) user_passwords: Mutex<BTreeMap<String, Password>>,
     /// The UID of a Pod whose guard is too old to take a snapshot while authentication is enabled.
@@ -117,6 +119,7 @@ impl KubernetesPlatform {
             resource_reports: Mutex::default(),
             credentials: OperatorCredentials::default(),
             password: Mutex::default(),
+            backup_credentials: Mutex::default(),
             user_passwords: Mutex::default(),
             old_guard: Mutex::default(),
             in_place: InPlaceUpdates::default(),
@@ -139,6 +142,7 @@ impl KubernetesPlatform {
 
 impl Drop for KubernetesPlatform {
     fn drop(&mut self) {
+        self.shared.secrets.rejected.lock().remove(&self.objects.uid);
         self.shared.users.in_etcd.lock().remove(&self.objects.uid);
     }
 }

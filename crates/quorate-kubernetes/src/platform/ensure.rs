@@ -62,6 +62,7 @@ impl KubernetesPlatform {
         let context = self.shared.render_context(&self.objects.namespace);
         let has_no_pod = |member: &MemberView| self.creation_error(member).is_some();
         let desired = desired(&self.objects, &effective)?;
+        Box::pin(self.ensure_backup_credentials(&cluster, &desired)).await;
         // Without permission to read nodes, no member would ever move, and every drain would hang.
         let budget = match self.moves_on_drain() && !self.nodes.is_forbidden() {
             true => render::budget_without_evictions(&cluster, voters),
@@ -116,6 +117,9 @@ impl KubernetesPlatform {
         cluster: &EtcdCluster,
         desired: &Desired,
     ) -> Result<(), KubernetesError> {
+        if self.awaited_credentials().is_some() {
+            return Ok(());
+        }
         let desired = Desired { users: Box::pin(self.desired_users(cluster)).await, ..desired.clone() };
         let known = self.password.lock().clone().flatten();
         if known.is_some() || desired.needs_password() {

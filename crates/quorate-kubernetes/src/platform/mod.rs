@@ -1,7 +1,9 @@
 //! The Kubernetes implementation of the reconciler's [`Platform`](quorate_engine::Platform).
 
 pub(crate) mod act;
+mod backup_credentials;
 pub mod cluster;
+mod credentials_fetch;
 pub mod decision;
 pub(crate) mod desired;
 pub(crate) mod effective;

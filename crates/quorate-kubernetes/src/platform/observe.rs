@@ -35,6 +35,7 @@ impl KubernetesPlatform {
         self.check_join(&cluster)?;
         let members = self.objects.members();
         let mut desired = desired(&self.objects, &effective)?;
+        desired.awaited_credentials = self.awaited_credentials();
         let record = record(&cluster);
         let domain = PeerDomain(render::peer_domain(
             &self.objects.name,

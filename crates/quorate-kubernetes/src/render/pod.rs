@@ -333,7 +333,7 @@ pub fn assignment(member: &EtcdMember, started: bool, peers: String) -> Assignme
 /// Returns the volumes and mounts of the backup store, as long as the member still has to restore from it.
 fn store(member: &EtcdMember, started: bool) -> Vec<(Value, Value)> {
     let source = member.spec.restores.as_ref().filter(|_| !started);
-    source.map(restore::source_volumes).unwrap_or_default()
+    source.map(|source| restore::seed_volumes(source, &member.spec.cluster)).unwrap_or_default()
 }
 
 /// The volume into which the init container copies Quorate's binary. The kubelet evicts a Pod that exceeds

@@ -102,6 +102,12 @@ pub(super) fn source_volumes(source: &BackupSource) -> Vec<(Value, Value)> {
     store_volumes(&source.store, true).into_iter().chain(identity).collect()
 }
 
+/// Like [`source_volumes`], with the admin password that the first member sets in the restored data.
+pub(super) fn seed_volumes(source: &BackupSource, cluster: &str) -> Vec<(Value, Value)> {
+    let login = optional_secret("quorate-login", &labels::login_secret(cluster), pod::LOGIN);
+    source_volumes(source).into_iter().chain([login]).collect()
+}
+
 /// Returns the volume and the mount for a Secret that need not exist.
 pub(super) fn optional_secret(volume: &str, secret: &str, path: &str) -> (Value, Value) {
     let secret = json!({"secretName": secret, "defaultMode": CERTIFICATES_MODE, "optional": true});

@@ -5,21 +5,28 @@
 
 use std::{env, error::Error, fs, time::Duration};
 
+use futures::future::join_all;
 use quorate_backup::{
-    EtcdBinaries, KeyError, Origin, RestoreError, Restored, Seed, SelectError, Source, SourceError, pod,
-    progress_text,
+    ClientAccess, EtcdBinaries, KeyError, RestoreError, Restored, Seed, SelectError, Source, SourceError,
+    credentials_pod::select_in_pod,
+    in_pod, pod, progress_text,
     store::StoreError,
-    timeline::{Lineage, Refusal, Selection},
+    timeline::{Lineage, Selection},
 };
+use quorate_etcd::{http::Http, report_in_metrics};
+use quorate_plan::{Report, transport::Listen};
 use quorate_util::files;
 
 use super::{
-    protocol::{Phase, ReasonCode},
+    names::Host,
+    protocol::{Assignment, METRICS_PORT, Phase, ReasonCode},
     run::Guard,
 };
 
 /// The back-off after a failed restore.
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+/// The timeout for finding the former members, and for querying them.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Guard {
     /// Restores the member's data from a backup, and retries until it succeeds. Returns `false` if the restore is
@@ -52,16 +59,7 @@ impl Guard {
         let (state, assignment) = (&self.state, &self.state.assignment);
         let selection: Selection =
             env::var(pod::SELECTION).map_or(Ok(Selection::default()), |text| serde_json::from_str(&text))?;
-        let origin = match Origin::select(source, &selection, &pod::settings()?).await {
-            // The kubelet has mounted the PVC, so a missing directory on it shows that there is no backup.
-            Err(SelectError::Refused(url, Refusal::NoDirectory))
-                if selection.optional && selection.timeline.is_none() && url.starts_with(pod::VOLUME) =>
-            {
-                None
-            }
-            selected => selected?,
-        };
-        let Some(origin) = origin else {
+        let Some(origin) = select_in_pod(source, &selection).await? else {
             self.mark(true)?;
             return Ok(None);
         };
@@ -82,7 +80,10 @@ impl Guard {
             let progress = format!("{}: {origin}", progress_text(stage, done, total));
             state.set_phase_with_code(Phase::Waiting, Some(progress), ReasonCode::Restoring);
         };
-        let (mut restored, parent) = origin.restore_with_parent(&binaries, &seed, source.seen, &show).await?;
+        let access = client_access(assignment)?;
+        let clients = async { access.with_reports(&former_members(assignment).await) };
+        let (mut restored, parent) =
+            origin.restore_with_parent(&binaries, &seed, source.seen, Box::pin(clients), &show).await?;
         restored.notes.extend(Lineage::replacing(selection.replaces));
         let lineage = Lineage { parent, replaces: selection.replaces.map(Into::into) };
         files::write(&state.markers.lineage(), &serde_json::to_string(&lineage)?)?;
@@ -95,6 +96,26 @@ impl Guard {
         files::remove_dir(&dir)?;
         Ok(Some(restored))
     }
+}
+
+/// Describes how clients log in. Only a cluster that has used passwords has an admin password.
+fn client_access(assignment: &Assignment) -> Result<ClientAccess, files::FileError> {
+    let admin = in_pod::password()?;
+    Ok(ClientAccess {
+        needs_admin: assignment.transport.client.listen != Listen::Tls,
+        uses_passwords: admin.is_some(),
+        admin,
+        ..ClientAccess::of_options(&assignment.options)
+    })
+}
+
+/// Returns the reports of the running members that this member is going to replace.
+async fn former_members(assignment: &Assignment) -> Vec<Report> {
+    let (http, all) = (Http::new(), Host { name: assignment.peers.clone(), port: METRICS_PORT });
+    let addresses = tokio::time::timeout(QUERY_TIMEOUT, all.addresses()).await.unwrap_or_default();
+    let urls: Vec<_> = addresses.iter().map(|address| format!("http://{address}/metrics")).collect();
+    let replies = join_all(urls.iter().map(|url| http.get(url, QUERY_TIMEOUT))).await;
+    replies.iter().flatten().filter_map(|reply| report_in_metrics(&reply.body)).collect()
 }
 
 /// Returns whether a restore cannot succeed until the request or the store is changed.

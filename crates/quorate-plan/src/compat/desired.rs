@@ -42,6 +42,7 @@ crate::released! {
         options: desired.options.clone().with_server_only(false),
         server_only: desired.options.is_server_only(),
         rotation_window: None,
+        awaited_credentials: None,
     }
 }
 

@@ -30,6 +30,12 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
     }
     let missing: Vec<_> = Side::ALL.into_iter().filter(|side| can_create_first(world, *side)).collect();
     let operation = Operation::on_cluster(OperationKind::Bootstrap);
+    if let Some(reason) = &world.desired.awaited_credentials {
+        return Some(Decision::wait(
+            operation,
+            format!("waiting for the credentials in the backup: {reason}"),
+        ));
+    }
     if !missing.is_empty() {
         let names: Vec<_> = missing.iter().map(|side| side.name()).collect();
         let steps = missing.into_iter().map(|side| Step::AddAuthority { side }).collect();

@@ -3,7 +3,7 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
-        outgoing, reservation,
+        outgoing, recreate, reservation,
         surplus::surplus,
     },
     decision::{Decision, Operation, OperationKind},
@@ -13,6 +13,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
+    world::MemberTemplate,
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -48,7 +49,32 @@ pub fn shrink_by_unhealthy(view: &View<'_>) -> Option<Decision> {
 /// Below the minimum cluster size, this applies even while the members' data diverges, because no replacement
 /// request can be carried out without a third voter.
 pub fn scale_out(view: &View<'_>) -> Option<Decision> {
-    if view.data_differs() && !is_below_minimum(view) { None } else { grow(view) }
+    if view.data_differs() && !is_below_minimum(view) {
+        None
+    } else {
+        open_sole_voter(view).or_else(|| grow(view))
+    }
+}
+
+/// Applies `serverOnly` to the only member of a restored cluster. A rolling update needs three voters, and clients
+/// without a certificate would be locked out until then. The restart interrupts none of them.
+fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
+    let [voter] = view.voters.as_slice() else { return None };
+    let member = voter.incarnation.filter(|member| view.world.desired.server_only && !member.server_only)?;
+    // The member holds the only copy of the data, so it must be able to return, and nothing else may change.
+    if member.ephemeral || member.drift.is_some() || outgoing::is_on_drained_node(view.world, member) {
+        return None;
+    }
+    let template =
+        MemberTemplate::new(member.version, member.options.clone(), member.transport.clone(), true);
+    Some(Decision::act(
+        Operation::on_draining(OperationKind::Roll, Some(member)),
+        vec![recreate::step(member, template)],
+        format!(
+            "restarting {}, the only member, so that it accepts clients without a certificate",
+            member.name
+        ),
+    ))
 }
 
 /// Returns whether a scale-out is waiting although the cluster already has the minimum size. The new member

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use super::{ConditionType::AuthReady, Reason, fact::Fact};
 use crate::{
     World,
-    auth::{MAX_PASSWORD_BYTES, Permission, UserState, password_marks},
+    auth::{ADMIN, MAX_PASSWORD_BYTES, Permission, UserState, password_marks},
     passwords,
     rules::auth,
 };
@@ -37,6 +37,10 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     let refused = refused_passwords(world);
     if !auth::changes(world, now).is_empty() {
         fact(false, Reason::Changing, "updating etcd users and roles")
+    } else if !world.rejected_logins.is_empty() {
+        fact(false, Reason::LoginFailed, &rejected_logins(world))
+    } else if desired.server_only && !passwords::has_server_only_member(world) {
+        fact(false, Reason::Changing, "the members still require client certificates")
     } else if store.revocations().next().is_some() {
         fact(
             false,
@@ -71,6 +75,15 @@ pub(super) fn ready(world: &World, now: Timestamp) -> Option<Fact> {
     } else {
         fact(true, Reason::Disabled, "authentication is disabled, so every client has full access")
     }
+}
+
+fn rejected_logins(world: &World) -> String {
+    let names: Vec<_> = world.rejected_logins.iter().map(String::as_str).take(10).collect();
+    let advice = match world.rejected_logins.contains(ADMIN) {
+        true => format!("set the stored admin password with `etcdctl user passwd {ADMIN}`"),
+        false => "run `etcdctl user delete NAME`, and Quorate creates the user again".to_owned(),
+    };
+    format!("etcd rejects the published passwords of these users: {}; {advice}", names.join(", "))
 }
 
 /// Returns one message for each reason why passwords cannot be set, with the affected users.

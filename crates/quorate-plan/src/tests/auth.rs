@@ -171,3 +171,19 @@ fn authentication_stays_enabled_while_a_member_asks_for_no_certificate() {
     world.desired.auth = Some(false);
     assert_eq!((&*settle(&mut world), &*world.condition("AuthReady").reason), ("", "Changing"));
 }
+
+#[test]
+fn a_sole_member_gets_server_only_before_the_scale_out_unless_that_risks_its_data() {
+    let of = |count| cluster(count, 3).with(|world| world.desired.server_only = true);
+    for (case, world, restarts) in [
+        ("one member", of(1), true),
+        ("authentication is not ready", cluster(1, 3), false),
+        ("already applied", of(1).change(1, |member| member.server_only = true), false),
+        ("emptyDir", of(1).change(1, |member| member.ephemeral = true), false),
+        ("two members", of(2), false),
+    ] {
+        let opens =
+            |step: &Step| matches!(step, Step::Recreate { recipe, .. } if recipe.options.is_server_only());
+        assert_eq!(world.decide().steps().iter().any(opens), restarts, "{case}");
+    }
+}

@@ -41,6 +41,8 @@ pub struct Desired {
     pub adopt: bool,
     /// Whether the first member starts from a backup or a previous member's data, and the others join it.
     pub restores: bool,
+    /// Why the credentials in that backup are not in place yet. Until they are, none are generated.
+    pub awaited_credentials: Option<String>,
     /// Whether to migrate an existing cluster instead of bootstrapping a new cluster.
     pub joins: bool,
     /// The request to finish or abandon the migration, if any.

@@ -66,6 +66,8 @@ pub struct World {
     pub silent: BTreeMap<MemberName, ProbeError>,
     /// Set if etcd authentication is enabled and the operator lacks the `root` role.
     pub missing_role: Option<MissingRole>,
+    /// The managed users whose published password etcd has rejected.
+    pub rejected_logins: BTreeSet<String>,
     /// The members of a previous cluster with this name whose volumes still exist. After the cluster has formed,
     /// these are the members that a restore replaced.
     pub orphaned_volumes: Vec<MemberName>,

@@ -172,6 +172,7 @@ impl Model {
                 version,
                 options: EtcdOptions::default(),
                 tls,
+                awaited_credentials: None,
                 client_plaintext: false,
                 server_only: false,
                 rotation_window: None,

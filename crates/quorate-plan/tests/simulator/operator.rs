@@ -173,6 +173,7 @@ impl Model {
             incarnations,
             silent,
             missing_role: None,
+            rejected_logins: [].into(),
             membership,
             certificates: self.observed_certificates(),
             divergence: self.comparisons.known.clone(),

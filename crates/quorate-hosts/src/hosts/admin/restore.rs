@@ -9,7 +9,7 @@ use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use quorate_backup::{
-    ClusterCredentials, OnProgress, Restored,
+    ClientAccess, ClusterCredentials, OnProgress, Restored,
     timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
@@ -30,7 +30,7 @@ use crate::{
         protocol::{BODY_LIMIT, Request, SeedOrder},
         stored_state::{HostEntry, MemberEntry, Replica, Stamp},
     },
-    process::{restore::import_password, state::Restore},
+    process::{restore::import_password, state::Restore, tls::ensure_password},
 };
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
@@ -158,9 +158,17 @@ impl Admin {
         self.agents.request(&host.spec, &Request::Salvage(member.clone())).await
     }
 
+    /// Describes how clients log in, with the admin password that [`Self::found`] gives to the agents.
+    async fn client_access(&self, replica: &Replica) -> Result<ClientAccess> {
+        let world = self.observe(replica).await?;
+        let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
+        let admin = replica.password.clone().map_or_else(|| ensure_password(&self.folder), Ok)?;
+        Ok(ClientAccess::of(&world.desired, Some(admin)).with_reports(reports))
+    }
+
     /// Tells a host to create a seed member from its snapshot, and returns the cluster state to pass to
     /// [`Self::found`]. Revisions continue above `seen`. `notes` describe the source of the data, and `parent`
-    /// is its position in a backup store.
+    /// is its position in a backup store. The former cluster has reached at least `raft_index`.
     ///
     /// # Errors
     /// Returns an error if manually started members remain, or if etcd cannot restore the snapshot.
@@ -171,12 +179,14 @@ impl Admin {
         seen: Option<i64>,
         notes: Vec<(String, String)>,
         parent: Option<Branch>,
+        raft_index: u64,
     ) -> Result<(Replica, Restored)> {
         if replica.register.has_manual_members() {
             let reason = "cannot restore because manually started members would keep running next to the new \
                        members: stop them, run `quorate down --wipe`, and restore with -f";
             return Err(HostsError::Refused(reason.into()));
         }
+        let clients = self.client_access(&replica).await?.with_index(raft_index);
         let template = first_template(&mut replica)?;
         let state = &mut replica.register;
         let serial = state.cluster.record.serial + SKIPPED_SERIALS;
@@ -205,6 +215,7 @@ impl Admin {
                 .max(state.cluster.restored.as_ref().map(|restore| restore.revision))
                 .max(Some(state.stamp.term)),
             name,
+            clients,
         };
         let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);

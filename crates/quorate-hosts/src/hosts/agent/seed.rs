@@ -65,11 +65,18 @@ impl Agent {
     }
 
     pub(super) async fn seed(&self, order: &SeedOrder) -> Result<Restored> {
-        let SeedOrder { name, version, peer_url, token, seen } = order;
+        let SeedOrder { name, version, peer_url, token, seen, clients } = order;
         backup::check(&self.snapshot()).await?;
         let work = WorkDir::begin(self.dir.seeds().join(&name.0))?;
         let seed = Seed { name, peer_url, token, folder: work.path() };
-        let restored = backup::restore(&self.etcd_binaries(*version)?, &self.snapshot(), &seed, *seen).await;
+        let restored = backup::restore_for(
+            clients.clone(),
+            &self.etcd_binaries(*version)?,
+            &self.snapshot(),
+            &seed,
+            *seen,
+        )
+        .await;
         files::remove(&self.snapshot())?;
         Ok(restored.inspect(|_| work.keep())?)
     }

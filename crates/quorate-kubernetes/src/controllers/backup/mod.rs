@@ -6,10 +6,10 @@ mod check;
 mod credentials;
 mod pod;
 mod policy;
-mod progress;
 mod recorder;
 pub mod run;
 mod schedule;
 mod status;
 
 pub use self::progress::{PodProgress, progress};
+use crate::cache::pod_progress as progress;

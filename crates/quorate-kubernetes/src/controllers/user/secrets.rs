@@ -153,7 +153,9 @@ impl Round {
         };
         let expires = checked.expires.clone();
         self.checked.insert(user.identity.uid.clone(), checked);
-        Ok((expires.map_err(|error| Some(("NoSecret", error)))?, store.enabled))
+        let expires = expires.map_err(|error| Some(("NoSecret", error)))?;
+        check_access(shared, user, cluster)?;
+        Ok((expires, store.enabled))
     }
 }
 
@@ -183,6 +185,10 @@ fn in_etcd(
     let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
     match store.state(&user.name(), desired) {
         UserState::Ready => Ok(store),
+        // A restore, a new password or a manual change has undone what the status reports.
+        UserState::Pending if user.is_observed() && user.status.conditions.iter().any(Condition::is_true) => {
+            Err(Some(("Updating", "the user in etcd differs from the spec, and is being updated".into())))
+        }
         // The condition's stale observedGeneration already shows this, and an extra status update for each of
         // a thousand users would slow them down.
         UserState::Pending => Err(None),
@@ -192,6 +198,22 @@ fn in_etcd(
                 .into(),
         ))),
     }
+}
+
+/// Fails if the user's credentials are known not to work, or if etcd cannot confirm them.
+fn check_access(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
+    if cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost)) {
+        return Err(Some(("ClusterNotReady", "the cluster has lost quorum".into())));
+    }
+    let (name, uid) = (user.name(), cluster.uid().unwrap_or_default());
+    if shared.secrets.rejected.lock().get(&uid).is_some_and(|rejected| rejected.contains(&name)) {
+        let message = format!(
+            "etcd rejects the password in the Secret; run `etcdctl user delete {name}`, and the operator creates \
+             the user again"
+        );
+        return Err(Some(("LoginFailed", message)));
+    }
+    Ok(())
 }
 
 fn status(user: &UserView, outcome: Result<(Option<Timestamp>, bool), Unready>) -> Option<EtcdUserStatus> {

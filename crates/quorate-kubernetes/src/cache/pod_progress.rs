@@ -62,15 +62,15 @@ pub fn progress(pod: &Pod) -> PodProgress {
 }
 
 /// Returns whether a Pod is in a terminal phase.
-pub(super) fn has_terminated(pod: &Pod) -> bool {
+pub(crate) fn has_terminated(pod: &Pod) -> bool {
     ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
 }
 
-pub(super) fn container(pod: &Pod) -> Option<&ContainerStatus> {
+pub(crate) fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status.container_statuses.iter().find(|status| status.name == labels::BACKUP_CONTAINER)
 }
 
-pub(super) fn exit_message(end: &Terminated) -> String {
+pub(crate) fn exit_message(end: &Terminated) -> String {
     match end.message.trim() {
         "" => format!("the container exited with code {} ({}) and no message", end.exit_code, end.reason),
         text => without_log_prefix(text).to_owned(),

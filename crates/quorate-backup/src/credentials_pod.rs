@@ -1,0 +1,177 @@
+//! Passes the credentials in a backup from a Pod to the operator, which has no access to backup stores.
+//!
+//! The Pod answers in its termination message. Anyone who may read Pods can see that message, so it is encrypted for
+//! a key that exists only in the operator's memory. A message holds 4 KiB, so large CAs take several Pods.
+
+#![expect(deprecated, reason = "the header for a post-quantum key would fill half of a message")]
+
+use age::x25519;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    ClusterCredentials, KeyError, Origin, RestoreError, SelectError, Source,
+    layout::Owner,
+    pod,
+    store::StoreError,
+    timeline::{Refusal, Selection},
+};
+
+/// The number of bytes of the credentials in one message.
+const PART_SIZE: usize = 2500;
+
+/// The reason why the credentials cannot be passed on.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    /// No backup can be chosen.
+    #[error(transparent)]
+    Select(#[from] SelectError),
+    /// The private keys are unusable.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// The backup cannot be read or decrypted.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The operator and the Pod do not understand each other.
+    #[error("the message between the operator and the Pod is truncated or invalid")]
+    Invalid,
+}
+
+/// What the operator asks of one Pod. It holds no secret.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Request {
+    /// The source that the first member is going to restore.
+    pub source: Source,
+    /// That member's choice among timelines.
+    pub selection: Selection,
+    /// The part to send.
+    pub part: Part,
+}
+
+/// Identifies a part of the credentials, and the public key to encrypt it for.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Part {
+    recipient: String,
+    offset: usize,
+}
+
+impl Request {
+    /// Returns the termination message. If there is no backup, or it has no credentials, they are empty.
+    ///
+    /// # Errors
+    /// Returns an error if the restore would be refused, or the store cannot be read.
+    pub async fn answer(&self) -> Result<String, TransferError> {
+        let mut credentials = None;
+        if let Some(origin) = select_in_pod(&self.source, &self.selection).await? {
+            let origin = origin.unlock(pod::identities()?).await?;
+            credentials = origin.credentials(&Owner::named(&self.source.own).name).await?;
+        }
+        self.part.of(&credentials.unwrap_or_default()).ok_or(TransferError::Invalid)
+    }
+}
+
+impl Part {
+    /// Encrypts the hash of all the credentials, followed by this part of them.
+    fn of(&self, credentials: &ClusterCredentials) -> Option<String> {
+        let all = serde_json::to_vec(credentials).ok()?;
+        let mut plain = digest(&SHA256, &all).as_ref().to_vec();
+        plain.extend(all.iter().skip(self.offset).take(PART_SIZE));
+        let recipient: x25519::Recipient = self.recipient.parse().ok()?;
+        Some(STANDARD.encode(age::encrypt(&recipient, &plain).ok()?))
+    }
+}
+
+/// The operator's end of a transfer.
+pub struct Receiver {
+    key: x25519::Identity,
+    received: Vec<u8>,
+}
+
+impl Default for Receiver {
+    fn default() -> Self {
+        Self { key: x25519::Identity::generate(), received: Vec::new() }
+    }
+}
+
+impl Receiver {
+    /// Returns the part to ask for next.
+    pub fn next_part(&self) -> Part {
+        Part { recipient: self.key.to_public().to_string(), offset: self.received.len() }
+    }
+
+    /// Takes a Pod's message, and returns the credentials once they are complete.
+    ///
+    /// # Errors
+    /// Fails and starts over if the message is invalid, or if the parts are from different credentials.
+    pub fn receive(&mut self, message: &str) -> Result<Option<ClusterCredentials>, TransferError> {
+        let mut all = std::mem::take(&mut self.received);
+        let plain = STANDARD.decode(message).ok().and_then(|sealed| age::decrypt(&self.key, &sealed).ok());
+        let parts = plain.as_ref().and_then(|plain| plain.split_at_checked(SHA256_OUTPUT_LEN));
+        let (hash, part) = parts.ok_or(TransferError::Invalid)?;
+        all.extend(part);
+        if digest(&SHA256, &all).as_ref() == hash {
+            // The parser's error could quote a secret.
+            return serde_json::from_slice(&all).ok().map(Some).ok_or(TransferError::Invalid);
+        }
+        if part.len() < PART_SIZE {
+            return Err(TransferError::Invalid);
+        }
+        self.received = all;
+        Ok(None)
+    }
+}
+
+/// Runs [`Origin::select`] with a Pod's settings and volumes. The first member of a cluster makes the same choice.
+///
+/// # Errors
+/// See [`Origin::select`].
+pub async fn select_in_pod(source: &Source, selection: &Selection) -> Result<Option<Origin>, SelectError> {
+    match Origin::select(source, selection, &pod::settings().map_err(RestoreError::from)?).await {
+        // The kubelet has mounted the PVC, so a missing directory on it shows that there is no backup.
+        Err(SelectError::Refused(url, Refusal::NoDirectory))
+            if selection.optional && selection.timeline.is_none() && url.starts_with(pod::VOLUME) =>
+        {
+            Ok(None)
+        }
+        selected => selected,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_pki::Password;
+
+    use super::*;
+
+    fn credentials(text: &str, count: usize) -> ClusterCredentials {
+        ClusterCredentials {
+            password: Some(Password::new(&text.repeat(count))),
+            ..ClusterCredentials::default()
+        }
+    }
+
+    #[test]
+    fn credentials_of_any_size_arrive_in_messages_that_only_the_receiver_reads() {
+        let exact = PART_SIZE - serde_json::to_vec(&credentials("a", 0)).unwrap().len();
+        for (size, parts) in [(0, 1), (exact, 1), (exact + 1, 2), (4 * PART_SIZE, 5)] {
+            let (sent, mut receiver) = (credentials("a", size), Receiver::default());
+            for part in 1..=parts {
+                let message = receiver.next_part().of(&sent).unwrap();
+                assert!(message.len() <= 4096 && Receiver::default().receive(&message).is_err());
+                assert_eq!(receiver.receive(&message).unwrap(), (part == parts).then(|| sent.clone()));
+            }
+        }
+    }
+
+    #[test]
+    fn parts_of_different_backups_are_not_mixed() {
+        let mut receiver = Receiver::default();
+        let mut send =
+            |text| receiver.receive(&receiver.next_part().of(&credentials(text, PART_SIZE)).unwrap()).ok();
+        assert_eq!(
+            ["a", "b", "b", "b"].map(&mut send),
+            [Some(None), None, Some(None), Some(Some(credentials("b", PART_SIZE)))]
+        );
+    }
+}

@@ -1,0 +1,158 @@
+//! Prepares restored data for the clients of the cluster, before the cluster switches to it.
+//!
+//! The data has the passwords of its time. The admin user gets the current password here, and the reconciler then
+//! logs in and updates the other managed users.
+//!
+//! A simple token contains the raft index of its login. etcd blocks a request until it has reached that index, and
+//! only then rejects an unknown token. A restored cluster starts at index 1, so its log is advanced with requests that
+//! change nothing. Signed tokens have no index, but are not turned on for the user: they expire while they are in use,
+//! every change of a user invalidates all of them, and a member without the key would accept guessable tokens.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use quorate_etcd::{ADVANCED_ENTRIES, Failure};
+use quorate_pki::Password;
+use quorate_plan::{Desired, EtcdOptions, Report, auth::ADMIN};
+use serde::{Deserialize, Serialize};
+
+use crate::{EtcdBinaries, TemporaryEtcd, ToolError, retry::retry_on_timeout};
+
+/// The highest raft index that a restore tries to pass.
+const MAX_INDEX: u64 = 1_000_000;
+/// How long advancing the log may delay a restore.
+const ADVANCE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The minimum allowance for the entries that the former cluster appends until the switch.
+const MIN_MARGIN: u64 = 4000;
+/// The number of concurrent calls that advance the log.
+const CONCURRENCY: u64 = 10;
+
+/// How the clients of a cluster log in.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientAccess {
+    /// The current admin password.
+    pub admin: Option<Password>,
+    /// Whether the admin user must exist, because no certificate may identify the reconciler.
+    pub needs_admin: bool,
+    /// Whether clients log in with passwords, even if they did not at the time of the backup.
+    pub uses_passwords: bool,
+    /// Whether the members issue signed tokens.
+    pub signs_tokens: bool,
+    /// The highest raft index that the former cluster is known to have reached.
+    pub raft_index: u64,
+    /// Whether the former cluster's leader has just reported its index, so that no token has a higher one.
+    pub is_confirmed: bool,
+}
+
+impl ClientAccess {
+    /// Describes the clients of a cluster with this spec and admin password.
+    pub fn of(desired: &Desired, admin: Option<Password>) -> Self {
+        Self {
+            admin,
+            needs_admin: !desired.knows_clients(),
+            uses_passwords: desired.needs_password(),
+            ..Self::of_options(&desired.options)
+        }
+    }
+
+    /// Describes only the kind of tokens that members with these options issue.
+    pub fn of_options(options: &EtcdOptions) -> Self {
+        let signs_tokens = options.extra_args.get("auth-token").is_some_and(|kind| kind.starts_with("jwt"));
+        Self { signs_tokens, ..Self::default() }
+    }
+
+    /// Adds what the members of the former cluster report.
+    #[must_use]
+    pub fn with_reports<'r>(self, reports: impl IntoIterator<Item = &'r Report>) -> Self {
+        reports.into_iter().fold(self, |access, report| {
+            let is_confirmed = access.is_confirmed || report.leader == Some(report.id);
+            Self { is_confirmed, ..access.with_index(report.raft_index) }
+        })
+    }
+
+    /// Adds a raft index that the former cluster has reached.
+    #[must_use]
+    pub fn with_index(self, index: u64) -> Self {
+        Self { raft_index: self.raft_index.max(index), ..self }
+    }
+
+    /// Prepares the data of `etcd`, and returns notes for the user. `has_passwords` is whether any user in the data
+    /// has a password.
+    pub(super) async fn prepare(
+        &self,
+        binaries: &EtcdBinaries,
+        etcd: &TemporaryEtcd,
+        has_passwords: bool,
+    ) -> Result<Vec<(&'static str, String)>, ToolError> {
+        let (is_enabled, _) = retry_on_timeout(|| etcd.client().auth_status()).await?;
+        let mut notes = Vec::new();
+        let is_reset = self.set_admin_password(binaries, etcd, is_enabled).await?;
+        if is_enabled {
+            let users = match is_reset {
+                true => {
+                    "and the backup had another admin password; managed users get the passwords that the cluster \
+                     publishes now, and other users keep those from the backup"
+                }
+                false => "with the users and passwords from the backup",
+            };
+            notes.push(("users", format!("authentication is enabled, {users}")));
+        }
+        if (self.uses_passwords || is_enabled && has_passwords) && !self.signs_tokens {
+            notes.push(("tokens", self.reject_old_tokens(etcd).await.to_owned()));
+        }
+        Ok(notes)
+    }
+
+    /// Makes the admin's login work, and returns whether that needed a change.
+    async fn set_admin_password(
+        &self,
+        binaries: &EtcdBinaries,
+        etcd: &TemporaryEtcd,
+        is_enabled: bool,
+    ) -> Result<bool, ToolError> {
+        // The status reports a password that etcd would refuse. It must not keep the data from being restored.
+        let Some(password) = self.admin.as_ref().filter(|password| !password.is_too_long()) else {
+            return Ok(false);
+        };
+        let client = etcd.client();
+        let logs_in = || retry_on_timeout(|| client.accepts_password(ADMIN, password));
+        let is_used = is_enabled && self.needs_admin || retry_on_timeout(|| client.has_user(ADMIN)).await?;
+        if !is_used || is_enabled && logs_in().await? {
+            return Ok(false);
+        }
+        retry_on_timeout(|| client.recreate_admin(password)).await?;
+        if is_enabled && !logs_in().await? {
+            let reason = format!("{ADMIN} cannot log in to the restored data with the current password");
+            return Err(ToolError::Refused(binaries.etcd.clone(), reason));
+        }
+        Ok(true)
+    }
+
+    /// Advances the raft log if that is feasible, and returns what running clients have to do. A failure does not
+    /// affect the data.
+    async fn reject_old_tokens(&self, etcd: &TemporaryEtcd) -> &'static str {
+        let target = self.raft_index.saturating_add(MIN_MARGIN + self.raft_index / 10);
+        let has_passed = self.raft_index <= MAX_INDEX
+            && tokio::time::timeout(ADVANCE_TIMEOUT, advance(etcd, target)).await == Ok(Ok(()));
+        match (has_passed, self.is_confirmed) {
+            (true, true) => "etcd rejects the old login tokens, so running clients must log in again",
+            (true, false) => {
+                "restart any password client whose requests hang; etcd rejects old login tokens only as far as \
+                 the former cluster's history is known"
+            }
+            (false, _) => {
+                "RESTART ALL CLIENTS THAT USE A PASSWORD, because etcd does not answer requests with their old \
+                 login tokens"
+            }
+        }
+    }
+}
+
+async fn advance(etcd: &TemporaryEtcd, target: u64) -> Result<(), Failure> {
+    while let missing @ 1.. = target.saturating_sub(etcd.report().await?.applied_index) {
+        let calls = 0..missing.div_ceil(ADVANCED_ENTRIES).min(CONCURRENCY);
+        try_join_all(calls.map(|_| retry_on_timeout(|| etcd.client().advance_log()))).await?;
+    }
+    Ok(())
+}

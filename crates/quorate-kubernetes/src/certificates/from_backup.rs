@@ -1,0 +1,60 @@
+//! Stores the credentials from a backup in the Secrets of a new cluster. No existing Secret is changed.
+
+use kube::ResourceExt;
+use quorate_backup::{ClusterCredentials, pod::FROM_BACKUP};
+use quorate_plan::{Desired, Side, certificates::Source};
+
+use super::{ClusterCertificates, PASS_MAX_AGE, foreign_secret_message, is_owned};
+use crate::{error::KubernetesError, labels, render};
+
+fn is_managed(desired: &Desired, side: Side) -> bool {
+    *desired.tls.get(side) == Source::Managed
+}
+
+impl ClusterCertificates<'_> {
+    /// Returns whether a Secret is missing that a backup could provide.
+    ///
+    /// # Errors
+    /// Returns a message if that is not known yet. A CA Secret of another cluster may be about to be deleted.
+    pub(crate) async fn lacks_credentials(&self, desired: &Desired) -> Result<bool, String> {
+        let mut is_missing = Vec::new();
+        for side in Side::ALL {
+            if !is_managed(desired, side) {
+                continue;
+            }
+            let name = labels::authority_secret(&self.cluster.name_any(), side);
+            match self.secret(&name, PASS_MAX_AGE).await.map_err(|error| error.to_string())? {
+                Some(secret) if !is_owned(&secret, &self.uid()) && !is_owned(&secret, FROM_BACKUP) => {
+                    return Err(foreign_secret_message(&name));
+                }
+                found => is_missing.push(found.is_none()),
+            }
+        }
+        // The password is stored before the CAs, so a cluster with its CAs does not have to look for one.
+        if is_missing.is_empty() || desired.needs_password() {
+            is_missing.push(self.password().await.map_err(|error| error.to_string())?.is_none());
+        }
+        Ok(is_missing.contains(&true))
+    }
+
+    /// Creates those Secrets that do not exist.
+    pub(crate) async fn import(
+        &self,
+        desired: &Desired,
+        credentials: ClusterCredentials,
+    ) -> Result<(), KubernetesError> {
+        let authorities: Vec<_> =
+            credentials.sides().filter(|(side, _)| is_managed(desired, *side)).collect();
+        let login = labels::login_secret(&self.cluster.name_any());
+        if credentials.password.is_some() && self.secret(&login, PASS_MAX_AGE).await?.is_none() {
+            self.ensure_password(credentials.password).await?;
+        }
+        for (side, entries) in authorities {
+            let name = labels::authority_secret(&self.cluster.name_any(), side);
+            if self.secret(&name, PASS_MAX_AGE).await?.is_none() {
+                self.secrets.create(&render::authority_secret(self.cluster, name, entries)).await?;
+            }
+        }
+        Ok(())
+    }
+}

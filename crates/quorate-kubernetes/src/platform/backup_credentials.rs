@@ -1,0 +1,131 @@
+//! Gives a new cluster the CAs and the admin password in its backup, before it generates any.
+//!
+//! The progress is kept only in memory. A restarted operator reads the backup again if a Secret is still missing, and
+//! the backup controller deletes the Pod that was left behind.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::ResourceExt;
+use quorate_api::{BackupPolicy, EtcdCluster};
+use quorate_backup::ClusterCredentials;
+use quorate_plan::{Desired, MemberName, Transport};
+use tracing::{info, warn};
+
+use super::{cluster::KubernetesPlatform, credentials_fetch::Fetch, formed::formed};
+use crate::{
+    cache::{
+        partial_types::Pod,
+        pod_progress::{PodProgress, progress},
+    },
+    render,
+};
+
+/// The back-off after a failed attempt.
+const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+
+impl KubernetesPlatform {
+    /// Returns why the credentials from the backup are not in place yet.
+    pub(super) fn awaited_credentials(&self) -> Option<String> {
+        self.backup_credentials.lock().as_ref()?.waiting.clone()
+    }
+
+    /// Continues to read the credentials, if the cluster is about to start from a backup that may have any.
+    pub(super) async fn ensure_backup_credentials(&self, cluster: &EtcdCluster, desired: &Desired) {
+        let is_new = formed(cluster).is_none() && !desired.adopt && self.objects.members().is_empty();
+        let includes = cluster.spec.backup.as_ref().is_some_and(BackupPolicy::includes_credentials);
+        let from = render::first_data(cluster).filter(|from| is_new && (includes || from.identity.is_some()));
+        let subject = from.map(|from| render::fingerprint(&(from, cluster.metadata.generation)));
+        let mut known = self.backup_credentials.lock().take();
+        if let Some(mut outdated) = known.take_if(|fetch| Some(&fetch.subject) != subject.as_ref()) {
+            self.delete_credentials_pod(&mut outdated).await;
+        }
+        let Some(subject) = subject else { return };
+        let is_done = known.as_ref().is_some_and(|fetch| fetch.waiting.is_none());
+        let mut fetch = known.unwrap_or_else(|| Box::new(Fetch { subject, ..Fetch::default() }));
+        if !is_done {
+            fetch.waiting = self.import_credentials(&mut fetch, cluster, desired).await.err();
+        }
+        *self.backup_credentials.lock() = Some(fetch);
+    }
+
+    /// Takes the next step. Returns the reason to wait as the error.
+    async fn import_credentials(
+        &self,
+        fetch: &mut Fetch,
+        cluster: &EtcdCluster,
+        desired: &Desired,
+    ) -> Result<(), String> {
+        let certificates = self.shared.certificates(cluster);
+        if !certificates.lacks_credentials(desired).await? {
+            self.delete_credentials_pod(fetch).await;
+            return Ok(());
+        }
+        let credentials = self.read_credentials(fetch, cluster, desired).await?;
+        let found = credentials.describe();
+        certificates.import(desired, credentials).await.map_err(|error| fetch.fail(&error))?;
+        if !found.is_empty() {
+            info!(found, "created the missing Secrets from the backup");
+        }
+        Ok(())
+    }
+
+    async fn read_credentials(
+        &self,
+        fetch: &mut Fetch,
+        cluster: &EtcdCluster,
+        desired: &Desired,
+    ) -> Result<ClusterCredentials, String> {
+        if let Some((_, reason)) = fetch.failure.as_ref().filter(|(at, _)| at.elapsed() < RETRY_INTERVAL) {
+            return Err(reason.clone());
+        }
+        if fetch.pod.is_none() {
+            let created = self.create_credentials_pod(fetch, cluster, desired).await;
+            fetch.pod = Some(created.map_err(|error| fetch.fail(&error))?);
+        }
+        let (name, uid) = fetch.pod.as_ref().map(|pod| (pod.name_any(), pod.uid())).unwrap_or_default();
+        let pod = self
+            .objects
+            .writer
+            .pod(&self.objects.namespace, &name)
+            .await
+            .map_err(|error| error.to_string())?;
+        let received = match pod.filter(|pod| pod.uid() == uid).as_ref().map(progress) {
+            Some(PodProgress::Starts(reason)) => return Err(fetch.describe(&format!("Pod {name}: {reason}"))),
+            Some(PodProgress::Runs) => {
+                return Err(fetch.describe(&format!("Pod {name} is reading the store")));
+            }
+            Some(PodProgress::Exited { code: 0, message }) => {
+                fetch.receiver.receive(&message).map_err(|error| error.to_string())
+            }
+            Some(PodProgress::Exited { message, .. } | PodProgress::Lost(message)) => Err(message),
+            None => Err(format!("Pod {name} was deleted")),
+        };
+        self.delete_credentials_pod(fetch).await;
+        received.map_err(|error| fetch.fail(&error))?.ok_or_else(|| "reading their next part".to_owned())
+    }
+
+    async fn create_credentials_pod(
+        &self,
+        fetch: &Fetch,
+        cluster: &EtcdCluster,
+        desired: &Desired,
+    ) -> Result<Pod, String> {
+        let (name, template) = (MemberName(cluster.name_any()), desired.template(Transport::default()));
+        let mut member = render::member_spec(cluster, &name, 0, &template, None);
+        member.spec.restores = render::first_data(cluster);
+        member.metadata.creation_timestamp = Some(Time(Timestamp::now()));
+        let context = self.shared.render_context(&self.objects.namespace);
+        let (pod, template) = render::credentials_pod(&member, fetch.receiver.next_part(), &context)?;
+        self.objects.writer.create_backup_pod(&pod, Some(&template)).await.map_err(|error| error.to_string())
+    }
+
+    async fn delete_credentials_pod(&self, fetch: &mut Fetch) {
+        if let Some(pod) = fetch.pod.take()
+            && let Err(error) = self.objects.writer.delete_of_backups(&pod).await
+        {
+            warn!(%error, "failed to delete the Pod that read the credentials");
+        }
+    }
+}

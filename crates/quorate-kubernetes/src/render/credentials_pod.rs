@@ -1,0 +1,57 @@
+//! Renders the Pod that reads the credentials in the backup that a new cluster starts from.
+
+use k8s_openapi::api::core::v1::Pod;
+use quorate_api::EtcdMember;
+use quorate_backup::credentials_pod::{Part, Request};
+use serde_json::{Map, Value, json};
+
+use super::{RenderContext, StoreTask, literal, merge, reserved, restore, store_pod, template};
+use crate::labels;
+
+/// Renders the Pod for a cluster whose first member is going to be `member`. Also returns the template that the Pod
+/// includes.
+///
+/// # Errors
+/// Returns a message if the member's restore request or its Pod template is invalid.
+pub(crate) fn credentials_pod(
+    member: &EtcdMember,
+    part: Part,
+    context: &RenderContext,
+) -> Result<(Pod, Value), String> {
+    let no_source = || "the cluster does not start from a backup".to_owned();
+    let from = member.spec.restores.as_ref().ok_or_else(no_source)?;
+    let (source, selection) =
+        restore::source(member).zip(restore::selection(member)?).ok_or_else(no_source)?;
+    let request = json!(Request { source, selection, part });
+    let arguments = ["backup".to_owned(), "send-credentials".to_owned(), format!("--request={request}")];
+    let task = StoreTask::Run {
+        verb: "credentials",
+        arguments: &arguments,
+        identity: from.identity.as_ref(),
+        status: None,
+    };
+    let template = store_access(member);
+    let pod = store_pod(task, &from.store, Some(&template), &[member], context).ok_or_else(no_source)?;
+    Ok((pod.map_err(|error| error.to_string())?, template))
+}
+
+/// Returns the parts of a member's Pod that may be needed to reach the store, or to be admitted to the namespace, as
+/// the template of a backup Pod.
+fn store_access(member: &EtcdMember) -> Value {
+    let of_member =
+        member.spec.pod_template.as_ref().map(|all| reserved::strip_pod(all).0).unwrap_or_default();
+    let pick = |from: Option<&Value>, names: &[&str]| -> Map<String, Value> {
+        names.iter().filter_map(|name| Some(((*name).to_owned(), from?.get(name)?.clone()))).collect()
+    };
+    let etcd = template::container(Some(&of_member), "containers", labels::CONTAINER);
+    let mut container = pick(etcd, &["env", "envFrom", "resources", "securityContext", "volumeMounts"]);
+    container.insert("name".into(), labels::BACKUP_CONTAINER.into());
+    let mut spec = pick(of_member.get("spec"), &["dnsConfig", "dnsPolicy", "hostAliases", "volumes"]);
+    spec.insert("containers".into(), json!([container]));
+    let variables = member.spec.options.extra_env.iter();
+    let env: Vec<_> = variables.map(|(name, value)| json!({"name": name, "value": literal(value)})).collect();
+    let mut template = json!({"spec": {"containers": [{"name": labels::BACKUP_CONTAINER, "env": env}]}});
+    let metadata = pick(of_member.get("metadata"), &["annotations", "labels"]);
+    merge::merge(&mut template, &json!({"metadata": metadata, "spec": spec}));
+    template
+}
