@@ -86,7 +86,11 @@ fn alternative(backup: &VerifiedBackup, own_revision: Option<i64>) -> String {
                 revision - survivor_revision
             )
         }
-        _ => "to use it, run `quorate restore`".to_owned(),
+        None => {
+            "this may be AHEAD of the member, whose revision is unknown; to use it, run `quorate restore`"
+                .to_owned()
+        }
+        Some(_) => "to use it, run `quorate restore`".to_owned(),
     };
     format!("  backup store: up to revision {revision}, as of {time} ({advice})")
 }

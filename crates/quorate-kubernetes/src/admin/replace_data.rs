@@ -54,6 +54,15 @@ pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<Bac
             names.join(", ")
         )));
     }
+    let unknown = candidates.iter().find(|item| item.revision.or(item.raft_index).is_none());
+    if let Some(Candidate { name, .. }) = unknown.filter(|_| candidates.len() > 1) {
+        let all: Vec<_> = candidates.iter().map(ToString::to_string).collect();
+        return Err(AdminError::Refused(format!(
+            "cannot choose a member to recover from: {name} has its data but does not report its revision, so it may \
+             have the most recent writes; get its Pod running, or use --member with one of {}",
+            all.join(", ")
+        )));
+    }
     Ok(Survivors { candidates, lost, revision: status.revision, backup: status.backup })
 }
 
@@ -159,7 +168,11 @@ mod tests {
             cluster("", Some(json!({"operation": "Restore", "losses": {"survivors": survivors}})))
         };
         let both = with(json!({"a": 7, "b": null}));
-        assert_eq!(candidates(&both, None).unwrap(), ["a (revision 7)", "b"]);
+        assert!(candidates(&both, None).unwrap_err().ends_with("one of a (revision 7), b"));
+        assert_eq!(
+            candidates(&with(json!({"a": 7, "b": 8})), None).unwrap(),
+            ["a (revision 7)", "b (revision 8)"]
+        );
         assert_eq!(candidates(&both, Some("b")).unwrap(), ["b"]);
         assert!(candidates(&both, Some("c")).unwrap_err().contains("no member with that name"));
         assert_eq!(candidates(&with(json!({"b": null})), None).unwrap(), ["b"]);

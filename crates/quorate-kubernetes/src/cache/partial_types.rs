@@ -28,6 +28,13 @@ pub struct PodSpec {
     /// Untyped, so that writing them back loses no field.
     pub tolerations: Vec<serde_json::Value>,
     pub containers: Vec<Container>,
+    pub volumes: Vec<Volume>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    pub name: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -151,7 +158,7 @@ pub struct ClaimResources {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct ClaimStatus {
-    /// `Pending`, `Bound` or `LeadershipLost`.
+    /// `Pending`, `Bound` or `Lost`.
     pub phase: String,
     pub capacity: BTreeMap<String, String>,
 }

@@ -97,9 +97,18 @@ impl KubernetesPlatform {
             && cluster
                 .creation_timestamp()
                 .is_some_and(|created| elapsed(created.0, Timestamp::now()) < CREATION);
-        let desired = PublishedDecision::new(world, ruling)
-            .filter(|_| !creates)
-            .map(|decision| json!(decision).to_string());
+        let mut decision = PublishedDecision::new(world, ruling).filter(|_| !creates);
+        let losses = decision.iter_mut().filter_map(|decision| decision.losses.as_mut());
+        let survivors: Vec<_> = losses.flat_map(|losses| &mut losses.survivors).collect();
+        for (name, revision) in survivors {
+            // An etcd that has started without a quorum serves only its metrics.
+            if revision.is_none()
+                && let Some(pod) = self.objects.pod(&name.0)
+            {
+                *revision = self.shared.guards.revision(&pod).await;
+            }
+        }
+        let desired = decision.map(|decision| json!(decision).to_string());
         if cluster.annotations().get(labels::DECISION) == desired.as_ref() {
             return Ok(());
         }

@@ -9,6 +9,7 @@ pub(crate) mod desired;
 pub(crate) mod effective;
 pub(crate) mod ensure;
 pub(crate) mod formed;
+mod former_data;
 pub mod guards;
 pub mod incarnation;
 mod join;

@@ -81,6 +81,7 @@ impl KubernetesPlatform {
         let hosts: BTreeMap<_, _> = hosts.map(|host| (host.name.clone(), host)).collect();
         let mut hosts: Vec<_> = hosts.into_values().collect();
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
+        Box::pin(self.observe_former_data(&cluster, &members, &mut incarnations)).await;
         volumes.complete(&mut incarnations);
         if volumes.missing_class.is_none() {
             Box::pin(self.find_taken_room(&members, &mut incarnations)).await;

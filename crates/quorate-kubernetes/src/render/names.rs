@@ -14,7 +14,7 @@ pub(super) const CERTIFICATES_VOLUME: &str = "quorate-tls";
 /// The mode of mounted Secret files. They are owned by root, so the processes read them through their group.
 pub(super) const CERTIFICATES_MODE: i32 = 0o440;
 /// The volume of a backup store that is a PVC.
-pub(super) const BACKUPS: &str = "quorate-backups";
+pub(crate) const BACKUPS: &str = "quorate-backups";
 /// The volume with the backup store's settings.
 pub(super) const STORE: &str = "quorate-store";
 /// All reserved volume names.

@@ -89,10 +89,7 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 /// never started.
 pub fn obstacle(member: &Incarnation) -> Option<String> {
     match &member.process {
-        Process::Blocked { why: reason, .. } if is_restoring(member) => {
-            Some(format!("{} is {reason}", member.name))
-        }
-        Process::Blocked { why: reason, .. } => Some(format!("{} cannot start: {reason}", member.name)),
+        Process::Blocked { why: reason, .. } => Some(format!("{} {}", member.name, blocked(member, reason))),
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
 }
@@ -103,13 +100,16 @@ pub fn cause(member: &Incarnation) -> Option<String> {
         Process::Running { .. } | Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
         Process::Exited { failures, last_words: log_tail, .. } => Some(exited(member, *failures, log_tail)),
-        Process::Blocked { why: reason, .. } if is_restoring(member) => Some(format!("it is {reason}")),
-        Process::Blocked { why: reason, .. } => Some(format!("it cannot start: {reason}")),
+        Process::Blocked { why: reason, .. } => Some(format!("it {}", blocked(member, reason))),
     }
 }
 
-fn is_restoring(member: &Incarnation) -> bool {
-    member.blocker == Some(Blocker::Restoring)
+fn blocked(member: &Incarnation, reason: &str) -> String {
+    match member.blocker {
+        Some(Blocker::Restoring) => format!("is {reason}"),
+        Some(Blocker::Starting) => format!("is starting: {reason}"),
+        _ => format!("cannot start: {reason}"),
+    }
 }
 
 fn exited(member: &Incarnation, failures: u32, log: &str) -> String {

@@ -37,6 +37,8 @@ pub enum DriftCause {
     InPlaceUpdate,
     /// The guard is too old for the next operation.
     Guard,
+    /// The Pod still mounts the PVC that its data was restored from, which holds up the deletion of that PVC.
+    RestoreSource,
 }
 
 impl Drift {
@@ -51,6 +53,8 @@ impl Drift {
 pub enum Blocker {
     /// The member's volume is missing or unusable.
     Volume,
+    /// The member is in a stage that every start goes through.
+    Starting,
     /// A backup is being loaded, and the message shows the progress.
     Restoring,
     /// The restore cannot succeed until the request or the backup store is changed, for this reason.

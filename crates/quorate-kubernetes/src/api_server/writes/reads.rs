@@ -77,6 +77,11 @@ impl ApiWriter {
         find(self.api(namespace), name).await
     }
 
+    /// Gets a PVC, whether or not the operator manages it.
+    pub(crate) async fn pvc(&self, namespace: &str, name: &str) -> Result<Option<PersistentVolumeClaim>> {
+        find(self.api(namespace), name).await
+    }
+
     /// Gets a Certificate. Also returns `None` if cert-manager is not installed.
     pub async fn certificate(&self, namespace: &str, name: &str) -> Result<Option<Certificate>> {
         find(self.api(namespace), name).await

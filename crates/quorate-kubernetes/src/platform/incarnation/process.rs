@@ -1,9 +1,11 @@
 //! Determines the state of a member's etcd process from its guard, or from the Pod status if the guard does
 //! not respond.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Admission, Blocker, Process};
+use quorate_plan::{Admission, Blocker, Process, elapsed};
 
 use super::{
     Facts,
@@ -11,20 +13,54 @@ use super::{
     data::{ephemeral, started},
 };
 use crate::{
-    cache::cached::{ContainerView, PodView},
+    cache::cached::{ContainerView, PodView, PvcView},
     platform::velero,
     render,
 };
 
 /// The reason of a container that exited and is waiting to be restarted.
 const BACK_OFF: &str = "CrashLoopBackOff";
+/// How long the stages of a start may take before they are reported as a problem.
+const START_PERIOD: Duration = Duration::from_secs(30);
 
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
 pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
+    match state(facts) {
+        (process @ Process::Blocked { .. }, _) if is_starting(facts) => (process, Some(Blocker::Starting)),
+        state => state,
+    }
+}
+
+/// Returns whether a member that was created a moment ago is in a stage that every start goes through.
+fn is_starting(facts: &Facts<'_>) -> bool {
+    let is_normal = match (facts.pod, facts.guard) {
+        (Some(pod), _) if pod.owner.as_ref() != Some(&facts.member.identity.uid) => false,
+        // While a guard has to restore a backup, its message is either the progress or an error.
+        (_, Some(guard)) => {
+            let restores = facts.member.object.spec.restores.is_some() && guard.told.is_some();
+            let waits = guard.phase == Phase::Waiting && !(restores && guard.why.is_some());
+            guard.unfit.is_none() && (waits || guard.phase == Phase::Resolving)
+        }
+        (Some(pod), None) => is_being_created(pod) && facts.pvc.is_none_or(|pvc| !pvc.identity.deleting),
+        (None, None) if started(facts.member, facts.formed, None) => volume_problem(facts).is_none(),
+        (None, None) => facts.pvc.is_none_or(PvcView::pending) || volume_problem(facts).is_none(),
+    };
+    is_normal
+        && facts.setback.or(facts.volume_gone).is_none()
+        && facts.guard_blocker.is_none()
+        && elapsed(since(facts), facts.now) < START_PERIOD
+}
+
+fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     let blocked_by = |reason: String, blocker| (Process::Blocked { why: reason, at: since(facts) }, blocker);
     let blocked = |reason: String| blocked_by(reason, None);
     if let Some(reason) = facts.volume_gone {
         return blocked_by(reason.to_owned(), Some(Blocker::Volume));
+    }
+    let is_given_up = facts.pvc.is_some_and(|pvc| pvc.identity.deleting)
+        && facts.pod.is_some_and(|pod| is_being_created(pod) || is_lost(&pod.container));
+    if is_given_up && let Some(reason) = volume_problem(facts) {
+        return blocked_by(reason, Some(Blocker::Volume));
     }
     let Some(pod) = facts.pod else {
         return match (facts.setback, volume_problem(facts)) {
@@ -55,25 +91,58 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
             let blocker = facts.guard_blocker.clone().filter(|_| matches!(process, Process::Blocked { .. }));
             (process, blocker)
         }
-        _ if is_lost(&pod.container) => {
-            let name = &pod.identity.name;
-            let reason = format!(
-                "its Pod has not started again since its node restarted; if `kubectl describe pod {name}` shows that \
-                 the volume cannot be mounted, run `quorate replace {name}`"
-            );
-            (
-                Process::Blocked { why: reason, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) },
-                Some(Blocker::Manual),
-            )
+        _ if is_lost(&pod.container) => unmounted(facts, pod, "again since its node restarted"),
+        _ if is_stuck_on_node(facts, pod) => {
+            unmounted(facts, pod, &format!("on node {}", pod.node.as_deref().unwrap_or_default()))
         }
         _ => (from_pod_status(pod), None),
     }
 }
 
+/// Describes a Pod whose volume may have been lost with its node's disk. The kubelet reports a failed mount only in
+/// Events, and the disk may merely be detached, so an administrator has to decide.
+fn unmounted(facts: &Facts<'_>, pod: &PodView, circumstance: &str) -> (Process, Option<Blocker>) {
+    let (namespace, name) = (&facts.member.identity.namespace, &facts.member.identity.name);
+    let (volume, without_quorum) = match facts.pvc.and_then(|pvc| pvc.volume.as_ref()) {
+        Some(volume) => (
+            format!("its volume {volume}"),
+            format!(
+                "`kubectl delete pvc -n {namespace} {name} --wait=false` if there is no quorum, and otherwise "
+            ),
+        ),
+        None => ("its volume".to_owned(), String::new()),
+    };
+    let reason = format!(
+        "its Pod has not started {circumstance}; check with `kubectl describe pod -n {namespace} {name}` whether \
+         {volume} can be mounted. If the data is permanently lost, run {without_quorum}`quorate replace {name}`"
+    );
+    let at = pod.created.unwrap_or(Timestamp::UNIX_EPOCH);
+    (Process::Blocked { why: reason, at }, Some(Blocker::Manual))
+}
+
+/// Returns whether the kubelet has had the new Pod of a member with data for some time, without starting it.
+fn is_stuck_on_node(facts: &Facts<'_>, pod: &PodView) -> bool {
+    is_being_created(pod)
+        && facts.pvc.is_some()
+        && started(facts.member, facts.formed, None)
+        // The kubelet sets this condition when it first sees the Pod.
+        && pod.ready.since.is_some_and(|since| elapsed(since, facts.now) >= START_PERIOD)
+}
+
+/// Returns whether a Pod has never run, and its status shows no problem.
+fn is_being_created(pod: &PodView) -> bool {
+    let ContainerView { running, waiting, ended: termination, .. } = &pod.container;
+    running.is_none()
+        && termination.is_none()
+        && pod.unschedulable.is_none()
+        && pod.message.is_none()
+        && waiting.as_ref().is_none_or(|(reason, message)| is_creating(reason) && message.is_empty())
+}
+
 /// Returns the process state that the guard reports.
 fn from_guard(facts: &Facts<'_>, guard: &GuardState) -> Process {
     let blocked = |reason: String| Process::Blocked { why: reason, at: since(facts) };
-    let reason = || guard.why.clone().unwrap_or_default();
+    let reason = || guard.why.clone().unwrap_or_else(|| "its guard is preparing the start".into());
     match guard.phase {
         Phase::Running => {
             Process::Running { since: guard.since.map_or(facts.now, |since| to_operator_clock(facts, since)) }

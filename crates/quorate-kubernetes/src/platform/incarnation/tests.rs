@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use quorate_api::{EtcdMember, EtcdMemberSpec};
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Data, Incarnation, PeerDomain, Process, Scheme};
+use quorate_plan::{Blocker, Data, Incarnation, PeerDomain, Process, Scheme};
 
 use super::{Facts, incarnation};
 use crate::cache::{
@@ -189,7 +189,7 @@ fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
     };
     for reason in ["Unknown", "ContainerStatusUnknown"] {
         assert!(
-            blocked(&after(reason, "PodInitializing")).contains("cannot be mounted, run `quorate replace")
+            blocked(&after(reason, "PodInitializing")).contains("permanently lost, run `quorate replace")
         );
     }
     assert_eq!(blocked(&after("Error", "ImagePullBackOff")), "ImagePullBackOff");
@@ -318,4 +318,24 @@ fn a_waiting_guard_counts_as_not_started_once_its_peers_are_scheduled() {
     };
     let member = observed(waiting);
     assert_eq!((member.process, member.data), (Process::NotStarted, Data { started: false, present: false }));
+}
+
+#[test]
+fn a_pod_that_stays_in_creation_names_its_volume_and_the_way_out() {
+    let since = |time: &str, is_deleted| {
+        observed(|fixture| {
+            let (pod, pvc) = (fixture.pod.as_mut().unwrap(), fixture.pvc.as_mut().unwrap());
+            (pod.created, pod.ready.since) = (Some(at(time)), Some(at(time)));
+            (pod.container, fixture.guard) = Default::default();
+            (pvc.volume, pvc.identity.deleting) = (Some("pv-7".into()), is_deleted);
+        })
+    };
+    assert_eq!(since("2026-01-01T00:00:55Z", false).blocker, Some(Blocker::Starting));
+    let stuck = since("2026-01-01T00:00:10Z", false);
+    assert!(blocked(&stuck).contains("volume pv-7") && blocked(&stuck).contains("`kubectl delete pvc"));
+    assert_eq!((stuck.data, stuck.blocker), (INTACT, Some(Blocker::Manual)));
+    assert_eq!(
+        since("2026-01-01T00:00:55Z", true).data_loss_evidence().unwrap(),
+        "its PVC demo-a is being deleted"
+    );
 }
