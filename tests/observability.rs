@@ -21,7 +21,7 @@ use crate::common::{
 const METRICS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a plain HTTP GET request, and returns the response head and body.
-fn get(address: &str, path: &str) -> (String, String) {
+pub fn get(address: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(METRICS_TIMEOUT)).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
@@ -32,7 +32,7 @@ fn get(address: &str, path: &str) -> (String, String) {
 }
 
 /// Parses a metrics page into samples keyed by name and labels. Panics if the page is malformed.
-fn samples(text: &str) -> BTreeMap<String, f64> {
+pub fn samples(text: &str) -> BTreeMap<String, f64> {
     assert!(text.ends_with("# EOF\n"), "{text}");
     let mut described = BTreeMap::new();
     let mut samples = BTreeMap::new();

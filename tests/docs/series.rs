@@ -11,6 +11,7 @@ use std::{
 use quorate_etcd::{Call, Class};
 use quorate_plan::{
     ClusterSize, Desired, EtcdOptions,
+    backlog::{Backlog, Base},
     backups::VerifiedBackup,
     status::{CertificatesStatus, ClusterStatus, Condition, MemberStatus, SideStatus},
 };
@@ -102,7 +103,7 @@ fn status(leader: &str) -> ClusterStatus {
         daily_growth: Some(1),
         certificates: Some(CertificatesStatus { peer: Some(side.clone()), client: Some(side) }),
         backup: Some(VerifiedBackup { time: "2027-01-01T00:00:00Z".into(), ..VerifiedBackup::default() }),
-        conditions: vec![condition],
+        conditions: vec![Condition { kind: "Recording".into(), ..condition.clone() }, condition],
         ..ClusterStatus::default()
     }
 }
@@ -136,6 +137,8 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
     };
     metrics.step("Start", "done");
     metrics.record_pass(Duration::ZERO, &desired, &status("a"));
+    let base = Base { revision: 1, time: jiff::Timestamp::UNIX_EPOCH, bytes: 1 };
+    metrics.record_backlog(Some(Backlog { base, until: 2, bytes: Some(1) }));
     metrics.failed_pass();
     let observe = Arc::clone(metrics).call_observer();
     observe(Call::Status, Duration::ZERO, Some(&Class::Refused));

@@ -15,7 +15,7 @@ use crate::{
 
 /// Waits until a condition has this status and reason, as in `True MajorityDown`, and its message contains `expected`.
 /// Returns the message.
-fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, expected: &str) -> String {
+pub fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, expected: &str) -> String {
     let message = std::cell::RefCell::default();
     let elapsed =
         namespace.wait("demo", &format!("{kind} is {verdict}: {expected}"), SECONDS(60), |status| {
@@ -32,7 +32,7 @@ fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, expected: &str
 }
 
 /// Runs the last command in a message.
-fn follow(namespace: &TestNamespace, message: &str) {
+pub fn follow(namespace: &TestNamespace, message: &str) {
     let command: Vec<_> =
         message.rsplit('`').nth(1).expect("the message names a command").split(' ').collect();
     match command.split_first() {

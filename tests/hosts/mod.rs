@@ -11,6 +11,7 @@ mod manifests;
 mod network;
 mod power;
 mod reboots;
+mod recorder;
 mod scenario;
 mod services;
 mod setup;

@@ -3,6 +3,8 @@
 //! [`super::validate`] implements the same rules without a server. The length limits exist because the API
 //! server rejects a rule whose cost it cannot bound.
 
+use std::time::Duration;
+
 use kube::core::Rule;
 use quorate_plan::{
     CLUSTER_NAME_LIMIT, ClusterSize,
@@ -253,8 +255,16 @@ pub(super) fn schedule() -> Rule {
     rule(format!("self.matches('^({zone})?({macros}|{field}( +{field}){{4}})$')"), SCHEDULE_FORMAT)
 }
 
-pub(super) fn rotation_window() -> Rule {
+pub(super) fn window() -> Rule {
     rule("self.matches('^[1-9][0-9]{0,2}[smh]$')", WINDOW_FORMAT)
+}
+
+/// Parses a duration that [`window`] accepts.
+pub(super) fn parse_window(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let seconds = [("s", 1), ("m", 60), ("h", 3600)].into_iter().find(|(name, _)| *name == unit)?.1;
+    let valid = digits.len() <= 3 && digits.starts_with(|first| matches!(first, '1'..='9'));
+    Some(Duration::from_secs(digits.parse::<u64>().ok().filter(|_| valid)? * seconds))
 }
 
 pub(super) fn retention() -> Rule {

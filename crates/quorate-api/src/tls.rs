@@ -24,7 +24,7 @@ pub struct Tls {
     /// is no longer trusted. Defaults to 2m, and to 5s in local mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
-    #[x_kube(validation = rules::rotation_window())]
+    #[x_kube(validation = rules::window())]
     pub rotation_window: Option<String>,
 }
 
@@ -216,11 +216,7 @@ impl Tls {
 
     /// Returns `rotationWindow`, or `None` if it is unset or invalid.
     pub fn rotation_window(spec: Option<&Self>) -> Option<Duration> {
-        let text = spec?.rotation_window.as_deref()?;
-        let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-        let seconds = [("s", 1), ("m", 60), ("h", 3600)].into_iter().find(|(name, _)| *name == unit)?.1;
-        let valid = digits.len() <= 3 && digits.starts_with(|first| matches!(first, '1'..='9'));
-        Some(Duration::from_secs(digits.parse::<u64>().ok().filter(|_| valid)? * seconds))
+        rules::parse_window(spec?.rotation_window.as_deref()?)
     }
 
     /// Returns whether members accept TLS clients without a certificate.

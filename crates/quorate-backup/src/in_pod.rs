@@ -25,6 +25,7 @@ use super::{
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
+    recorder_state::RecorderState,
     store::{Store, StoreError},
     supervise,
     timeline::{Intent, Lineage, Provenance},
@@ -90,12 +91,14 @@ pub enum PodError {
 
 impl PodWork {
     /// Takes a backup. `intent` is that of the restore that [`Self::lineage`] describes.
+    /// `extra` is the retention period of an extra backup.
     ///
     /// # Errors
     /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
     pub async fn back_up_as(
         &self,
         intent: Option<Intent>,
+        extra: Option<Duration>,
         verify: bool,
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
@@ -103,7 +106,7 @@ impl PodWork {
         let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
         let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
-        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
+        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection).expiring_after(extra);
         let owner = Owner::named(&self.cluster);
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let (member, others) = loop {
@@ -126,17 +129,22 @@ impl PodWork {
     pub async fn record_as(
         &self,
         intent: Option<Intent>,
+        RecorderState { recording: state, meter }: &RecorderState,
         stop: impl Future<Output = ()>,
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
-        let (state, flusher, mut stop) = (Mutex::default(), Flusher::default(), pin!(stop));
+        let (flusher, mut stop) = (Flusher::default(), pin!(stop));
         let back_up = async || {
-            self.back_up_as(intent, true, None, on_progress).await?.proven().map_err(PodError::Recording)
+            self.back_up_as(intent, None, true, None, on_progress)
+                .await?
+                .proven()
+                .map_err(PodError::Recording)
         };
         loop {
             let settings = pod::settings()?;
             let store = Store::open(&self.store, &settings)?.protected(self.protection.clone());
-            let recorder = Recorder::new(&store, Owner::named(&self.cluster)).flushed_by(&flusher);
+            let recorder =
+                Recorder::new(&store, Owner::named(&self.cluster)).flushed_by(&flusher).measured_by(meter);
             let interrupted = async {
                 tokio::select! {
                     () = &mut stop => ControlFlow::Break(flusher.flush().await),
@@ -144,8 +152,8 @@ impl PodWork {
                 }
             };
             tokio::select! {
-                never = supervise(recorder, async || self.member().await, &back_up, &state) => match never {},
-                why = persistent_failure(&state) => {
+                never = supervise(recorder, async || self.member().await, &back_up, state) => match never {},
+                why = persistent_failure(state) => {
                     write_termination_message(&why)?;
                     return Err(PodError::Recording(why));
                 }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    OnProgress,
+    OnProgress, extra,
     layout::{Manifest, Owner},
     retention, schedule,
     store::Store,
@@ -69,7 +69,11 @@ impl Job<'_> {
     ) -> Result<Outcome, BackupError> {
         let Self { store, owner, programs: binaries, scratch, keep } = self;
         let store = &if binaries.is_some() { store.with_temporary_key() } else { store.clone() };
-        let facts = BackupFacts { retention: keep.map(str::to_owned), ..BackupFacts::default() };
+        let facts = BackupFacts {
+            retention: keep.map(str::to_owned),
+            expires: store.expiry(),
+            ..BackupFacts::default()
+        };
         let (location, manifest) =
             take(cluster, store, (owner, facts), binaries.is_some(), on_progress).await?;
         let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
@@ -83,7 +87,10 @@ impl Job<'_> {
             }
         };
         let oldest = keep.and_then(|keep| schedule::oldest(keep, Timestamp::now()));
-        let older = match retention::apply(store, &location, oldest).await {
+        // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
+        let expired = extra::expire(store, &location, oldest).await;
+        let deleted = retention::apply(store, &location, oldest).await;
+        let older = match expired.and(deleted) {
             Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
             Err(error) => Some(format!("not deleted: {error}")),
         };

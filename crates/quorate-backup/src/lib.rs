@@ -14,6 +14,7 @@
 
 mod announce;
 pub mod audit;
+pub mod backlog;
 mod check;
 mod cloud;
 pub mod compat;
@@ -21,6 +22,7 @@ mod confirm;
 mod continuity;
 pub mod credentials_pod;
 mod encoding;
+mod extra;
 mod find;
 mod flush;
 mod flusher;
@@ -34,6 +36,7 @@ mod past_state;
 pub mod pod;
 mod protection;
 pub mod record;
+pub mod recorder_state;
 mod replay;
 mod restore;
 mod retention;

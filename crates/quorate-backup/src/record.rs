@@ -10,6 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::warn;
 
 use super::{
+    backlog::{self, BacklogMeter},
     check::check_interval,
     continuity::{PROGRESS_INTERVAL, Position, locate},
     flusher::{Flusher, Ticket},
@@ -65,18 +66,37 @@ pub struct Recorder<'r> {
     store: &'r Store,
     owner: Owner,
     pub(crate) flusher: Flusher,
+    meter: BacklogMeter,
 }
 
 impl<'r> Recorder<'r> {
     /// Creates a recorder that resumes from the contents of the store.
     pub fn new(store: &'r Store, owner: Owner) -> Self {
-        Self { store, owner, flusher: Flusher::default() }
+        Self { store, owner, flusher: Flusher::default(), meter: BacklogMeter::default() }
     }
 
     /// Makes the recorder serve the requests of `flusher`.
     #[must_use]
     pub fn flushed_by(self, flusher: &Flusher) -> Self {
         Self { flusher: flusher.clone(), ..self }
+    }
+
+    /// Makes the recorder publish its backlog through `meter`.
+    #[must_use]
+    pub fn measured_by(self, meter: &BacklogMeter) -> Self {
+        Self { meter: meter.clone(), ..self }
+    }
+
+    /// Adds the segments of earlier recorders to the backlog. Only their size in the store is known.
+    async fn measure(&self, timeline: &Timeline) -> Result<(), StoreError> {
+        self.meter.follow(timeline);
+        let known = self.meter.backlog().map_or(i64::MAX, |backlog| backlog.until);
+        if timeline.log.segments.iter().any(|name| name.last > known) {
+            for (name, bytes) in self.store.segment_sizes(&timeline.directory, known).await? {
+                self.meter.add(name.first, name.last, bytes);
+            }
+        }
+        Ok(())
     }
 
     /// Records changes from a member until an error occurs. If the member stops, the buffered changes are written
@@ -94,6 +114,7 @@ impl<'r> Recorder<'r> {
             let Position::On(timeline) = locate::<RecordError>(self.store, &self.owner, member).await? else {
                 return Err(RecordError::NoBackup);
             };
+            self.measure(&timeline).await?;
             let mut starts = starts(&timeline);
             let mut start = starts.pop().ok_or(RecordError::NoBackup)?;
             loop {
@@ -149,6 +170,7 @@ struct Written {
 struct Session<'s> {
     store: &'s Store,
     flusher: &'s Flusher,
+    meter: &'s BacklogMeter,
     timeline: &'s Timeline,
     member: &'s MemberClient,
     written: Mutex<Written>,
@@ -158,7 +180,14 @@ impl<'s> Session<'s> {
     fn new(recorder: &'s Recorder<'_>, timeline: &'s Timeline, member: &'s MemberClient, last: i64) -> Self {
         let segments = timeline.log.segments.iter().map(|name| (name.last, name.first)).collect();
         let written = Mutex::new(Written { last, segments, mark: None });
-        Self { store: recorder.store, flusher: &recorder.flusher, timeline, member, written }
+        Self {
+            store: recorder.store,
+            flusher: &recorder.flusher,
+            meter: &recorder.meter,
+            timeline,
+            member,
+            written,
+        }
     }
 
     async fn follow(&self, report: &(dyn Fn(RecorderProgress) + Sync)) -> Result<Infallible, RecordError> {
@@ -258,6 +287,7 @@ impl<'s> Session<'s> {
         {
             self.written.lock().segments.insert((name.last, name.first));
             self.store.put_segment(&name, stored).await?;
+            self.meter.add(name.first, name.last, backlog::size(&stored.segment));
             let mut written = self.written.lock();
             written.last = name.last;
             // Before a late revision, only the mark shows until when nothing had changed.
@@ -294,6 +324,7 @@ impl<'s> Session<'s> {
                 self.store.load_log(&mut now, base, None).await?;
             }
             elapsed = start.elapsed();
+            self.meter.follow(&now);
             let Some(range) = now.ranges().pop().filter(|range| range.until.revision >= last) else {
                 warn!(timeline = %id, "the backup store has lost the base backup or a part of the change log");
                 return Ok(());

@@ -27,6 +27,8 @@ pub enum Retained {
     EarlierTimeline,
     /// No newer backup is verified.
     Newest,
+    /// It is an extra backup, which expires at this time unless the change log needs it.
+    Extra(Timestamp),
     /// No backup of the timeline has recorded a retention period.
     NoPeriod,
     /// It was within this period when retention last ran.
@@ -44,6 +46,7 @@ impl fmt::Display for Retained {
             Self::Kept(_) => f.write_str("kept"),
             Self::EarlierTimeline => f.write_str("earlier timeline"),
             Self::Newest => f.write_str("newest"),
+            Self::Extra(expires) => write!(f, "extra, until {expires:.0}"),
             Self::NoPeriod => f.write_str("no period"),
             Self::Within(period) => write!(f, "within {period}"),
             Self::LogBase => f.write_str("base of the log"),
@@ -65,6 +68,7 @@ pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup:
         (Some(hold), ..) => Retained::Kept(hold),
         _ if is_superseded(timelines, timeline) => Retained::EarlierTimeline,
         (_, None, _) => Retained::Newest,
+        _ if let Some(expires) = timeline.details(backup).facts.expires => Retained::Extra(expires),
         (_, _, None) => Retained::NoPeriod,
         (_, _, Some((oldest, period))) if backup.place.time >= oldest => Retained::Within(period),
         (_, Some(next), Some((oldest, _))) if next >= oldest && !timeline.log.segments.is_empty() => {

@@ -238,6 +238,7 @@ impl<P: Platform> Engine<P> {
             self.platform.distribute_credentials(store, &world);
         }
         self.metrics.record_pass(started.elapsed(), &world.desired, &status);
+        self.metrics.record_backlog(self.platform.backlog());
         self.platform.publish_ruling(&world, &ruling).await;
         self.publish(status.clone()).await?;
         let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));

@@ -13,6 +13,7 @@ use quorate_plan::{
     Admission, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind, Record,
     Ruling, Side, Sides, Snapshot, Step, Successor, Transport, World,
     auth::AuthStore,
+    backlog::Backlog,
     backups::Backups,
     certificates::Certificates,
     hosts::Host,
@@ -176,6 +177,10 @@ pub trait Platform {
     /// Returns the current failures of optional parts, each with its message.
     fn optional_failures(&self) -> Vec<(OptionalPart, String)> {
         Vec::new()
+    }
+    /// Returns the backlog of the change log, for the metrics.
+    fn backlog(&self) -> Option<Backlog> {
+        None
     }
     /// Issues certificates to the desired users that exist in etcd. A failure must not block the
     /// reconciliation of members.

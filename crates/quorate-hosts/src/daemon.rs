@@ -71,7 +71,7 @@ pub async fn run(
         (platform.dir().clone(), Arc::clone(&platform.recording), Arc::clone(&platform.check));
     let published = files::read_yaml(&dir.status()).ok().flatten();
     let mut engine = Engine::new(platform, test_timers::apply(Policy::default()), metrics, published);
-    let backups = Backups::new(&dir, &dir, &recording, &check);
+    let backups = Backups::new(&dir, &dir, &recording, &check, engine.platform().backlog.clone());
     let (serves, generation) = watch::channel(None);
     let members = async {
         // The driver is dropped only after the members have stopped, because that ends the change log.

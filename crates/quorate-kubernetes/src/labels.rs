@@ -89,6 +89,9 @@ pub const BACKUP_OF: &str = "quorate.dev/backup-of";
 pub const RECORDS: &str = "quorate.dev/records";
 /// Label on an EtcdBackup that its cluster's schedule created.
 pub const SCHEDULED: &str = "quorate.dev/scheduled";
+/// Label on a scheduled EtcdBackup that was created because the change log got long. The value is the backup's
+/// retention period in seconds.
+pub const EXTRA: &str = "quorate.dev/extra";
 /// The Pod condition of the readiness gate. It is true when the cluster has formed and the member is a voter
 /// that is not leaving.
 pub const IN_SERVICE: &str = "quorate.dev/in-service";

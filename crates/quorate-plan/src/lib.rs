@@ -21,6 +21,7 @@
 mod advice;
 pub mod advisories;
 pub mod auth;
+pub mod backlog;
 pub mod backups;
 pub mod certificates;
 mod changes;

@@ -19,6 +19,7 @@ use prometheus_client::{
 };
 use quorate_plan::{
     Desired, Side,
+    backlog::Backlog,
     maintenance::quota,
     status::{CertificatesStatus, ClusterStatus, Condition, ConditionType, MemberStatus, Reason, SideStatus},
 };
@@ -49,9 +50,15 @@ struct Facts {
     quota: Option<i64>,
     leader_changes: u64,
     status: ClusterStatus,
+    backlog: Option<Backlog>,
 }
 
 impl Facts {
+    /// Returns the backlog while a recorder keeps it up to date.
+    fn backlog(&self) -> Option<Backlog> {
+        self.backlog.filter(|_| self.status.holds(ConditionType::Recording))
+    }
+
     /// Returns the status unless the cluster is asleep, which alerts would mistake for an outage.
     fn awake(&self) -> Option<&ClusterStatus> {
         Some(&self.status).filter(|status| !status.holds(ConditionType::Asleep))
@@ -93,7 +100,13 @@ impl Cluster {
             quota: quota(&desired.options),
             leader_changes: before + u64::from(leader_changed),
             status: status.clone(),
+            backlog: facts.as_ref().and_then(|facts| facts.backlog),
         });
+    }
+
+    /// Records the backlog of the change log.
+    pub(super) fn backlog(&self, backlog: Option<Backlog>) {
+        self.facts.lock().get_or_insert_default().backlog = backlog;
     }
 
     /// Records the status of a failed reconcile pass.
@@ -160,6 +173,13 @@ impl Collector for Clusters {
         page.cluster("backup_last_success_size_bytes", "Size of the newest verified backup", |facts| {
             Some(facts.status.backup.as_ref()?.bytes)
         })?;
+        let revisions =
+            "Number of revisions in the change log since the newest backup, which a restore replays";
+        page.cluster("backup_backlog_revisions", revisions, |facts| {
+            facts.backlog()?.revisions().try_into().ok()
+        })?;
+        let bytes = "Approximate size of the changes in the change log since the newest backup";
+        page.cluster("backup_backlog_bytes", bytes, |facts| facts.backlog()?.bytes?.try_into().ok())?;
         page.member("member_ready", "1 if the member is ready, otherwise 0", |member| {
             Some(i64::from(member.ready))
         })?;

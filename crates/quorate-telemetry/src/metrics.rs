@@ -17,6 +17,7 @@ use prometheus_client::{
 use quorate_etcd::{Call, Observer};
 use quorate_plan::{
     Desired,
+    backlog::Backlog,
     status::{ClusterStatus, Role},
 };
 
@@ -180,6 +181,13 @@ impl Metrics {
         self.counted.leader_changes.inc_by(u64::from(changed));
         if let Some(cluster) = &self.cluster {
             cluster.pass(desired, status, changed);
+        }
+    }
+
+    /// Records the backlog of the cluster's change log.
+    pub fn record_backlog(&self, backlog: Option<Backlog>) {
+        if let Some(cluster) = &self.cluster {
+            cluster.backlog(backlog);
         }
     }
 

@@ -9,6 +9,7 @@ pub(super) mod list;
 pub(super) mod local_restorer;
 pub(super) mod pod;
 pub(super) mod prefix;
+mod recorder_server;
 pub(super) mod recover;
 pub(super) mod restore;
 pub(super) mod store;

@@ -4,7 +4,7 @@
 //! `quorate backup record` runs in the Pod of a cluster's change log recorder.
 //! `quorate backup check` runs in the Pod that checks a cluster's backup store.
 
-use std::{num::ParseIntError, path::PathBuf};
+use std::{num::ParseIntError, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use quorate_backup::{
@@ -19,6 +19,7 @@ use quorate_plan::{ClusterId, backups::StoreCheck};
 use quorate_telemetry::logs::{self, LogFormat, LogWriter};
 use quorate_util::shutdown::StopSignals;
 
+use super::recorder_server;
 use crate::commands::{
     exit::CommandError,
     progress::{Progress, stoppable},
@@ -118,14 +119,22 @@ pub struct PodArgs {
     /// The retention period for older backups.
     #[arg(long, value_name = "TIME")]
     keep: Option<String>,
+    /// Take an extra backup, which expires after this time.
+    #[arg(long, value_name = "SECONDS")]
+    extra: Option<u64>,
 }
 
 /// Takes a backup and writes the outcome to the container's termination message.
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let (work, progress) = (args.of.work().inspect_err(report)?, Progress::new());
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    let backup =
-        work.back_up_as(args.of.restored.intent, !args.skip_verification, args.keep.as_deref(), &on_progress);
+    let backup = work.back_up_as(
+        args.of.restored.intent,
+        args.extra.map(Duration::from_secs),
+        !args.skip_verification,
+        args.keep.as_deref(),
+        &on_progress,
+    );
     let outcome = stoppable(async { Ok(backup.await?) }).await;
     write_termination_message(&match &outcome {
         Ok(outcome) => serde_json::to_string(outcome)?,
@@ -139,7 +148,11 @@ pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandE
     logs::init(format, LogWriter(None));
     let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    Ok(work.record_as(args.restored.intent, signals.received(), &on_progress).await?)
+    let state = Arc::default();
+    tokio::select! {
+        never = recorder_server::serve(&args.of, &state) => match never {},
+        result = work.record_as(args.restored.intent, &state, signals.received(), &on_progress) => Ok(result?),
+    }
 }
 
 /// Checks a cluster's backup store and writes the result to the container's termination message.

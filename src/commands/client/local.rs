@@ -45,7 +45,7 @@ impl Client for ClusterDir {
                 "`quorate up` is not running in {root}; showing the last status that it wrote"
             ));
             // A process that was killed leaves a healthy status behind.
-            if status.holds(ConditionType::Available) {
+            if status.holds(ConditionType::Available) || status.holds(ConditionType::Recording) {
                 return Ok(unobserved(Some(&status), "`quorate up` is not running", Timestamp::now()));
             }
         }

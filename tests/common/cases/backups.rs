@@ -89,6 +89,16 @@ pub fn backups(cases: &mut Vec<Case>) {
     let post_quantum = format!("age1pq1{}tn9x8d", "q".repeat(1946));
     let no_key = Refused("must be an age public key");
     for (fields, verdict) in [
+        ("extraBackups: {mode: Never}".to_owned(), Accepted),
+        (
+            "extraBackups: {afterRevisions: 9, afterBytes: 9, minInterval: 90s, keep: 24h}".to_owned(),
+            Accepted,
+        ),
+        ("extraBackups: {mode: Disabled}".to_owned(), Refused("use Automatic or Never")),
+        ("extraBackups: {afterRevisions: 0}".to_owned(), Refused("use a positive number")),
+        ("extraBackups: {afterBytes: -1}".to_owned(), Refused("use a positive number")),
+        ("extraBackups: {minInterval: 0s}".to_owned(), Refused("use 1 to 999 seconds")),
+        ("extraBackups: {keep: 2d}".to_owned(), Refused("use 1 to 999 seconds")),
         ("compression: zstd".to_owned(), Accepted),
         ("compression: none".to_owned(), Accepted),
         ("compression: gzip".to_owned(), Refused("must be zstd or none")),

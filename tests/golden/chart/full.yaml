@@ -56,6 +56,14 @@ spec:
         - {key: quorate.dev/member, operator: Exists}
     ports:
     - {port: 2379, endPort: 2384, protocol: TCP}
+  # The state of the change log recorders.
+  - to:
+    - namespaceSelector: {}
+      podSelector:
+        matchExpressions:
+        - {key: quorate.dev/records, operator: Exists}
+    ports:
+    - {port: 9182, protocol: TCP}
   - ports:
     - port: 4317
     to:

@@ -7,6 +7,7 @@
 //! that holds a section needs `null_is_default`, because a manifest may leave the section empty.
 
 mod extended;
+pub(crate) mod extra_backups;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::extended::Extended;
+pub use self::{extended::Extended, extra_backups::ExtraBackupsSpec};
 pub(crate) use self::{extended::merge, schema::extend_crd};
 use crate::{rules, scalars::null_is_default};
 
@@ -109,7 +110,12 @@ sections! {
     pub struct MemberStatus {}
 
     /// `spec.backup` of an EtcdCluster.
-    pub struct BackupPolicy {}
+    pub struct BackupPolicy {
+        /// Backups that are taken between the scheduled ones when the change log gets long, which bounds the time
+        /// that a restore spends on replaying it. Applies only if continuous is true.
+        #[serde(deserialize_with = "null_is_default")]
+        pub extra_backups: ExtraBackupsSpec,
+    }
 
     /// `spec` of an EtcdBackup.
     pub struct BackupSpec {}

@@ -12,10 +12,26 @@ pub fn check_cluster(_spec: &EtcdClusterSpec, added: &added::ClusterSpec) -> Vec
         &rules::DRAIN_POLICIES,
         "drain policy",
     );
+    check_extra_backups(&added.backup.extra_backups, &mut problems);
     if added.test_only.as_deref() == Some("invalid") {
         problems.add("spec.testOnly", "the tests reserve this value for a refusal");
     }
     problems.0
+}
+
+fn check_extra_backups(spec: &added::ExtraBackupsSpec, problems: &mut Problems) {
+    let field = |name: &str| format!("spec.backup.extraBackups.{name}");
+    problems.one_of(field("mode"), spec.mode.as_deref(), &rules::MAINTENANCE_MODES, "mode");
+    for (name, limit) in [("afterRevisions", spec.after_revisions), ("afterBytes", spec.after_bytes)] {
+        if limit.is_some_and(|limit| limit <= 0) {
+            problems.add(field(name), added::extra_backups::POSITIVE);
+        }
+    }
+    for (name, period) in [("minInterval", &spec.min_interval), ("keep", &spec.keep)] {
+        if period.as_deref().is_some_and(|text| rules::parse_window(text).is_none()) {
+            problems.add(field(name), rules::WINDOW_FORMAT);
+        }
+    }
 }
 
 /// Returns the problems with the added fields of a manifest, in local mode and on hosts. `_accepted` holds the fields

@@ -51,7 +51,7 @@ impl PodWork {
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
-        self.back_up_as(None, verify, keep, on_progress).await
+        self.back_up_as(None, None, verify, keep, on_progress).await
     }
 
     /// Like [`Self::record_as`], without an intent.
@@ -63,7 +63,7 @@ impl PodWork {
         stop: impl Future<Output = ()>,
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
-        self.record_as(None, stop, on_progress).await
+        self.record_as(None, &Default::default(), stop, on_progress).await
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod directory;
+mod extra;
 mod manifests;
 mod markers;
 mod mounts;
@@ -112,6 +113,8 @@ pub struct Store {
     base: String,
     protection: Arc<Protection>,
     identities: Identities,
+    /// The retention period of new backups, if they are extra backups.
+    lifetime: Option<Duration>,
 }
 
 impl Store {

@@ -89,7 +89,14 @@ impl Store {
     }
 
     fn new(inner: Arc<dyn ObjectStore>, prefix: Path, base: String) -> Self {
-        Self { inner, prefix, base, protection: Arc::default(), identities: Identities::default() }
+        Self {
+            inner,
+            prefix,
+            base,
+            protection: Arc::default(),
+            identities: Identities::default(),
+            lifetime: None,
+        }
     }
 
     /// Opens a local directory as a store. Keys are absolute paths, so that a backup's key can be parsed even

@@ -32,6 +32,9 @@ pub struct BackupFacts {
     /// The retention period that this backup applied to the older ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<String>,
+    /// When an extra backup expires. Other backups have no such time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires: Option<Timestamp>,
     /// The end of the change log, if the cluster still had the history from there. The log then has no gap before
     /// this backup, unless a segment is lost.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,6 +1,8 @@
 //! The [`Platform`] implementation of the leading agent. Most operations only change the cluster state, so
 //! they work while a host is down. That host's agent catches up when it returns.
 
+mod commit;
+
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
@@ -9,7 +11,7 @@ use std::{
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use quorate_api::Tls;
+use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
@@ -17,10 +19,10 @@ use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
     Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
     auth::AuthStore,
+    backlog::Backlog,
     backups::{Recording, StoreCheck},
     hosts::{self, Host},
     join::Join,
-    quorum,
     status::{ClusterStatus, OptionalPart},
     transport::AuthorityId,
     version::Minor,
@@ -70,6 +72,7 @@ pub(super) struct HostsPlatform {
     pub status: RefCell<Option<ClusterStatus>>,
     pub recording: Mutex<Option<Recording>>,
     pub check: Mutex<Option<StoreCheck>>,
+    pub backlog: BacklogMeter,
 }
 
 impl HostsPlatform {
@@ -96,6 +99,7 @@ impl HostsPlatform {
             status: RefCell::default(),
             recording: Mutex::default(),
             check: Mutex::default(),
+            backlog: BacklogMeter::default(),
         }
     }
 
@@ -181,60 +185,6 @@ impl HostsPlatform {
         self.change(|replica| edit(&mut replica.register)).await?;
         self.requested.notify_one();
         Ok(self.replica().register.clone())
-    }
-
-    /// Changes the cluster state. The change is committed once etcd stores it. If etcd does not exist yet or
-    /// is out of space, it is committed once a majority of the hosts stores it.
-    async fn change(&self, edit: impl FnOnce(&mut Replica) -> Result<()>) -> Result<()> {
-        let _writing = self.writing.lock().await;
-        let mut next = Replica::clone(&self.replica());
-        edit(&mut next)?;
-        Box::pin(self.commit(next)).await
-    }
-
-    async fn commit(&self, mut next: Replica) -> Result<()> {
-        let before = self.replica();
-        next.register.record_removed_hosts(&before.register, self.agents.authority.id());
-        next.register.extras.replaced_exposed_members &=
-            Tls::server_only(next.register.cluster.spec.tls.as_ref());
-        if next.keys != before.keys || next.password != before.password {
-            // Distribute the secrets first, so that the state never refers to one that could be lost with one host.
-            self.replicate(&before.with_secrets_of(&next)).await?;
-        }
-        // A failed write may still have reached etcd or a host. The unchanged state gets a higher stamp so
-        // that it supersedes that write.
-        let mut unchanged = Replica::clone(&before);
-        next.register.stamp.number += 1;
-        unchanged.register.stamp.number += 2;
-        let written = self.write(&next).await;
-        self.replica.replace(Rc::new(if written.is_ok() { next } else { unchanged }));
-        written
-    }
-
-    async fn write(&self, replica: &Replica) -> Result<()> {
-        if let Some((election, lease)) = &self.elected {
-            if election.write(lease, &self.agents.authority.sign(&replica.register)?).await? {
-                return Ok(());
-            }
-            election.confirm(lease).await?;
-        }
-        self.replicate(replica).await
-    }
-
-    /// Writes the cluster state to disk on a majority of the hosts that have a member.
-    async fn replicate(&self, replica: &Replica) -> Result<()> {
-        let state = &replica.register;
-        let responses = state.hosts.iter().zip(self.agents.order_all(replica, Order::Keep).await);
-        let counting =
-            responses.filter(|(host, _)| self.elected.is_none() || state.member_on(host).is_some());
-        let (succeeded, mut failed): (Vec<_>, Vec<_>) = counting
-            .map(|(_, response)| response.map(drop).map_err(HostsError::from))
-            .partition(Result::is_ok);
-        if succeeded.len() >= quorum(succeeded.len() + failed.len()) {
-            Ok(())
-        } else {
-            failed.pop().unwrap_or(Ok(()))
-        }
     }
 
     async fn change_member(&self, name: &MemberName, edit: impl FnOnce(&mut MemberEntry)) -> Result<()> {
@@ -334,6 +284,10 @@ impl Platform for &HostsPlatform {
         self.failures.replace(observe::optional_failures(&replica.register, &reports));
         self.seen.replace((observed.hosts.clone(), observed.incarnations.clone()));
         Ok(observed)
+    }
+
+    fn backlog(&self) -> Option<Backlog> {
+        self.backlog.backlog()
     }
 
     fn optional_failures(&self) -> Vec<(OptionalPart, String)> {

@@ -54,12 +54,14 @@ use self::{
     tls::TlsError,
 };
 pub use self::{error::ProcessError, failures::Failures, members::Members};
+use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
     Admission, ClusterId, MemberName, MemberTemplate, PlatformKind, Policy, Record, Side, Step, Transport,
     World,
     auth::AuthStore,
+    backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
     status::{ClusterStatus, OptionalPart},
@@ -84,6 +86,7 @@ pub struct ProcessPlatform {
     pub recording: Arc<Mutex<Option<Recording>>>,
     /// The result of the last check of the backup store.
     pub(crate) check: Arc<Mutex<Option<StoreCheck>>>,
+    pub(crate) backlog: BacklogMeter,
     /// Whether the manifest stopped the backups at the last observation.
     pub(crate) stops_backups: AtomicBool,
     failures: Failures,
@@ -102,6 +105,7 @@ impl ProcessPlatform {
             parsed: ParseCache::default(),
             recording: Arc::default(),
             check: Arc::default(),
+            backlog: BacklogMeter::default(),
             stops_backups: AtomicBool::default(),
             failures: Failures::default(),
         }
@@ -219,6 +223,10 @@ impl Platform for ProcessPlatform {
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.dir, &record, &self.parsed);
         self.observe_with(record, accepted)
+    }
+
+    fn backlog(&self) -> Option<Backlog> {
+        self.backlog.backlog()
     }
 
     fn optional_failures(&self) -> Vec<(OptionalPart, String)> {

@@ -10,8 +10,8 @@ use quorate_member::guard::protocol::Phase;
 use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World,
-    auth::AuthStore, join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId,
-    version::Minor,
+    auth::AuthStore, backlog::Backlog, join::Join, restore::Refusal, status::ClusterStatus,
+    transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
 use tracing::warn;
@@ -22,7 +22,7 @@ use crate::{
     cache::{
         cached::MemberView,
         partial_types::{PersistentVolumeClaim, Pod},
-        store::Identity,
+        store::{Identity, Key},
     },
     error::KubernetesError,
     labels, render,
@@ -163,6 +163,15 @@ impl Platform for KubernetesPlatform {
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
         Box::pin(self.request_snapshot(name, to)).await
+    }
+
+    fn backlog(&self) -> Option<Backlog> {
+        self.shared
+            .writer
+            .backlogs
+            .lock()
+            .get(&Key::new(&self.objects.namespace, &self.objects.name))
+            .copied()
     }
 
     fn user_password(&self, user: &str) -> Option<Password> {

@@ -14,7 +14,9 @@ use quorate_pki::Password;
 use quorate_plan::{MemberName, backups::Backups, status::ClusterStatus};
 use tokio::sync::{Notify, mpsc};
 
-use super::{credentials_fetch::Fetch, former_data::RestoreSource, guards::Guards, nodes::Nodes, volumes::Volumes};
+use super::{
+    credentials_fetch::Fetch, guards::Guards, nodes::Nodes, restore_source::RestoreSource, volumes::Volumes,
+};
 use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
     cache::{store::Key, users::UserStore},
@@ -78,7 +80,7 @@ pub struct KubernetesPlatform {
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
     pub(super) nodes: Nodes,
-    pub(super) restore_source: Mutex<Option<RestoreSource>>,
+    pub(super) restore_source: RestoreSource,
     /// The UIDs of the Pods whose tolerations are in order. A restarted operator examines each Pod once more.
     pub(super) examined: Mutex<BTreeSet<String>>,
     /// When each member's data was first observed to be lost. An operator restart resets these times.
@@ -114,7 +116,7 @@ impl KubernetesPlatform {
             changed,
             volumes: Volumes::default(),
             nodes: Nodes::default(),
-            restore_source: Mutex::default(),
+            restore_source: RestoreSource::default(),
             examined: Mutex::default(),
             lost: Mutex::default(),
             seen: Mutex::default(),

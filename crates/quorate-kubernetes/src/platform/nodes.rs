@@ -44,7 +44,7 @@ pub struct Nodes(Mutex<BTreeMap<String, (Instant, Listed)>>);
 
 impl Nodes {
     /// Returns the state of a member's node. `in_doubt` is whether the member shows signs of a node failure.
-    pub(super) async fn host(
+    pub(crate) async fn host(
         &self,
         writer: &ApiWriter,
         name: &str,

@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use quorate_api::{
     BackupIdentity, BackupPolicy, BackupSource, BackupStore, EtcdBackup, EtcdCluster, EtcdMember,
 };
-use quorate_backup::{pod, timeline::Provenance};
+use quorate_backup::{pod, recorder_state, timeline::Provenance};
 use quorate_member::guard::protocol::{CLIENT_PORT, POD_DIR};
 use quorate_plan::{ClusterId, Scheme, Side, status::ClusterStatus, transport::Listen};
 use serde_json::{Map, Value, json};
@@ -78,6 +78,7 @@ pub fn backup_pod_with_lineage(
         urls.first().map(|url| format!("--member={url}"))
     }));
     arguments.extend(spec.keep.as_ref().map(|keep| format!("--keep={keep}")));
+    arguments.extend(backup.labels().get(labels::EXTRA).map(|seconds| format!("--extra={seconds}")));
     arguments.extend(spec.skip_verification.then(|| "--skip-verification".to_owned()));
     let base = json!({
         "metadata": {
@@ -120,6 +121,10 @@ pub fn recorder(
     ];
     let mut pod =
         writing_pod(arguments, &policy.store, status, lineage(cluster), Some(policy), members, context)?;
+    let path = recorder_state::path(&format!("{}/{name}", context.namespace));
+    let probe = json!({"httpGet": {"path": path, "port": recorder_state::PORT}, "periodSeconds": 5, "timeoutSeconds": 3});
+    let container = json!({"name": labels::BACKUP_CONTAINER, "readinessProbe": probe});
+    merge::merge(&mut pod, &json!({"spec": {"containers": [container]}}));
     let fingerprint = meta::fingerprint(&(&pod, template));
     // Not part of the fingerprint, so that a growing database does not restart the recorder.
     request_scratch_space(&mut pod, status, template);

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::{ClusterStatus, conditions};
+use super::{ClusterStatus, ConditionType::Recording, Reason, conditions, fact::Fact};
 
 /// Returns the status for a cluster that could not be observed: the previous status, with conditions that
 /// report the error `reason`. No member counts as ready, because none is known to be.
@@ -17,7 +17,14 @@ pub fn unobserved(previous: Option<&ClusterStatus>, reason: &str, now: Timestamp
         member.message = Some("its state is unknown, because the cluster cannot be observed".into());
     }
     let generation = status.observed_generation;
-    for fact in conditions::unobserved(reason) {
+    let recording = status.holds(Recording).then(|| {
+        Fact::unknown(
+            Recording,
+            Reason::NotObserved,
+            format!("cannot confirm that changes are recorded: {reason}"),
+        )
+    });
+    for fact in conditions::unobserved(reason).into_iter().chain(recording) {
         let condition = fact.into_condition(generation, previous, now);
         match status.conditions.iter_mut().find(|known| known.kind == condition.kind) {
             Some(known) => *known = condition,

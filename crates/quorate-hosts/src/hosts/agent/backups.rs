@@ -39,9 +39,15 @@ impl Agent {
             match Admin::open(self.dir.clone()) {
                 Ok(admin) => {
                     let cluster = LeaderAccess { platform, admin };
-                    Backups::new(&cluster, &self.dir, recording, &cluster.platform.check)
-                        .follow(generation)
-                        .await;
+                    Backups::new(
+                        &cluster,
+                        &self.dir,
+                        recording,
+                        &cluster.platform.check,
+                        cluster.platform.backlog.clone(),
+                    )
+                    .follow(generation)
+                    .await;
                 }
                 Err(error) => error!(%error, "cannot run scheduled backups or record changes"),
             }

@@ -38,9 +38,20 @@ pub async fn back_up(
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
+    back_up_as(cluster, spec, None, on_progress, warn).await
+}
+
+/// Like [`back_up`]. `extra` is the retention period of an extra backup.
+async fn back_up_as(
+    cluster: &impl BackupAccess,
+    spec: &EtcdBackupSpec,
+    extra: Option<Duration>,
+    on_progress: OnProgress<'_>,
+    warn: &dyn Fn(&str),
+) -> Result<Outcome, HostsError> {
     let work = WorkDir::begin_when_unlocked(cluster.scratch()).await?;
     let outcome = async {
-        let store = &open(&spec.store).await?.protected(cluster.protection().await?);
+        let store = &open(&spec.store).await?.protected(cluster.protection().await?).expiring_after(extra);
         let Voters { first, client, others } = voters(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
         let provenance = cluster.read_stored_record().await?.provenance();

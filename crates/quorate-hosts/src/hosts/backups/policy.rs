@@ -9,13 +9,16 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, EtcdBackupSpec};
 use quorate_backup::{
-    Flusher, Outcome, check_interval,
+    Flusher, Outcome,
+    backlog::BacklogMeter,
+    check_interval,
     layout::Owner,
     record::Recorder,
     schedule::{self, Due},
     supervise,
 };
 use quorate_plan::{
+    backlog::{Attempts, Backlog, ExtraBackups},
     backups::{Recording, StoreCheck},
     elapsed,
     status::{ClusterStatus, ConditionType},
@@ -29,16 +32,21 @@ use tracing::{error, info, warn};
 use super::{
     BackupAccess,
     attempts::{self, Attempt},
-    back_up, check, open, voters,
+    back_up_as, check, open, voters,
 };
 use crate::{
     hosts::HostsError,
-    process::{cluster_dir::ClusterDir, state::RecordFile},
+    process::{
+        cluster_dir::ClusterDir,
+        state::{RecordFile, StoredRecord},
+    },
 };
 
 /// How often to check the wall clock while waiting for the next backup. Timers stop while a machine is
 /// suspended.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the backlog of the change log is compared with its limits.
+const BACKLOG_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before retrying a failed read of the spec.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -55,6 +63,7 @@ pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
 struct BackupSettings {
     name: String,
     policy: BackupPolicy,
+    extra: Option<ExtraBackups>,
     suspended: Option<SuspendReason>,
 }
 
@@ -76,6 +85,8 @@ pub struct Backups<'b, C> {
     attempts: PathBuf,
     recording: &'b Mutex<Option<Recording>>,
     check: &'b Mutex<Option<StoreCheck>>,
+    meter: BacklogMeter,
+    recent: Mutex<Attempts>,
     /// The flusher of the running recorder.
     flusher: Mutex<Option<Flusher>>,
     /// Requests a check of the store ahead of time.
@@ -89,12 +100,15 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         dir: &ClusterDir,
         recording: &'b Mutex<Option<Recording>>,
         check: &'b Mutex<Option<StoreCheck>>,
+        meter: BacklogMeter,
     ) -> Self {
         Self {
             cluster,
             attempts: dir.backup_attempts(),
             recording,
             check,
+            meter,
+            recent: Mutex::default(),
             flusher: Mutex::default(),
             changed: Notify::new(),
             closed: watch::Sender::default(),
@@ -163,7 +177,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         loop {
             generation.changed().await?;
             // The reconcile pass already reports an unreadable cluster record.
-            let Ok(RecordFile { name, spec, .. }) = self.cluster.read_record().await else {
+            let Ok(StoredRecord { file: RecordFile { name, spec, .. }, added, .. }) =
+                self.cluster.read_stored_record().await
+            else {
                 sleep(RETRY_INTERVAL).await;
                 generation.has_changed()?;
                 generation.mark_changed();
@@ -178,7 +194,8 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                     _ => None,
                 },
             };
-            let desired = spec.backup.map(|policy| BackupSettings { name, policy, suspended: halted });
+            let extra = added.spec.backup.extra_backups.settings();
+            let desired = spec.backup.map(|policy| BackupSettings { name, policy, extra, suspended: halted });
             if desired.as_ref() != current {
                 return Ok(desired);
             }
@@ -186,7 +203,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     }
 
     async fn run(&self, desired: Option<&BackupSettings>) -> Infallible {
-        let Some(BackupSettings { name, policy, suspended: halted }) = desired else {
+        let Some(BackupSettings { name, policy, extra, suspended: halted }) = desired else {
             return pending().await;
         };
         let attempt = Attempt::begin(self.attempts.clone());
@@ -201,7 +218,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let scheduled = async {
             let mut closed = self.closed.subscribe();
             tokio::select! {
-                () = self.on_schedule(&policy.schedule, &spec), if halted.is_none() => {}
+                () = self.on_schedule(&policy.schedule, extra.filter(|_| policy.continuous), &spec), if halted.is_none() => {}
                 _ = closed.wait_for(|closed| *closed) => {}
             }
         };
@@ -241,7 +258,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
 
     /// Takes each backup when it is due, and tries a failed one again. Backups that were missed while no
     /// reconciler ran result in a single backup.
-    async fn on_schedule(&self, schedule: &str, spec: &EtcdBackupSpec) {
+    async fn on_schedule(&self, schedule: &str, extra: Option<ExtraBackups>, spec: &EtcdBackupSpec) {
         let (mut last, mut failures) = (Timestamp::now(), 0);
         let log_error = |error| error!(%error, "failed to save the time of the last scheduled backup");
         let started = self.cluster.edit_backups(|file| {
@@ -261,10 +278,14 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 }
             };
             if now < due {
-                sleep(elapsed(now, due).min(CLOCK_INTERVAL)).await;
+                if let Ok((extra, backlog)) =
+                    timeout(elapsed(now, due).min(CLOCK_INTERVAL), self.until_long(extra)).await
+                {
+                    self.take_extra(spec, extra, backlog).await;
+                }
                 continue;
             }
-            match self.back_up(spec).await {
+            match self.back_up(spec, None).await {
                 Ok(Outcome { place: location, older, .. }) => {
                     info!(location, retention = older, "created and verified a scheduled backup");
                     failures = 0;
@@ -284,6 +305,30 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         }
     }
 
+    /// Waits until the change log is long enough for an extra backup.
+    async fn until_long(&self, extra: Option<ExtraBackups>) -> (ExtraBackups, Backlog) {
+        let Some(extra) = extra else { return pending().await };
+        loop {
+            let backlog = self.meter.backlog().filter(|_| *self.recording.lock() == Some(Recording::Works));
+            if let Some(backlog) =
+                backlog.filter(|backlog| extra.is_due(backlog, *self.recent.lock(), Timestamp::now()))
+            {
+                return (extra, backlog);
+            }
+            sleep(BACKLOG_INTERVAL).await;
+        }
+    }
+
+    async fn take_extra(&self, spec: &EtcdBackupSpec, extra: ExtraBackups, backlog: Backlog) {
+        let (revisions, bytes) = (backlog.revisions(), backlog.bytes);
+        match self.back_up(spec, Some(extra.keep)).await {
+            Ok(Outcome { place: location, .. }) => {
+                info!(location, revisions, bytes, "created and verified an extra backup")
+            }
+            Err(error) => error!(%error, "extra backup failed"),
+        }
+    }
+
     async fn record(&self, spec: &EtcdBackupSpec) {
         let store = loop {
             let opened = async {
@@ -296,14 +341,20 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             sleep(CLOCK_INTERVAL).await;
         };
         let flusher = self.flusher.lock().insert(Flusher::default()).clone();
-        let recorder = Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher);
+        let recorder =
+            Recorder::new(&store, Owner::named(&spec.cluster)).flushed_by(&flusher).measured_by(&self.meter);
         // The leader is the first to apply a write, and the last member to be stopped.
         let member = async || voters(self.cluster, true).await.map(|voters| voters.client);
-        supervise(recorder, member, async || self.back_up(spec).await, self.recording).await;
+        supervise(recorder, member, async || self.back_up(spec, None).await, self.recording).await;
     }
 
-    async fn back_up(&self, spec: &EtcdBackupSpec) -> Result<Outcome, HostsError> {
-        let outcome = back_up(self.cluster, spec, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
+    /// `extra` is the retention period of an extra backup.
+    async fn back_up(&self, spec: &EtcdBackupSpec, extra: Option<Duration>) -> Result<Outcome, HostsError> {
+        let outcome =
+            back_up_as(self.cluster, spec, extra, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
+        outcome.iter().for_each(|outcome| self.meter.rebase(&outcome.manifest));
+        let failures = if outcome.is_ok() { 0 } else { self.recent.lock().failures.saturating_add(1) };
+        *self.recent.lock() = Attempts { ended: Some(Timestamp::now()), failures };
         self.changed.notify_one();
         outcome
     }

@@ -24,6 +24,7 @@ use kube::{
     core::Request,
 };
 use parking_lot::Mutex;
+use quorate_plan::backlog::Backlog;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -51,12 +52,20 @@ pub struct ApiWriter {
     pub terminating: Arc<TerminatingNamespaces>,
     /// The quota that last rejected one of each member's objects.
     pub(crate) exceeded_quotas: Arc<Mutex<BTreeMap<Key, ExceededQuota>>>,
+    /// The backlog of each recorded cluster, which the backup controller passes to the cluster's reconciler.
+    pub(crate) backlogs: Arc<Mutex<BTreeMap<Key, Backlog>>>,
 }
 
 impl ApiWriter {
     /// Creates a writer that records the results of its writes in `stores`.
     pub fn new(client: Client, stores: Arc<Stores>) -> Self {
-        Self { client, stores, terminating: Arc::default(), exceeded_quotas: Arc::default() }
+        Self {
+            client,
+            stores,
+            terminating: Arc::default(),
+            exceeded_quotas: Arc::default(),
+            backlogs: Arc::default(),
+        }
     }
 
     fn api<K>(&self, namespace: &str) -> Api<K>

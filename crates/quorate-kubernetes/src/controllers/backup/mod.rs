@@ -4,6 +4,7 @@
 mod caches;
 mod check;
 mod credentials;
+mod liveness;
 mod pod;
 mod policy;
 mod recorder;

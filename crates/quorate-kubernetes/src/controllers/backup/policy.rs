@@ -14,6 +14,7 @@ use quorate_backup::pod::{TASK, TASK_DEADLINE};
 use quorate_backup::schedule;
 use quorate_plan::{
     ClusterId,
+    backlog::{Backlog, Base},
     backups::{Backups, Recording},
     status::ConditionType,
 };
@@ -24,9 +25,9 @@ use super::{
     check::{Causes, Checks, Subject, same_location},
     credentials,
     progress::progress,
-    recorder,
-    schedule::{expired, next, superseded},
-    status::{is_scheduled, last_finished, of_backups, verified},
+    recorder::{self, Recorders},
+    schedule::{expired, next, next_extra, superseded},
+    status::{is_scheduled, last_finished, newest, of_backups, verified},
 };
 use crate::{
     cache::store::{Identity, Key},
@@ -46,11 +47,12 @@ pub(super) struct Policies<'p> {
     queue: &'p WorkQueue,
     /// The store checks of each cluster that has a policy.
     checks: Mutex<BTreeMap<Key, Checks>>,
+    recorders: Recorders,
 }
 
 impl<'p> Policies<'p> {
     pub(super) fn new(caches: &'p Caches<'p>, queue: &'p WorkQueue) -> Self {
-        Self { caches, queue, checks: Mutex::default() }
+        Self { caches, queue, checks: Mutex::default(), recorders: Recorders::new() }
     }
 
     /// Returns the clusters that may need work without an event, and drops the state of deleted clusters.
@@ -58,6 +60,8 @@ impl<'p> Policies<'p> {
         let Caches { shared, recorders, workers, .. } = self.caches;
         shared.backups.lock().retain(|key, _| self.cluster(key).is_some());
         self.checks.lock().retain(|key, _| self.cluster(key).is_some());
+        self.recorders.retain(|key| self.cluster(key).is_some());
+        shared.writer.backlogs.lock().retain(|key, _| self.cluster(key).is_some());
         let mut keys = shared.writer.stores.clusters.keys();
         keys.retain(|key| {
             let idle = shared.backups.lock().get(key).is_some_and(|known| *known == Backups::default());
@@ -82,13 +86,20 @@ impl<'p> Policies<'p> {
         let all = self.caches.backups_of(&key);
         let mut known = of_backups(&all, Timestamp::now());
         let unusable = cluster.spec.backup.as_ref().and_then(render::unusable_policy);
+        let recording = recorder::reconcile(&self.recorders, self.caches, &key, &cluster).await;
+        known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
+        let backlog =
+            self.backlog(&key, &cluster, &all).filter(|_| known.recording == Some(Recording::Works));
+        let backlogs = &self.caches.shared.writer.backlogs;
+        match backlog {
+            Some(backlog) => backlogs.lock().insert(key.clone(), backlog),
+            None => backlogs.lock().remove(&key),
+        };
         if unusable.is_none()
-            && let Err(error) = self.schedule(&cluster, all.clone()).await
+            && let Err(error) = self.schedule(&cluster, all.clone(), backlog).await
         {
             known.failure = Some(error.to_string());
         }
-        let recording = recorder::reconcile(self.caches, &key, &cluster).await;
-        known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
         let before = self.checks.lock().get(&key).cloned();
         let finished = before.as_ref().and_then(Checks::pod).map(str::to_owned);
         let checks = match &cluster.spec.backup {
@@ -129,11 +140,37 @@ impl<'p> Policies<'p> {
         Ok(None)
     }
 
+    /// Reports that nothing is known about a cluster's backups, instead of leaving the last status in place.
+    pub(super) fn report_unlisted(&self, key: &Key) {
+        let Some(cluster) = self.cluster(key) else { return };
+        let Some(policy) = &cluster.spec.backup else { return };
+        let reason =
+            "the operator cannot list EtcdBackups or Pods; check its log, its permissions and the CRDs";
+        let known = Backups {
+            newest: cluster.status.as_ref().and_then(|status| status.backup.clone()),
+            failure: Some(reason.to_owned()),
+            recording: policy.continuous.then(|| Recording::Fails(reason.to_owned())),
+        };
+        self.caches.shared.backups.lock().insert(key.clone(), known);
+    }
+
+    /// Returns the backlog of the change log. If the recorder is unreachable, the status shows the revisions.
+    fn backlog(&self, key: &Key, cluster: &EtcdCluster, all: &[Arc<EtcdBackup>]) -> Option<Backlog> {
+        let (id, status, policy) =
+            (published_id(cluster)?, cluster.status.as_ref()?, cluster.spec.backup.as_ref()?);
+        let here = all.iter().filter(|backup| same_location(&backup.spec.store, &policy.store));
+        let backups = here.filter_map(|backup| verified(backup)).chain(status.backup.clone());
+        let base = newest(backups.filter(|backup| backup.is_of(id))).as_ref().and_then(Base::of);
+        let reported = self.recorders.backlog(key).map(|backlog| backlog.after(base));
+        reported.or_else(|| Some(Backlog { base: base?, until: status.revision?, bytes: None }))
+    }
+
     /// Creates an EtcdBackup if one is due, and deletes the scheduled EtcdBackups that are old or superseded.
     async fn schedule(
         &self,
         cluster: &EtcdCluster,
         mut scheduled: Vec<Arc<EtcdBackup>>,
+        backlog: Option<Backlog>,
     ) -> Result<(), CallError> {
         let Some(policy) =
             cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused && !cluster.spec.asleep)
@@ -142,9 +179,10 @@ impl<'p> Policies<'p> {
         };
         let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
-        if let Some(backup) = next(cluster, policy, &scheduled, Timestamp::now()) {
-            let of_cluster: added::Cluster =
-                writer.stores.clusters.added(&Identity::of(&cluster.metadata).key());
+        let of_cluster: added::Cluster = writer.stores.clusters.added(&Identity::of(&cluster.metadata).key());
+        let (settings, now) = (of_cluster.spec.backup.extra_backups.settings(), Timestamp::now());
+        let extra = || next_extra((cluster, policy, settings?), &backlog?, &scheduled, now);
+        if let Some(backup) = next(cluster, policy, &scheduled, now).or_else(extra) {
             let added =
                 added::Backup { spec: of_cluster.spec.backup.backup_spec(), ..added::Backup::default() };
             writer.create_backup(&Extended { released: backup, added }).await?;

@@ -1,28 +1,113 @@
 //! Runs the Pod that records a cluster's change log.
 
-use std::time::Duration;
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, Pod, PreferredSchedulingTerm};
 use kube::ResourceExt;
+use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
-use quorate_backup::pod::RECIPIENTS;
-use quorate_plan::{backups::Recording, status::ConditionType};
-use tracing::info;
+use quorate_backup::{pod::RECIPIENTS, recorder_state};
+use quorate_etcd::http::Http;
+use quorate_plan::{Scheme, backlog::Backlog, backups::Recording, status::ConditionType};
+use tracing::{info, warn};
 
 use super::{
     caches::{Caches, WorkerView, is_owned_by, published_id},
+    liveness::{Liveness, silent},
     progress::has_terminated,
-    status::of_recorder,
 };
-use crate::{cache::store::Key, error::CallError, labels::FINGERPRINT, render};
+use crate::{
+    cache::store::Key,
+    error::CallError,
+    labels::FINGERPRINT,
+    platform::{guards::url, nodes::Nodes},
+    render,
+};
 
 /// The minimum age at which a Pod that has ended is replaced. A kubelet can reject every new Pod at once.
 const REPLACE_AFTER: Duration = Duration::from_secs(30);
+/// The timeout of a request to a recorder.
+const DEADLINE: Duration = Duration::from_secs(2);
+/// How long a new Pod may be unready without casting doubt on its node.
+const POD_STARTUP: Duration = Duration::from_secs(15);
+
+/// Observes the recorders of all clusters.
+pub(super) struct Recorders {
+    http: Http,
+    nodes: Nodes,
+    known: Mutex<BTreeMap<Key, Known>>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Known {
+    liveness: Liveness,
+    /// The node of the last recorder that was lost, until another recorder works.
+    failed_node: Option<String>,
+}
+
+impl Recorders {
+    pub fn new() -> Self {
+        Self { http: Http::new(), nodes: Nodes::default(), known: Mutex::default() }
+    }
+
+    /// Drops the state of the clusters that no longer exist.
+    pub fn retain(&self, exists: impl Fn(&Key) -> bool) {
+        self.known.lock().retain(|key, _| exists(key));
+    }
+
+    /// Returns the backlog that a cluster's recorder last reported.
+    pub fn backlog(&self, key: &Key) -> Option<Backlog> {
+        self.known.lock().get(key)?.liveness.backlog()
+    }
+
+    /// Returns the state of a recorder, or `None` if it is lost.
+    async fn observe(&self, caches: &Caches<'_>, key: &Key, view: &WorkerView) -> Option<Recording> {
+        let Known { liveness, failed_node } = self.known.lock().get(key).cloned().unwrap_or_default();
+        let (pod, now) = (&view.pod, Timestamp::now());
+        let mut liveness = liveness.of(pod);
+        if liveness.is_due(now) && !pod.status.pod_ip.is_empty() {
+            let path = recorder_state::path(&format!("{}/{}", key.namespace, key.name));
+            let url = url(Scheme::Http, &pod.status.pod_ip, recorder_state::PORT) + &path;
+            let reply = self.http.get(&url, DEADLINE).await.ok();
+            liveness.note(reply.and_then(|reply| serde_json::from_slice(&reply.body).ok()), now);
+        }
+        let is_lost = match &pod.spec.node_name {
+            Some(node) if liveness.needs_node(pod) && view.is_older_than(POD_STARTUP, now) => {
+                self.nodes.host(&caches.shared.writer, node, true, false).await.trouble.is_some()
+            }
+            _ => liveness.is_lost(pod),
+        };
+        let recording = (!is_lost).then(|| liveness.recording(pod, now));
+        let failed_node = match recording {
+            None => pod.spec.node_name.clone(),
+            Some(Recording::Works) => None,
+            Some(_) => failed_node,
+        };
+        self.known.lock().insert(key.clone(), Known { liveness, failed_node });
+        recording
+    }
+}
+
+/// Makes a Pod prefer any other node. The scheduler takes a dead node for healthy at first.
+fn avoid(pod: &mut Pod, node: String) {
+    let other = NodeSelectorRequirement {
+        key: "metadata.name".into(),
+        operator: "NotIn".into(),
+        values: Some(vec![node]),
+    };
+    let preference = NodeSelectorTerm { match_fields: Some(vec![other]), match_expressions: None };
+    let affinity = pod.spec.get_or_insert_default().affinity.get_or_insert_default();
+    let nodes = affinity.node_affinity.get_or_insert_default();
+    let terms = nodes.preferred_during_scheduling_ignored_during_execution.get_or_insert_default();
+    terms.push(PreferredSchedulingTerm { preference, weight: 100 });
+}
 
 /// Ensures that a cluster has exactly one recorder Pod that matches the spec, or none if the spec asks for none or
 /// the cluster is asleep, and returns the recorder's state. Changes nothing while the cluster is paused, and
 /// creates nothing while it is unavailable.
 pub(super) async fn reconcile(
+    recorders: &Recorders,
     caches: &Caches<'_>,
     key: &Key,
     cluster: &EtcdCluster,
@@ -40,9 +125,6 @@ pub(super) async fn reconcile(
     for view in pods.extract_if(.., |view| !cluster.spec.paused && leaks(view)).collect::<Vec<_>>() {
         caches.delete_pod(store, &view).await?;
     }
-    let state = |view: Option<&WorkerView>| {
-        policy.map(|_| view.map_or(Recording::Starts, |view| of_recorder(&view.pod, now)))
-    };
     let holds = |kind| cluster.status.as_ref().is_some_and(|status| status.holds(kind));
     let members = caches.voters(cluster);
     if cluster.spec.asleep && holds(ConditionType::Asleep) {
@@ -58,7 +140,9 @@ pub(super) async fn reconcile(
     }
     let serves = holds(ConditionType::Available) && published_id(cluster).is_some();
     if cluster.spec.paused || cluster.spec.asleep || !serves {
-        return Ok(state(pods.pop().as_deref()));
+        let Some(view) = policy.and(pods.pop()) else { return Ok(policy.map(|_| Recording::Starts)) };
+        let recording = recorders.observe(caches, key, &view).await;
+        return Ok(Some(recording.unwrap_or_else(|| Recording::Fails(silent(&view.pod)))));
     }
     if let Some(reason) = policy.and_then(render::unusable_policy) {
         return Ok(Some(Recording::Fails(reason)));
@@ -76,13 +160,37 @@ pub(super) async fn reconcile(
         let replaceable = has_terminated(&view.pod) && view.is_older_than(REPLACE_AFTER, now);
         fingerprint.is_some() && view.pod.annotations().get(FINGERPRINT) == fingerprint && !replaceable
     };
+    pods.sort_by_key(|view| Reverse(view.pod.creation_timestamp()));
     let retained = pods.iter().position(|view| fits(view)).map(|index| pods.remove(index));
     for view in pods {
         caches.delete_pod(store, &view).await?;
     }
-    if let (Some(desired), None) = (&desired, &retained) {
-        let pod = caches.create_pod(store, desired, policy).await?;
-        info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
+    let Some(mut desired) = desired else { return Ok(policy.map(|_| Recording::Starts)) };
+    if let Some(view) = &retained {
+        if let Some(recording) = recorders.observe(caches, key, view).await {
+            return Ok(Some(recording));
+        }
+        // A Pod on a dead node stays until the node is deleted, so a template that leads back to it must not add more.
+        let node = &view.pod.spec.node_name;
+        let all = store.of_cluster(&key.namespace, &key.name);
+        if all.iter().filter(|other| other.identity.deleting && other.pod.spec.node_name == *node).count() > 1
+        {
+            return Ok(Some(Recording::Fails(silent(&view.pod))));
+        }
+        let (pod, node) = (&view.identity.name, node.as_deref());
+        warn!(
+            cluster = key.name,
+            namespace = key.namespace,
+            pod,
+            node,
+            "replacing a recorder that does not respond"
+        );
+        // The Pod stays in the cache, where the watch marks it as terminating.
+        caches.shared.writer.delete_of_backups(&view.pod).await?;
     }
-    Ok(state(retained.as_deref()))
+    let failed_node = recorders.known.lock().get(key).and_then(|known| known.failed_node.clone());
+    failed_node.into_iter().for_each(|node| avoid(&mut desired, node));
+    let pod = caches.create_pod(store, &desired, policy).await?;
+    info!(cluster = key.name, namespace = key.namespace, pod, "created recorder Pod");
+    Ok(Some(retained.map_or(Recording::Starts, |lost| Recording::Fails(silent(&lost.pod)))))
 }

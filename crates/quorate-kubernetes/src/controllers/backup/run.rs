@@ -13,7 +13,10 @@ use quorate_api::{
     EtcdBackup,
     added::{self, Extended},
 };
-use tokio::{sync::mpsc, time::sleep};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep},
+};
 
 use super::{
     caches::{Caches, WorkerView},
@@ -37,6 +40,10 @@ use crate::{
 
 /// How often policies are reconciled without an event. This reads only the caches.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// How long the first lists may take before the status of the clusters reports it.
+const LIST_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many policies are reconciled at once. Each may have to wait for a recorder on a dead node.
+const POLICY_WORKERS: usize = 32;
 /// The name of the watch of EtcdBackups. The watches of Pods are named after their labels.
 const BACKUPS: &str = "etcdbackups";
 
@@ -105,6 +112,7 @@ pub(crate) async fn run_with_events(
         policies.to_resync()
     });
     let backup = |key: Key| pod::reconcile(key, caches, events.as_ref()).boxed();
+    let started = Instant::now();
     let policy = |key: Key| {
         // Until everything is listed, it is unknown which backups are due and which Pods exist.
         let has = |watch| {
@@ -113,11 +121,14 @@ pub(crate) async fn run_with_events(
                 .any(|scope| listed.lock().contains(&(watch, scope)))
         };
         let ready = [BACKUPS, RECORDS, BACKUP_OF].into_iter().all(has);
+        if !ready && started.elapsed() > LIST_TIMEOUT {
+            policies.report_unlisted(&key);
+        }
         async move { if ready { policies.reconcile(key).await } else { Ok(None) } }.boxed()
     };
     tokio::select! {
         _ = watches => {}
         () = Controller::new("backups").run(backups, &backup) => {}
-        () = Controller::new("backup policies").run(clusters, &policy) => {}
+        () = Controller::new("backup policies").workers(POLICY_WORKERS).run(clusters, &policy) => {}
     }
 }

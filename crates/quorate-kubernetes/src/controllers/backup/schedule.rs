@@ -1,4 +1,4 @@
-//! Pure functions that decide when a scheduled backup is due and which old EtcdBackups to delete.
+//! Pure functions that decide when a scheduled or an extra backup is due and which old EtcdBackups to delete.
 
 use std::{cmp::Reverse, sync::Arc};
 
@@ -6,8 +6,9 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_backup::schedule::{self, Due};
+use quorate_plan::backlog::{Attempts, Backlog, ExtraBackups};
 
-use super::status::{last_finished, unstarted};
+use super::status::{last_finished, terminal_condition, unstarted};
 use crate::{labels, render};
 
 /// How many completed scheduled EtcdBackups are kept, and how many failed ones.
@@ -21,9 +22,10 @@ pub fn next(
     backups: &[Arc<EtcdBackup>],
     now: Timestamp,
 ) -> Option<EtcdBackup> {
-    if !backups.iter().all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over())) {
+    if !are_over(backups) {
         return None;
     }
+    let backups = &Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
     let last = backups.iter().filter_map(|backup| backup.creation_timestamp()).map(|time| time.0).max();
     let created = cluster.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
     if let Due::Since(time) = schedule::due(&policy.schedule, last.unwrap_or(created), now) {
@@ -46,6 +48,37 @@ pub fn next(
     })
 }
 
+/// Returns the extra EtcdBackup to create now, if any. `backups` holds the scheduled and the extra EtcdBackups.
+pub fn next_extra(
+    (cluster, policy, extra): (&EtcdCluster, &BackupPolicy, ExtraBackups),
+    backlog: &Backlog,
+    backups: &[Arc<EtcdBackup>],
+    now: Timestamp,
+) -> Option<EtcdBackup> {
+    let mut ends: Vec<_> =
+        backups.iter().filter_map(|backup| terminal_condition(backup.status.as_ref()?)).collect();
+    ends.sort_by_key(|end| Reverse(&end.last_transition_time));
+    let ended = ends.first().and_then(|end| end.last_transition_time.parse().ok());
+    let failures = ends.iter().take_while(|end| end.kind == "Failed").map(|_| 1).sum();
+    if !are_over(backups) || !extra.is_due(backlog, Attempts { ended, failures }, now) {
+        return None;
+    }
+    // The name does not depend on the present, so an outdated cache cannot cause a duplicate.
+    let due = ended.max(Some(backlog.base.time))?.checked_add(extra.interval).ok()?;
+    let mut backup = render::scheduled_backup(cluster, policy, due);
+    backup.metadata.name = Some(format!("{}{}-extra", backup.name_any(), due.strftime("%S")));
+    backup.labels_mut().insert(labels::EXTRA.to_owned(), extra.keep.as_secs().to_string());
+    Some(backup)
+}
+
+fn is_extra(backup: &EtcdBackup) -> bool {
+    backup.labels().contains_key(labels::EXTRA)
+}
+
+fn are_over(backups: &[Arc<EtcdBackup>]) -> bool {
+    backups.iter().all(|backup| backup.status.as_ref().is_some_and(|status| status.is_over()))
+}
+
 /// Returns whether `spec.backup` has changed since a backup was created from it. The specs are not compared, because
 /// an admission webhook may change that of the EtcdBackup.
 fn is_outdated(backup: &EtcdBackup, policy: &BackupPolicy) -> bool {
@@ -59,16 +92,21 @@ pub fn superseded(policy: &BackupPolicy, backups: &[Arc<EtcdBackup>]) -> Vec<Arc
     backups.iter().filter(|backup| waits(backup) && is_outdated(backup, policy)).cloned().collect()
 }
 
-/// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit.
+/// Returns the finished EtcdBackups that exceed the [`HISTORY`] limit. Extra backups count separately.
 pub fn expired(backups: &[Arc<EtcdBackup>]) -> Vec<Arc<EtcdBackup>> {
     let mut all = backups.to_vec();
     all.sort_by_key(|backup| Reverse(backup.metadata.creation_timestamp.as_ref().map(|time| time.0)));
-    let finished = |kind: &'static str| {
+    let finished = |kind: &'static str, extra: bool| {
         let is =
             move |backup: &&Arc<EtcdBackup>| backup.status.as_ref().is_some_and(|status| status.is(kind));
-        all.iter().filter(is).skip(HISTORY).cloned().collect::<Vec<_>>()
+        all.iter()
+            .filter(is)
+            .filter(|backup| is_extra(backup) == extra)
+            .skip(HISTORY)
+            .cloned()
+            .collect::<Vec<_>>()
     };
-    [finished("Complete"), finished("Failed")].concat()
+    [false, true].map(|extra| [finished("Complete", extra), finished("Failed", extra)].concat()).concat()
 }
 
 #[cfg(test)]
@@ -167,6 +205,19 @@ mod tests {
             superseded(policy, &[Arc::new(backup)]).len()
         };
         assert_eq!([count(&new, "Waiting"), count(&new, "Running"), count(&old, "Waiting")], [1, 0, 0]);
+    }
+
+    #[test]
+    fn extra_backups_neither_replace_nor_displace_a_scheduled_one() {
+        let mut all = vec![finished_backup("2026-12-20T03:00:05Z", "Complete")];
+        for minute in 0..4 {
+            let mut extra = finished_backup(&format!("2026-12-21T03:0{minute}:01Z"), "Complete");
+            Arc::make_mut(&mut extra).labels_mut().insert(labels::EXTRA.into(), "60".into());
+            all.push(extra);
+        }
+        assert_eq!(expired(&all), all[1..2]);
+        let due = next_at(&policy("0 3 * * *", "s3://a"), &all, at("2026-12-21T03:05:00Z"));
+        assert_eq!(due.unwrap().name_any(), "demo-20261221-0300");
     }
 
     #[test]

@@ -1,18 +1,18 @@
-//! Pure functions that derive the status of backups and recorders from their Pods.
+//! Pure functions that derive the status of backups from their Pods.
 
 use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdBackup, EtcdBackupStatus};
-use quorate_backup::{Outcome, pod::RECORDER_TIMEOUT};
+use quorate_backup::Outcome;
 use quorate_plan::{
-    backups::{Backups, Recording, VerifiedBackup},
+    backups::{Backups, VerifiedBackup},
     elapsed,
     status::{Condition, amount},
 };
 
-use super::progress::{PodProgress, container, exit_message, progress};
+use super::progress::{PodProgress, progress};
 use crate::{cache::partial_types::Pod, labels};
 
 /// A scheduled backup that has not started within this time is reported in the cluster's status.
@@ -67,7 +67,7 @@ impl Reason {
     }
 }
 
-/// Returns the stage that a backup or recorder Pod has reached.
+/// Returns the stage that a backup Pod has reached.
 pub fn of_pod(pod: &Pod) -> Stage {
     match progress(pod) {
         PodProgress::Starts(reason) => Stage::Starting(reason),
@@ -130,25 +130,6 @@ pub fn start_timed_out(stage: &Stage, before: &EtcdBackupStatus, now: Timestamp)
     (elapsed(since, now) > START_TIMEOUT).then(|| {
         format!("the backup did not start within {} minutes: {reason}", START_TIMEOUT.as_secs() / 60)
     })
-}
-
-/// Returns the state of a recorder. A recorder exits with an error if it cannot write to the backup store
-/// within [`RECORDER_TIMEOUT`], so a recorder that has run well beyond that time is working.
-pub fn of_recorder(pod: &Pod, now: Timestamp) -> Recording {
-    let long =
-        |since: Option<Timestamp>| since.is_some_and(|since| elapsed(since, now) > RECORDER_TIMEOUT * 3 / 2);
-    let container = container(pod);
-    if long(container.and_then(|status| status.state.running.as_ref()?.started_at)) {
-        return Recording::Works;
-    }
-    match (of_pod(pod), container.and_then(|status| status.last_state.terminated.as_ref())) {
-        (Stage::Finished(Err(error)), _) => Recording::Fails(error),
-        (_, Some(end)) => Recording::Fails(exit_message(end)),
-        (Stage::Starting(reason), _) if long(pod.creation_timestamp().map(|time| time.0)) => {
-            Recording::Fails(reason)
-        }
-        _ => Recording::Starts,
-    }
 }
 
 /// Returns the verified backup that an EtcdBackup has produced.
@@ -349,19 +330,6 @@ mod tests {
         let status = json!({ "containerStatuses": [{ "name": "backup", "state": { "running": {} } }] });
         let pod = json!({ "metadata": { "deletionTimestamp": at(0) }, "status": status });
         assert!(matches!(of_pod(&serde_json::from_value(pod).unwrap()), Stage::Finished(Err(_))));
-    }
-
-    #[test]
-    fn a_recorder_works_once_it_has_outlived_its_timeout() {
-        let recorder = |last: Value, second| {
-            let container = json!({ "name": "backup", "state": { "running": { "startedAt": at(0) } }, "lastState": last });
-            let pod = json!({ "metadata": {}, "status": { "containerStatuses": [container] } });
-            of_recorder(&serde_json::from_value(pod).unwrap(), at(second))
-        };
-        let failed = || json!({ "terminated": { "message": "no such bucket" } });
-        assert_eq!(recorder(json!({}), 10), Recording::Starts);
-        assert_eq!(recorder(failed(), 10), Recording::Fails("no such bucket".into()));
-        assert_eq!(recorder(failed(), 100), Recording::Works);
     }
 
     #[test]

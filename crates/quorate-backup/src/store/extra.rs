@@ -1,0 +1,36 @@
+//! The requests that extra backups need.
+
+use std::time::Duration;
+
+use futures::TryStreamExt;
+use jiff::Timestamp;
+
+use super::{LISTING, Store, StoreError, path};
+use crate::log::SegmentName;
+
+impl Store {
+    /// Makes the client write extra backups, which expire after `lifetime`, or ordinary backups if that is `None`.
+    #[must_use]
+    pub fn expiring_after(self, lifetime: Option<Duration>) -> Self {
+        Self { lifetime, ..self }
+    }
+
+    /// Returns when a backup that begins now expires, if it is an extra backup.
+    pub(crate) fn expiry(&self) -> Option<Timestamp> {
+        Timestamp::now().checked_add(self.lifetime?).ok()
+    }
+
+    /// Lists the segments with changes after a revision, each with its size in the store.
+    pub(crate) async fn segment_sizes(
+        &self,
+        timeline_dir: &str,
+        after: i64,
+    ) -> Result<Vec<(SegmentName, u64)>, StoreError> {
+        let (dir, offset) = (SegmentName::dir(timeline_dir), SegmentName::offset(timeline_dir, after));
+        let objects = self.inner.list_with_offset(Some(&path(&dir)), &path(&offset));
+        let sizes = objects.try_filter_map(async |object| {
+            Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
+        });
+        self.bounded(LISTING, &dir, sizes.try_collect()).await
+    }
+}

@@ -1,0 +1,177 @@
+//! Decides whether a recorder is alive and recording. Does no I/O.
+//!
+//! The recorder's own response counts most, and its silence shows a dead node well before Kubernetes does. A
+//! NetworkPolicy may keep the operator from a recorder, so one that has never responded is judged by its readiness probe
+//! and its node.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use quorate_backup::{pod::RECORDER_TIMEOUT, recorder_state::RecorderReport};
+use quorate_plan::{backlog::Backlog, backups::Recording, elapsed};
+
+use super::progress::{PodProgress, container, exit_message, progress};
+use crate::cache::partial_types::Pod;
+
+/// How long a confirmation lasts, and how long a recorder may be silent. This covers the switch to another member.
+const TOLERANCE: Duration = Duration::from_secs(10);
+/// How often a recorder is asked that the operator seems unable to reach.
+const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(120);
+
+/// The responses of one recorder process.
+#[derive(Debug, Clone, Default)]
+pub struct Liveness {
+    /// The UID of the Pod and the start time of its container.
+    process: (Option<String>, Option<Timestamp>),
+    /// The last response.
+    report: Option<RecorderReport>,
+    /// When the recorder last reported that it records.
+    confirmed: Option<Timestamp>,
+    /// The times of the first and the last of the requests that have failed in a row.
+    silence: Option<(Timestamp, Timestamp)>,
+}
+
+impl Liveness {
+    /// Forgets the responses of any other process than the one in `pod`.
+    pub fn of(self, pod: &Pod) -> Self {
+        let process =
+            (pod.uid(), container(pod).and_then(|status| status.state.running.as_ref()?.started_at));
+        if process == self.process { self } else { Self { process, ..Self::default() } }
+    }
+
+    /// Returns whether to send a request now.
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        let is_unreachable = self.report.is_none() && self.is_silent();
+        let is_recent = self.silence.is_some_and(|(_, last)| elapsed(last, now) < UNREACHABLE_INTERVAL);
+        self.process.1.is_some() && !(is_unreachable && is_recent)
+    }
+
+    /// Records the result of a request.
+    pub fn note(&mut self, response: Option<RecorderReport>, now: Timestamp) {
+        self.silence = response.is_none().then(|| (self.silence.map_or(now, |(first, _)| first), now));
+        if let Some(report) = response {
+            self.confirmed = report.records.then_some(now).or(self.confirmed);
+            self.report = Some(report);
+        }
+    }
+
+    /// Returns whether the recorder has to be replaced, because it or its kubelet has gone silent.
+    pub fn is_lost(&self, pod: &Pod) -> bool {
+        if self.report.is_some() { self.is_silent() } else { is_marked_unready(pod) }
+    }
+
+    /// Returns whether only the Node can show that the recorder is lost.
+    pub fn needs_node(&self, pod: &Pod) -> bool {
+        self.report.is_none() && !is_ready(pod)
+    }
+
+    /// Returns the backlog in the last response.
+    pub fn backlog(&self) -> Option<Backlog> {
+        self.report.as_ref()?.backlog
+    }
+
+    /// Returns the state of a recorder that is not lost.
+    pub fn recording(&self, pod: &Pod, now: Timestamp) -> Recording {
+        match &self.report {
+            _ if self.confirmed.is_some_and(|time| elapsed(time, now) <= TOLERANCE) => Recording::Works,
+            Some(RecorderReport { error: Some(error), .. }) => Recording::Fails(error.clone()),
+            Some(_) if self.silence.is_some() => Recording::Fails(silent(pod)),
+            None if is_ready(pod) => Recording::Works,
+            _ => unconfirmed(pod, now),
+        }
+    }
+
+    fn is_silent(&self) -> bool {
+        self.silence.is_some_and(|(first, last)| elapsed(first, last) >= TOLERANCE)
+    }
+}
+
+/// Describes a recorder that has gone silent.
+pub fn silent(pod: &Pod) -> String {
+    let node = pod.spec.node_name.as_deref().unwrap_or_default();
+    format!("the recorder {} on node {node} does not respond", pod.name_any())
+}
+
+fn is_ready(pod: &Pod) -> bool {
+    container(pod).is_some_and(|status| status.ready)
+}
+
+/// Returns whether Kubernetes has overruled the last report of a silent kubelet, which changes only `Ready`.
+fn is_marked_unready(pod: &Pod) -> bool {
+    let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
+    condition("ContainersReady").is_some_and(|ready| ready.status == "True")
+        && condition("Ready")
+            .is_some_and(|ready| ready.status != "True" && ready.reason != "ReadinessGatesNotReady")
+}
+
+/// Returns what the Pod status shows of a recorder that is not known to record.
+fn unconfirmed(pod: &Pod, now: Timestamp) -> Recording {
+    let is_overdue =
+        pod.creation_timestamp().is_some_and(|created| elapsed(created.0, now) > RECORDER_TIMEOUT * 3 / 2);
+    match (progress(pod), container(pod).and_then(|status| status.last_state.terminated.as_ref())) {
+        (PodProgress::Exited { message, .. } | PodProgress::Lost(message), _) => Recording::Fails(message),
+        (_, Some(end)) => Recording::Fails(exit_message(end)),
+        (PodProgress::Starts(reason), _) if is_overdue => Recording::Fails(reason),
+        _ => Recording::Starts,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    fn pod(started: i64, container_ready: bool, pod_ready: bool) -> Pod {
+        let condition = |kind, holds| json!({"type": kind, "status": if holds { "True" } else { "False" }});
+        let state = json!({"running": {"startedAt": at(started)}});
+        let status = json!({
+            "containerStatuses": [{"name": "backup", "ready": container_ready, "state": state}],
+            "conditions": [condition("ContainersReady", container_ready), condition("Ready", pod_ready)],
+        });
+        serde_json::from_value(json!({"metadata": {}, "status": status})).unwrap()
+    }
+
+    /// Returns the state after one request every five seconds, or `None` if the recorder is lost.
+    fn after(pod: &Pod, responses: &[Option<bool>]) -> Option<Recording> {
+        let (mut liveness, mut now) = (Liveness::default().of(pod), at(1000));
+        for response in responses {
+            now += Duration::from_secs(5);
+            let report = |records: bool| RecorderReport {
+                records,
+                error: (!records).then(|| "full".into()),
+                backlog: None,
+            };
+            liveness.note(response.map(report), now);
+        }
+        (!liveness.is_lost(pod)).then(|| liveness.recording(pod, now))
+    }
+
+    #[test]
+    fn a_response_overrules_the_pod_status() {
+        let (ready, yes, no) = (pod(0, true, true), Some(true), Some(false));
+        assert_eq!(after(&ready, &[yes, no, None]), Some(Recording::Works));
+        assert_eq!(after(&ready, &[yes, no, no, no]), Some(Recording::Fails("full".into())));
+        assert_eq!(after(&ready, &[yes, None, None, None]), None);
+        assert_eq!(after(&pod(0, true, false), &[yes]), Some(Recording::Works), "only the kubelet is silent");
+    }
+
+    #[test]
+    fn an_unreachable_recorder_is_judged_by_its_kubelet() {
+        assert_eq!(after(&pod(0, true, true), &[None; 9]), Some(Recording::Works));
+        assert_eq!(after(&pod(0, false, false), &[None; 9]), Some(Recording::Starts));
+        assert_eq!(after(&pod(0, true, false), &[None; 9]), None);
+    }
+
+    #[test]
+    fn a_confirmation_ends_with_its_process() {
+        let (mut liveness, restarted) = (Liveness::default().of(&pod(0, true, true)), pod(2, false, false));
+        liveness.note(Some(RecorderReport { records: true, ..RecorderReport::default() }), at(1));
+        assert_eq!(liveness.of(&restarted).recording(&restarted, at(3)), Recording::Starts);
+    }
+}
