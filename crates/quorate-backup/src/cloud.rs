@@ -229,7 +229,6 @@ pub(super) fn reason(error: &object_store::Error) -> String {
         {
             "; check the URL, and that the bucket, container or directory exists"
         }
-
         _ if output.contains("x-amz-checksum-") || output.contains("Content-MD5") => {
             "; a bucket with Object Lock needs the setting AWS_CHECKSUM_ALGORITHM=sha256"
         }
