@@ -156,7 +156,7 @@ spec:
                       afterBytes:
                         description: >-
                           Size of the changes since the newest backup, in bytes, at which an extra backup
-                          is taken. Defaults to 256 MiB, or to that much for each GiB of a larger backup.
+                          is taken. Defaults to 64 MiB, or to that much for each GiB of a larger backup.
                         format: int64
                         nullable: true
                         type: integer
@@ -166,7 +166,7 @@ spec:
                       afterRevisions:
                         description: >-
                           Number of revisions since the newest backup at which an extra backup is taken.
-                          Defaults to 100000, or to that many for each GiB of a larger backup.
+                          Defaults to 75000, or to that many for each GiB of a larger backup.
                         format: int64
                         nullable: true
                         type: integer

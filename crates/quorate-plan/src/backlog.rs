@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{backups::VerifiedBackup, world::elapsed};
 
-/// The default limits. Replaying either amount takes up to half a minute on two cores.
-const REVISIONS: u64 = 100_000;
-const BYTES: u64 = 256 << 20;
+/// The default limits. They allow a minute for a replay that takes 0.5 ms for each revision and 0.3 ms for each KiB.
+const REVISIONS: u64 = 75_000;
+const BYTES: u64 = 64 << 20;
 /// The size of a snapshot whose restore takes half a minute. Beyond it, the default limits grow in proportion.
 const SNAPSHOT_BYTES: u64 = 1 << 30;
 

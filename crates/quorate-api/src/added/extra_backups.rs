@@ -20,12 +20,12 @@ pub struct ExtraBackupsSpec {
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::MAINTENANCE_MODES))]
     pub mode: Option<String>,
-    /// Number of revisions since the newest backup at which an extra backup is taken. Defaults to 100000, or to that
+    /// Number of revisions since the newest backup at which an extra backup is taken. Defaults to 75000, or to that
     /// many for each GiB of a larger backup.
     #[serde(default, deserialize_with = "scalars::optional", skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = rules::rule("self > 0", POSITIVE))]
     pub after_revisions: Option<i64>,
-    /// Size of the changes since the newest backup, in bytes, at which an extra backup is taken. Defaults to 256 MiB,
+    /// Size of the changes since the newest backup, in bytes, at which an extra backup is taken. Defaults to 64 MiB,
     /// or to that much for each GiB of a larger backup.
     #[serde(default, deserialize_with = "scalars::optional", skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = rules::rule("self > 0", POSITIVE))]
