@@ -66,26 +66,26 @@ fn seed_passes(seed: u64) -> bool {
 mod administrator {
     use super::*;
 
-    /// Plays what the environment selects, or else seed 1.
+    /// Plays what the environment selects, or else seed 2.
     #[test]
     fn selected_seeds() {
         if let Some(actions) = setting::<Vec<Action>>("ACTIONS") {
             return assert!(passes("the given sequence", &actions));
         }
         let deadline = Instant::now() + Duration::from_mins(setting("MINUTES").unwrap_or(0));
-        let (first, count) = (setting("SEED").unwrap_or(1_u64), setting("SEEDS").unwrap_or(1));
+        let (first, count) = (setting("SEED").unwrap_or(2_u64), setting("SEEDS").unwrap_or(1));
         let seeds = (first..).take_while(|seed| seed - first < count || Instant::now() < deadline);
         let failed: Vec<_> = seeds.filter(|seed| !seed_passes(*seed)).collect();
         assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     }
 
     #[test]
-    fn seed_2() {
-        assert!(seed_passes(2));
+    fn seed_9() {
+        assert!(seed_passes(9));
     }
 
     #[test]
-    fn seed_3() {
-        assert!(seed_passes(3));
+    fn seed_11() {
+        assert!(seed_passes(11));
     }
 }

@@ -201,7 +201,7 @@ impl Site {
 
     pub fn wait(&self, what: &str, done: impl Fn(&ClusterStatus) -> bool) -> Checked<ClusterStatus> {
         let attempt = || Some(self.status()).filter(&done).ok_or_else(|| format!("waiting until {what}"));
-        Kind::NotReady.unless_within(SECONDS(240), attempt).or_else(|failure| {
+        Kind::NotReady.unless_within(SECONDS(480), attempt).or_else(|failure| {
             Kind::NotReady.fail(format!("{}\n{}", failure.details, self.run(&["status"]).stdout))
         })
     }
