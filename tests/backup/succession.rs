@@ -127,6 +127,28 @@ fn an_undone_mistake_does_not_return_before_the_next_backup() {
 }
 
 #[test]
+fn an_undone_restore_is_not_taken_for_the_successor() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().to_str().unwrap());
+    put(&up, "order");
+    assert_eq!(up.interrupt(), Some(0));
+    succeeds(&restore(&up, url, &["--yes", "--at", "1"]));
+    let former = fs::read_dir(up.dir().join("replaced")).unwrap().next().unwrap().unwrap().path();
+    fs::remove_dir_all(up.dir().join("members")).unwrap();
+    for name in ["members", "record.yaml"] {
+        fs::rename(former.join(name), up.dir().join(name)).unwrap();
+    }
+    with(&up, &policy(store.path()).replace(", continuous: true", ""));
+    serve(&mut up);
+    wait_for(&up, "BackedUp", "False", &["has superseded it"]);
+    with(&up, &policy(store.path()));
+    let revived = format!("{}-2", id(&up));
+    wait_for(&up, "BackedUp", "True", &[&revived]);
+    let refusal = assert_exit_code(&restore(&Up::prepare(&up.binary, 3), url, &[]), 3);
+    assert_contains_all(&refusal, &["several timelines", &revived]);
+}
+
+#[test]
 fn the_change_log_outweighs_the_slow_clock_of_a_backup() {
     let store = tempfile::tempdir().unwrap();
     let (mut up, url) = (recorded(Minor::V3_6, store.path()), store.path().to_str().unwrap());

@@ -12,7 +12,7 @@ use crate::{
     announce::announce,
     layout::{BackupLocation, Owner, owner_directory},
     store::{Store, StoreError},
-    timeline::{Provenance, Range, StoredTimeline, TimelineId, unrelated},
+    timeline::{Provenance, Range, StoredTimeline, TimelineId, is_superseded, unrelated},
 };
 
 /// The maximum number of other timelines in a status.
@@ -72,6 +72,9 @@ pub async fn check_store(
             "`quorate backup verify` found damage in backup {path} or in the change log after it; {ADVICE}"
         ))
     });
+    let superseded = timelines.as_ref().filter(|timeline| is_superseded(&others, timeline)).map(|_| {
+    format!("a restore would not use this cluster's last backup, because another cluster has superseded it; {ADVICE}")
+});
     let shortfall = timelines.as_ref().and_then(|timelines| timelines.reach(None)?.shortfall);
     let shortfall = shortfall.map(|reason| format!("the latest data cannot be restored: {reason}"));
     let newest = timelines.as_ref().zip(verified).map(|(timelines, (backup, manifest))| VerifiedBackup {
@@ -91,7 +94,7 @@ pub async fn check_store(
             })
         }),
     });
-    StoreCheck { expected, newest, problem: lost.or(shortfall).or(damage) }
+    StoreCheck { expected, newest, problem: lost.or(shortfall).or(damage).or(superseded) }
 }
 
 /// Loads the newest timeline of a cluster ID completely, and the headers of the other timelines.
@@ -126,10 +129,11 @@ pub async fn catalog(
     }
     if clusters.values().all(Vec::is_empty) {
         let locations = store.discover().await?;
-        let groups = locations.chunk_by(|one, other| one.owner == other.owner);
-        let found = groups
-            .filter_map(|group| Some((group.first()?.owner.clone(), Store::timelines_around(group.iter()))));
-        clusters = found.filter(|(owner, _)| of.is_none_or(|of| of == owner)).collect();
+        for group in locations.chunk_by(|one, other| one.owner == other.owner) {
+            if let Some(first) = group.first().filter(|first| of.is_none_or(|of| *of == first.owner)) {
+                clusters.insert(first.owner.clone(), store.timelines_beside(group).await?);
+            }
+        }
     }
     let mut inventory = BTreeMap::new();
     for (owner, directories) in clusters {

@@ -13,7 +13,7 @@ use crate::{
     log::{Digests, SegmentName, digests},
     retry::retry_on_timeout,
     store::{Store, StoreError},
-    timeline::{Branch, Lineage, Point, StoredTimeline, Timeline, TimelineId},
+    timeline::{Branch, Lineage, Point, StoredTimeline, Timeline, TimelineId, is_superseded},
 };
 
 /// How many revisions are compared at once. One equal revision proves little, since clients repeat writes.
@@ -31,7 +31,7 @@ pub(crate) enum Position {
     /// The end of this timeline has been compacted in the cluster, so the histories cannot be compared. No change
     /// can connect to that end any more, so it is safe to continue with a new backup.
     After(StoredTimeline),
-    /// The cluster's history differs from the store's, and needs this new timeline.
+    /// The cluster's history differs from the store's or was superseded, and needs this new timeline.
     Branched(TimelineId, Lineage),
     /// The store has no timeline of this cluster ID.
     New(ClusterId),
@@ -56,6 +56,10 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
     let Some(&(newest, _)) = owned().next() else {
         return Ok(Position::New(cluster_id));
     };
+    let mut others = Vec::new();
+    for directory in all.iter().filter(|(id, _)| id.cluster_id != cluster_id) {
+        others.push(store.timeline(directory.clone(), 0).await?);
+    }
     let mut parent = Branch { timeline: newest, revision: 0 };
     for directory in owned() {
         let mut timeline = store.timeline(directory.clone(), 2).await?;
@@ -63,9 +67,16 @@ pub(crate) async fn locate<E: From<Failure> + From<StoreError>>(
         let after =
             oldest.map(|(backup, manifest)| Point { revision: manifest.revision, time: backup.place.time });
         store.load_log(&mut timeline, after, None).await?;
+        // A cluster that was declared to have ended is back, as after a restore was undone. A new timeline records that.
+        let is_revived = is_superseded(&others, &timeline);
         match compare::<E>(store, &timeline, member).await? {
+            Verdict::Same if is_revived => {
+                let end = timeline.ranges().pop().map_or(0, |range| range.until.revision);
+                parent = Branch { timeline: timeline.id, revision: end };
+                break;
+            }
             Verdict::Same => return Ok(Position::On(timeline)),
-            Verdict::Unknown if timeline.id == newest => return Ok(Position::After(timeline)),
+            Verdict::Unknown if timeline.id == newest && !is_revived => return Ok(Position::After(timeline)),
             Verdict::Differs(revision) if revision > parent.revision => {
                 parent = Branch { timeline: timeline.id, revision };
             }

@@ -243,11 +243,12 @@ async fn directories(
         return Ok(direct);
     }
     // The URL may point above or inside the layout, or the store may hold a single other cluster.
-    let locations = store.discover().await?;
+    let mut locations = store.discover().await?;
     let owner = match selection.optional {
         // On the first day, another cluster in a shared store must not be taken for this one.
         true => named.unwrap_or(own_name),
         false => choose(&locations, named, own_name).map_err(Refusal::from)?,
     };
-    Ok(Store::timelines_around(locations.iter().filter(|location| location.owner == owner)))
+    locations.retain(|location| location.owner == owner);
+    Ok(store.timelines_beside(&locations).await?)
 }

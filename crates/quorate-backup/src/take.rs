@@ -152,7 +152,7 @@ async fn place(
             warn!(
                 timeline = %id,
                 "starting a new timeline, because the cluster's history differs from the backup store's: its data \
-                 was rolled back or copied"
+                 was rolled back, copied or superseded"
             );
             (id, Provenance { lineage, intent: Some(Intent::Independent) })
         }

@@ -69,6 +69,22 @@ impl Store {
         with_ids(locations.map(|location| location.timeline_dir().to_owned()).collect::<BTreeSet<_>>())
     }
 
+    /// Like [`Self::timelines_around`], and adds the timelines without a backup that are under the store's URL.
+    pub(crate) async fn timelines_beside(
+        &self,
+        locations: &[BackupLocation],
+    ) -> Result<Vec<(TimelineId, String)>, StoreError> {
+        let mut found =
+            BTreeSet::from_iter(locations.iter().map(|location| location.timeline_dir().to_owned()));
+        let mut parents =
+            BTreeSet::from_iter(found.iter().filter_map(|dir| Some(dir.rsplit_once('/')?.0.to_owned())));
+        parents.retain(|parent| parent.starts_with(self.prefix()));
+        for parent in parents {
+            found.extend(self.directories(&parent).await?);
+        }
+        Ok(with_ids(found))
+    }
+
     /// Loads a timeline's header and its newest backups, until `usable` of them can be restored.
     pub(crate) async fn timeline(
         &self,
