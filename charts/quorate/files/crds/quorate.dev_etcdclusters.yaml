@@ -147,6 +147,62 @@ spec:
                       rule: >-
                         size(self.recipients.filter(key, key.startsWith('age1pq1'))) in [0,
                         size(self.recipients)]
+                  extraBackups:
+                    description: >-
+                      Backups that are taken between the scheduled ones when the change log gets
+                      long, which bounds the time that a restore spends on replaying it. Applies only if
+                      continuous is true.
+                    properties:
+                      afterBytes:
+                        description: >-
+                          Size of the changes since the newest backup, in bytes, at which an extra backup
+                          is taken. Defaults to 64 MiB, or to that much for each GiB of a larger backup.
+                        format: int64
+                        nullable: true
+                        type: integer
+                        x-kubernetes-validations:
+                        - message: use a positive number, or set mode to Never
+                          rule: self > 0
+                      afterRevisions:
+                        description: >-
+                          Number of revisions since the newest backup at which an extra backup is taken.
+                          Defaults to 75000, or to that many for each GiB of a larger backup.
+                        format: int64
+                        nullable: true
+                        type: integer
+                        x-kubernetes-validations:
+                        - message: use a positive number, or set mode to Never
+                          rule: self > 0
+                      keep:
+                        description: >-
+                          Retention period of a new extra backup, such as 30m or 24h. Defaults to 1h. An
+                          extra backup stays longer while it is the newest backup, or while a part of the
+                          change log cannot be restored without it.
+                        maxLength: 16
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: use 1 to 999 seconds, minutes or hours, such as 90s, 10m or 24h
+                          rule: self.matches('^[1-9][0-9]{0,2}[smh]$')
+                      minInterval:
+                        description: >-
+                          Minimum time between the end of a backup and an extra backup, such as 90s, 10m
+                          or 1h. Defaults to 5m.
+                        maxLength: 16
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: use 1 to 999 seconds, minutes or hours, such as 90s, 10m or 24h
+                          rule: self.matches('^[1-9][0-9]{0,2}[smh]$')
+                      mode:
+                        description: Automatic (the default) or Never.
+                        maxLength: 16
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: use Automatic or Never
+                          rule: self in ['Automatic', 'Never']
+                    type: object
                   keep:
                     description: >-
                       Retention period in hours, days or weeks, such as 36h, 14d or 2w. The newest
