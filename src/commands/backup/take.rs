@@ -138,7 +138,7 @@ pub enum BackupCommand {
     /// the credentials without this command.
     #[command(after_help = credentials::EXAMPLES)]
     Credentials(CredentialsArgs),
-    /// Pass the credentials in a backup to the operator (entry point of a credentials Pod).
+    /// Send a backup's credentials (entry point of a credentials Pod).
     #[command(hide = true)]
     SendCredentials(credentials::SendArgs),
     /// Check what a store can restore (entry point of a check Pod).
