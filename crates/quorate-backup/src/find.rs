@@ -225,9 +225,10 @@ async fn load_and_select(
 
 /// Returns the highest revision that clients may have seen. A restored cluster without a backup has also served some.
 fn highest_seen(timelines: &[StoredTimeline]) -> Option<i64> {
-    let stored = timelines.iter().filter_map(|timeline| timeline.highest_revision()).max()?;
-    let unknown = timelines.iter().filter(|timeline| timeline.highest_revision().is_none());
-    Some(unknown.fold(stored, |seen, _| first_revision(seen, None)))
+    // The timelines are oldest first, so each restore is counted once.
+    timelines.iter().fold(None, |seen: Option<i64>, timeline| {
+        seen.max(timeline.highest_revision().or(seen.map(|seen| first_revision(seen, None))))
+    })
 }
 
 /// Returns the timeline directories of the cluster that a source means.

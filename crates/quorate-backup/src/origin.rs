@@ -20,7 +20,7 @@ use super::{
     log::Digests,
     protection::ClusterCredentials,
     replay::{ReplayError, replay},
-    restore::{ClientAccess, Restored, Seed, SourceError, check, database, restore_for, revisions_since},
+    restore::{ClientAccess, Restored, Seed, SourceError, check, database, index_at, restore_for},
     salvage::{SalvageError, data_in, salvage},
     store::{Store, StoreError},
     temporary_etcd::{EtcdBinaries, ToolError},
@@ -311,8 +311,7 @@ async fn fetch_backup(
         }
     };
     // The replay resets the index in the file.
-    let later = revisions_since(found.manifest.revision, found.newest);
-    let raft_index = database::raft_index(&file).await.saturating_add(later);
+    let raft_index = index_at(database::raft_index(&file).await, found.manifest.revision, found.newest);
     let mut notes = vec![("restored".into(), describe(store, &found))];
     if !found.chain.segments.is_empty() {
         let log = (store, &found.chain.segments[..], recent);

@@ -101,9 +101,14 @@ pub(crate) fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
     highest.saturating_add(MIN_REVISION_BUMP.max(highest / 5))
 }
 
-/// Returns how many writes followed a snapshot until the revision `seen`, without the bumps of other restores.
-pub(super) fn revisions_since(snapshot: i64, seen: Option<i64>) -> u64 {
-    (seen.unwrap_or_default().saturating_sub(snapshot).max(0) % MIN_REVISION_BUMP).unsigned_abs()
+/// Estimates the raft index at the revision `seen`, from the index and the revision of a snapshot.
+pub(super) fn index_at(index: u64, snapshot: i64, seen: Option<i64>) -> u64 {
+    let (seen, mut start, mut restores) = (seen.unwrap_or_default().max(snapshot), snapshot, 0);
+    // The revisions that other restores skipped are not writes.
+    while start < seen && first_revision(start, None) <= seen {
+        (start, restores) = (first_revision(start, None), restores + 1);
+    }
+    clients::index_after_restores(index.saturating_add(seen.abs_diff(start)), restores)
 }
 
 /// Creates the data directory of the seed member from a snapshot that passed [`check`], disarms any alarms in
@@ -120,8 +125,7 @@ pub async fn restore_for(
 ) -> Result<Restored, ToolError> {
     check_version(binaries, file).await?;
     let revision = revision(binaries, file).await?;
-    let clients =
-        clients.with_index(database::raft_index(file).await.saturating_add(revisions_since(revision, seen)));
+    let clients = clients.with_index(index_at(database::raft_index(file).await, revision, seen));
     // Marking all earlier revisions as compacted cancels the watches that resume from them.
     let bump = format!("--bump-revision={}", first_revision(revision, seen) - revision);
     unpack(binaries, file, seed, &[&bump, "--mark-compacted=true"]).await?;
@@ -245,5 +249,12 @@ mod tests {
         // Restored a second time from the same file.
         assert_eq!(first_revision(5_000, Some(1_000_005_000)), 2_000_005_000);
         assert_eq!(first_revision(10_000_000_000, Some(7)), 12_000_000_000);
+    }
+
+    #[test]
+    fn the_estimated_index_grows_with_writes_and_restores_but_not_with_skipped_revisions() {
+        assert_eq!([None, Some(24), Some(124)].map(|seen| index_at(50, 24, seen)), [50, 50, 150]);
+        let after_seven = (0..7).fold(24, |seen, _| first_revision(seen + 100, None));
+        assert!((28_000..100_000).contains(&index_at(50, 24, Some(after_seven))));
     }
 }

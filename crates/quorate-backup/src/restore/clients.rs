@@ -24,6 +24,8 @@ const MAX_INDEX: u64 = 1_000_000;
 const ADVANCE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The minimum allowance for the entries that the former cluster appends until the switch.
 const MIN_MARGIN: u64 = 4000;
+/// The maximum number of earlier restores that an estimate of the index allows for.
+const MAX_RESTORES: i64 = 8;
 /// The number of concurrent calls that advance the log.
 const CONCURRENCY: u64 = 10;
 
@@ -132,7 +134,7 @@ impl ClientAccess {
     /// Advances the raft log if that is feasible, and returns what running clients have to do. A failure does not
     /// affect the data.
     async fn reject_old_tokens(&self, etcd: &TemporaryEtcd) -> &'static str {
-        let target = self.raft_index.saturating_add(MIN_MARGIN + self.raft_index / 10);
+        let target = with_margin(self.raft_index);
         let has_passed = self.raft_index <= MAX_INDEX
             && tokio::time::timeout(ADVANCE_TIMEOUT, advance(etcd, target)).await == Ok(Ok(()));
         match (has_passed, self.is_confirmed) {
@@ -147,6 +149,16 @@ impl ClientAccess {
             }
         }
     }
+}
+
+fn with_margin(index: u64) -> u64 {
+    index.saturating_add(MIN_MARGIN + index / 10)
+}
+
+/// Estimates the raft index after a number of restores, each of which has advanced the log.
+pub(super) fn index_after_restores(index: u64, restores: i64) -> u64 {
+    (0..restores.min(MAX_RESTORES))
+        .fold(index, |index, _| with_margin(index).saturating_add(ADVANCED_ENTRIES))
 }
 
 async fn advance(etcd: &TemporaryEtcd, target: u64) -> Result<(), Failure> {
