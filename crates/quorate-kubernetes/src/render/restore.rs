@@ -23,7 +23,12 @@ use crate::labels;
 
 /// Parses the request to replace a cluster's data ([`labels::REPLACE_DATA`]), if there is one.
 pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_json::Error>> {
-    cluster.annotations().get(labels::REPLACE_DATA).map(|text| serde_json::from_str(text))
+    cluster.annotations().get(labels::REPLACE_DATA).map(|text| {
+        // `DataRequest` rejects unknown fields, so the intent is checked separately.
+        let mut fields: serde_json::Map<String, Value> = serde_json::from_str(text)?;
+        serde_json::from_value::<Option<Intent>>(fields.remove("intent").unwrap_or_default())?;
+        serde_json::from_value(fields.into())
+    })
 }
 
 /// Returns the backup that the cluster's first member restores, or `None` if the cluster starts empty.
