@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, CommandFactory};
 use quorate::cli::Cli;
 use quorate_api::crds;
 use quorate_plan::{RULES, advisories::ADVISORIES};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     common::pages::ROOT,
@@ -71,17 +71,26 @@ fn the_resource_pages_match_the_types() {
             crd.spec.group, version.name, names.plural
         )
         .unwrap();
+        let mut printed = Vec::new();
         for part in ["spec", "status"] {
-            section(&mut page, part, &schema["properties"][part]);
+            section(&mut page, &mut printed, part, &schema["properties"][part]);
         }
         check(&format!("docs/reference/{}.md", kind.to_lowercase()), &page);
     }
 }
 
-/// Appends the fields of an object, followed by the sections of its nested objects.
-fn section(page: &mut String, path: &str, schema: &Value) {
+/// Appends the fields of an object, followed by the sections of its nested objects. An object with the same fields
+/// and rules as one in `printed` gets a link instead.
+fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, schema: &Value) {
     let Some(fields) = schema["properties"].as_object() else { return };
     write!(page, "\n## {path}\n\n").unwrap();
+    let shape = json!([fields, schema["required"], rules(schema)]);
+    if let Some((first, _)) = printed.iter().find(|(_, other)| *other == shape) {
+        let anchor = first.to_lowercase().replace(['.', '[', ']'], "");
+        writeln!(page, "Has the same fields as [`{first}`](#{anchor}).").unwrap();
+        return;
+    }
+    printed.push((path.to_owned(), shape));
     page.push_str("| Field | Type | Description |\n| --- | --- | --- |\n");
     let required: Vec<_> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -105,8 +114,8 @@ fn section(page: &mut String, path: &str, schema: &Value) {
         write!(page, "\n{}\n", validation_errors(&errors)).unwrap();
     }
     for (name, field) in fields {
-        section(page, &format!("{path}.{name}"), field);
-        section(page, &format!("{path}.{name}[]"), &field["items"]);
+        section(page, printed, &format!("{path}.{name}"), field);
+        section(page, printed, &format!("{path}.{name}[]"), &field["items"]);
     }
 }
 
@@ -146,11 +155,15 @@ fn the_command_page_matches_the_command_lines() {
     let log: String =
         root.get_arguments().filter(|argument| argument.get_id() == "log_format").map(row).collect();
     write!(page, "\n## Global options\n\n{HEADER}{log}").unwrap();
+    let shared = shared_rows(&root);
+    let table = shared.concat();
+    write!(page, "\n## Shared arguments\n\nEach command lists those that it accepts.\n\n{HEADER}{table}")
+        .unwrap();
     let after = root.get_after_long_help().or(root.get_after_help()).unwrap().to_string();
     let (_, codes) = after.split_once("Exit codes:\n").unwrap();
     write!(page, "\n## Exit codes\n\n```text\n{}\n```\n", codes.split("\n\n").next().unwrap()).unwrap();
     for command in root.get_subcommands() {
-        commands(&mut page, "quorate", command);
+        commands(&mut page, &shared, "quorate", command);
     }
     let stderr = Command::new(env!("CARGO_BIN_EXE_quorate-registrator")).arg("-h").output().unwrap();
     let help = String::from_utf8(stderr.stderr).unwrap();
@@ -160,22 +173,60 @@ fn the_command_page_matches_the_command_lines() {
 
 const HEADER: &str = "| Argument | Description |\n| --- | --- |\n";
 
-fn commands(page: &mut String, before: &str, command: &clap::Command) {
+/// The arguments that many commands have, which the page describes once.
+const SHARED: [&str; 11] = [
+    "CLUSTER",
+    "--dir",
+    "--namespace",
+    "--context",
+    "--kubeconfig",
+    "--wait",
+    "--timeout",
+    "--secret",
+    "--claim",
+    "--identity",
+    "--identity-secret",
+];
+
+/// Returns the most frequent table row of each shared argument. A command with another description keeps its own row.
+fn shared_rows(root: &clap::Command) -> Vec<String> {
+    let (mut pending, mut rows) = (vec![root], Vec::new());
+    while let Some(command) = pending.pop() {
+        pending.extend(command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()));
+        rows.extend(command.get_arguments().map(|arg| (label(arg), row(arg))));
+    }
+    let most_frequent = |name: &str| {
+        let named = rows.iter().filter(|entry| entry.0 == name);
+        named.max_by_key(|entry| rows.iter().filter(|other| other == entry).count()).unwrap().1.clone()
+    };
+    SHARED.into_iter().map(most_frequent).collect()
+}
+
+/// Returns an option's long name, or the placeholder of a positional argument.
+fn label(arg: &Arg) -> String {
+    match (arg.get_long(), arg.get_value_names()) {
+        (Some(long), _) => format!("--{long}"),
+        (None, Some(names)) => names.join(" "),
+        (None, None) => arg.get_id().as_str().to_uppercase(),
+    }
+}
+
+fn commands(page: &mut String, shared: &[String], before: &str, command: &clap::Command) {
     if command.is_hide_set() || command.get_name() == "help" {
         return;
     }
     let name = format!("{before} {}", command.get_name());
     let inner: Vec<_> = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).collect();
     if inner.is_empty() || !command.is_subcommand_required_set() {
-        section_of(page, &name, command);
+        section_of(page, shared, &name, command);
     }
     for item in inner {
-        commands(page, &name, item);
+        commands(page, shared, &name, item);
     }
 }
 
 /// Appends a command's description, options and examples.
-fn section_of(page: &mut String, name: &str, command: &clap::Command) {
+fn section_of(page: &mut String, shared: &[String], name: &str, command: &clap::Command) {
     let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
     write!(page, "\n## {name}\n\n{}.\n\n", about.trim_end_matches('.')).unwrap();
     let usage = command.clone().render_usage().to_string();
@@ -183,7 +234,13 @@ fn section_of(page: &mut String, name: &str, command: &clap::Command) {
     let shown = |one: &&Arg| {
         !one.is_hide_set() && !["help", "version", "log_format"].contains(&one.get_id().as_str())
     };
-    let rows: String = command.get_arguments().filter(shown).map(row).collect();
+    let (common, own): (Vec<&Arg>, Vec<&Arg>) =
+        command.get_arguments().filter(shown).partition(|arg| shared.contains(&row(arg)));
+    if !common.is_empty() {
+        let labels: Vec<_> = common.into_iter().map(label).collect();
+        write!(page, "\n[Shared arguments](#shared-arguments): `{}`.\n", labels.join("`, `")).unwrap();
+    }
+    let rows: String = own.into_iter().map(row).collect();
     if !rows.is_empty() {
         write!(page, "\n{HEADER}{rows}").unwrap();
     }
@@ -227,7 +284,7 @@ fn row(arg: &Arg) -> String {
     if let Some(variable) = arg.get_env() {
         write!(meaning, " Environment variable: `{}`.", variable.to_string_lossy()).unwrap();
     }
-    format!("| `{name}` | {meaning} |\n")
+    format!("| `{}` | {meaning} |\n", name.replace('|', "\\|"))
 }
 
 #[test]
@@ -256,15 +313,15 @@ fn the_metrics_page_matches_the_registries() {
                     This page lists Quorate's own metrics. Each member also serves etcd's metrics. See \
                     [Set up monitoring](../guides/monitoring.md).\n"
         .to_owned();
-    table(
-        &mut page,
-        "quorate operator",
-        "Served on port 9180 of the operator's Pods.",
-        &series::operator_metrics(),
-    );
-    let local =
-        "Served with `--http ADDRESS`, also by the leading agent on hosts. `etcd_namespace` is empty.";
-    table(&mut page, "quorate up", local, &series::of_local_mode());
+    let mut local = series::of_local_mode();
+    let (shared, operator): (Families, Families) =
+        series::operator_metrics().into_iter().partition(|(name, family)| local.get(name) == Some(family));
+    local.retain(|name, _| !shared.contains_key(name));
+    let location = "Served on port 9180 of the operator's Pods, and with `--http ADDRESS` by `quorate up` and the leading \
+                    agent. Outside Kubernetes, `etcd_namespace` is empty.";
+    table(&mut page, "All platforms", location, &shared);
+    table(&mut page, "quorate operator", "Served only by the operator.", &operator);
+    table(&mut page, "quorate up", "Served only by `quorate up` and the leading agent.", &local);
     table(
         &mut page,
         "Agents on hosts",
