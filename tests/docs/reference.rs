@@ -289,10 +289,11 @@ fn row(arg: &Arg) -> String {
 
 #[test]
 fn the_architecture_page_lists_the_rules() {
-    let mut table = "| Phase | Rule | Applies | Reason |\n| --- | --- | --- | --- |\n".to_owned();
-    for rule in RULES.iter() {
-        writeln!(table, "| {} | `{}` | {} | {} |", rule.phase.name(), rule.name, rule.when(), cell(rule.why))
-            .unwrap();
+    let mut table = "| Phase | Rules, in order |\n| --- | --- |\n".to_owned();
+    let rules: Vec<_> = RULES.iter().collect();
+    for phase in rules.chunk_by(|one, next| one.phase == next.phase) {
+        let names: Vec<_> = phase.iter().map(|rule| rule.name).collect();
+        writeln!(table, "| {} | `{}` |", phase[0].phase.name(), names.join("`, `")).unwrap();
     }
     check_part("docs/development/architecture.md", "rules", &table);
 }
