@@ -143,7 +143,9 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
     until("no backup is running", all, |all| all.iter().all(over));
     kubectl.must(&["apply", "--filename", "-"], &[UNREACHABLE_STORE, UNREACHABLE_BACKUP].join("---"));
-    namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| !status.is("BackedUp"));
+    namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| {
+// Without spec.backup, the condition is absent until a backup has ended.
+status.condition("BackedUp").is_some_and(|condition| condition.status == "False") });
     let status = namespace.status("demo");
     let message = &status.condition("BackedUp").unwrap().message;
     assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
