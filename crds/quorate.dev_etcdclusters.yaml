@@ -81,7 +81,7 @@ spec:
                     nullable: true
                     type: array
                   mode:
-                    description: "Turns etcd authentication on or off. Enabled: a client authenticates with a certificate, or with a password on plaintext connections, and has the permissions of its user. Disabled: every client has full access. If unset, a new cluster has authentication off and an existing cluster keeps its current setting."
+                    description: "Turns etcd authentication on or off. Enabled: a client authenticates with a certificate or a password, and has the permissions of its user. Disabled: every client has full access. If unset, a new cluster has authentication off and an existing cluster keeps its current setting."
                     maxLength: 16
                     nullable: true
                     type: string
@@ -250,7 +250,7 @@ spec:
                       Schedule in cron format (minute, hour, day of month, month and day of week), or
                       one of @hourly, @daily, @weekly, @monthly and @yearly. For example, "0 3 * * *"
                       runs daily at 03:00 UTC, and "CRON_TZ=Europe/Berlin 0 3 * * *" at 03:00 in that
-                      time zone. A run is skipped if the previous backup has not finished.
+                      time zone. If the previous backup has not finished, the next one starts afterwards.
                     maxLength: 100
                     type: string
                     x-kubernetes-validations:
@@ -285,8 +285,8 @@ spec:
                         description: >-
                           Name of a Secret in the same namespace with the credentials and settings of the
                           object store, one key per setting, such as AWS_ACCESS_KEY_ID. If unset, the
-                          Pod's identity is used. In local mode, set environment variables with the same names
-                          instead.
+                          Pod's identity is used. Outside Kubernetes, set environment variables with the same
+                          names instead.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -345,8 +345,8 @@ spec:
                       cluster:
                         description: >-
                           Cluster that the backup was taken from, as NAMESPACE/NAME. The namespace is _
-                          in local mode. Defaults to the namespace and name of the new cluster, or else to
-                          the only cluster in the store.
+                          outside Kubernetes. Defaults to the namespace and name of the new cluster, or else
+                          to the only cluster in the store.
                         maxLength: 253
                         nullable: true
                         type: string
@@ -423,8 +423,8 @@ spec:
                             description: >-
                               Name of a Secret in the same namespace with the credentials and settings of the
                               object store, one key per setting, such as AWS_ACCESS_KEY_ID. If unset, the
-                              Pod's identity is used. In local mode, set environment variables with the same names
-                              instead.
+                              Pod's identity is used. Outside Kubernetes, set environment variables with the same
+                              names instead.
                             maxLength: 253
                             nullable: true
                             type: string
@@ -1064,6 +1064,79 @@ spec:
                     description: TLS for connections from clients to members.
                     nullable: true
                     properties:
+                      caBundle:
+                        description: >-
+                          CAs to trust in addition to ca.crt. Needed for an issuer that does not provide
+                          ca.crt.
+                        nullable: true
+                        properties:
+                          key:
+                            description: Key of the PEM bundle in the Secret. Defaults to ca.crt.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                          secretName:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                        required:
+                        - secretName
+                        type: object
+                      certificate:
+                        description: Settings for the Certificates that the operator requests from cert-manager.
+                        nullable: true
+                        properties:
+                          commonNameSuffix:
+                            description: >-
+                              Text to append to each common name, such as .etcd.example.com, for an issuer
+                              that restricts names.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                          duration:
+                            description: Lifetime of a certificate. cert-manager defaults to 2160h.
+                            maxLength: 16
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: use 1 to 99999 minutes or hours, such as 90m or 2160h
+                              rule: self.matches('^[1-9][0-9]{0,4}[mh]$')
+                          keyType:
+                            description: Algorithm and size of the private keys. Defaults to ECDSA-256.
+                            maxLength: 16
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: use ECDSA-256, ECDSA-384, RSA-2048, RSA-3072, RSA-4096 or Ed25519
+                              rule: >-
+                                self in ['ECDSA-256', 'ECDSA-384', 'RSA-2048', 'RSA-3072', 'RSA-4096',
+                                'Ed25519']
+                          omitShortNames:
+                            description: >-
+                              Leaves out the DNS names localhost, <cluster> and <cluster>.<namespace>.
+                              Defaults to false.
+                            nullable: true
+                            type: boolean
+                          renewBefore:
+                            description: >-
+                              How long before its expiry a certificate is renewed. cert-manager defaults to a
+                              third of the lifetime.
+                            maxLength: 16
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: use 1 to 99999 minutes or hours, such as 90m or 2160h
+                              rule: self.matches('^[1-9][0-9]{0,4}[mh]$')
+                        type: object
                       clientSecretName:
                         description: >-
                           Name of a Secret with the client certificate (tls.crt and tls.key) that the
@@ -1128,7 +1201,7 @@ spec:
                         - name
                         type: object
                       mode:
-                        description: "Source of the certificates for client connections. Managed: the operator issues and renews them. Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting. With TLS, clients must present a certificate from a trusted CA, such as the one in the Secret <cluster>-client. Changing the mode starts a rolling update. To switch between two TLS modes, go through Disabled. Secret and CertManager are Kubernetes only."
+                        description: "Source of the certificates for client connections. Managed: the operator issues and renews them. Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting. With TLS, clients must present a certificate from a trusted CA, such as the one in the Secret <cluster>-client. Changing the mode starts a rolling update. Secret and CertManager are Kubernetes only."
                         maxLength: 16
                         nullable: true
                         type: string
@@ -1171,10 +1244,87 @@ spec:
                       rule: "!has(self.clientSecretName) || (has(self.mode) && self.mode == 'Secret')"
                     - message: issuerRef is required when mode is CertManager, and not allowed otherwise
                       rule: has(self.issuerRef) == (has(self.mode) && self.mode == 'CertManager')
+                    - message: certificate is only allowed when mode is CertManager
+                      rule: "!has(self.certificate) || (has(self.mode) && self.mode == 'CertManager')"
+                    - message: caBundle is only allowed when mode is Secret or CertManager
+                      rule: "!has(self.caBundle) || (has(self.mode) && self.mode in ['Secret', 'CertManager'])"
                   peer:
                     description: TLS for connections between members.
                     nullable: true
                     properties:
+                      caBundle:
+                        description: >-
+                          CAs to trust in addition to ca.crt. Needed for an issuer that does not provide
+                          ca.crt.
+                        nullable: true
+                        properties:
+                          key:
+                            description: Key of the PEM bundle in the Secret. Defaults to ca.crt.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                          secretName:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                        required:
+                        - secretName
+                        type: object
+                      certificate:
+                        description: Settings for the Certificates that the operator requests from cert-manager.
+                        nullable: true
+                        properties:
+                          commonNameSuffix:
+                            description: >-
+                              Text to append to each common name, such as .etcd.example.com, for an issuer
+                              that restricts names.
+                            maxLength: 253
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: a name must be 1 to 253 characters
+                              rule: size(self) > 0
+                          duration:
+                            description: Lifetime of a certificate. cert-manager defaults to 2160h.
+                            maxLength: 16
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: use 1 to 99999 minutes or hours, such as 90m or 2160h
+                              rule: self.matches('^[1-9][0-9]{0,4}[mh]$')
+                          keyType:
+                            description: Algorithm and size of the private keys. Defaults to ECDSA-256.
+                            maxLength: 16
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: use ECDSA-256, ECDSA-384, RSA-2048, RSA-3072, RSA-4096 or Ed25519
+                              rule: >-
+                                self in ['ECDSA-256', 'ECDSA-384', 'RSA-2048', 'RSA-3072', 'RSA-4096',
+                                'Ed25519']
+                          omitShortNames:
+                            description: >-
+                              Leaves out the DNS names localhost, <cluster> and <cluster>.<namespace>.
+                              Defaults to false.
+                            nullable: true
+                            type: boolean
+                          renewBefore:
+                            description: >-
+                              How long before its expiry a certificate is renewed. cert-manager defaults to a
+                              third of the lifetime.
+                            maxLength: 16
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: use 1 to 99999 minutes or hours, such as 90m or 2160h
+                              rule: self.matches('^[1-9][0-9]{0,4}[mh]$')
+                        type: object
                       issuerRef:
                         description: >-
                           cert-manager issuer of the peer certificates. Required when mode is
@@ -1210,7 +1360,7 @@ spec:
                         - name
                         type: object
                       mode:
-                        description: "Source of the peer certificates. Managed: the operator issues and renews them. Secret: you provide them in a Secret. CertManager: a cert-manager issuer issues them. Disabled: peers use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting. Changing the mode starts a rolling update. To switch between two TLS modes, go through Disabled. Secret and CertManager are Kubernetes only."
+                        description: "Source of the peer certificates. Managed: the operator issues and renews them. Secret: you provide them in a Secret. CertManager: a cert-manager issuer issues them. Disabled: peers use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting. Changing the mode starts a rolling update. Secret and CertManager are Kubernetes only."
                         maxLength: 16
                         nullable: true
                         type: string
@@ -1235,8 +1385,12 @@ spec:
                       rule: has(self.secretName) == (has(self.mode) && self.mode == 'Secret')
                     - message: issuerRef is required when mode is CertManager, and not allowed otherwise
                       rule: has(self.issuerRef) == (has(self.mode) && self.mode == 'CertManager')
+                    - message: certificate is only allowed when mode is CertManager
+                      rule: "!has(self.certificate) || (has(self.mode) && self.mode == 'CertManager')"
+                    - message: caBundle is only allowed when mode is Secret or CertManager
+                      rule: "!has(self.caBundle) || (has(self.mode) && self.mode in ['Secret', 'CertManager'])"
                   rotationWindow:
-                    description: "How long clients have to load their new files during the rotation of a managed CA, such as 90s, 10m or 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA is no longer trusted. Defaults to 2m, and to 5s in local mode."
+                    description: "How long clients have to load their new files when a CA is rotated or replaced, such as 90s, 10m or 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA is no longer trusted. Defaults to 2m, and to 5s in local mode."
                     maxLength: 16
                     nullable: true
                     type: string
@@ -1290,17 +1444,17 @@ spec:
                 (has(self.storage) && has(self.storage.emptyDir)) == (has(oldSelf.storage) &&
                 has(oldSelf.storage.emptyDir))
             - fieldPath: .tls
-              message: >-
-                cannot switch the peer TLS mode directly, because members that trust different
-                CAs cannot connect; set spec.tls.peer.mode to Disabled, wait for the rolling
-                update, then set the new mode
-              rule: "(has(oldSelf.tls) && has(oldSelf.tls.peer) && has(oldSelf.tls.peer.mode) ? oldSelf.tls.peer.mode : 'Managed') == (has(self.tls) && has(self.tls.peer) && has(self.tls.peer.mode) ? self.tls.peer.mode : 'Managed') || (has(oldSelf.tls) && has(oldSelf.tls.peer) && has(oldSelf.tls.peer.mode) ? oldSelf.tls.peer.mode : 'Managed') == 'Disabled' || (has(self.tls) && has(self.tls.peer) && has(self.tls.peer.mode) ? self.tls.peer.mode : 'Managed') == 'Disabled'"
+              message: "peer.mode: the modes Secret and CertManager cannot be removed; to switch to Quorate's own CA, set the mode to Managed"
+              rule: >-
+                (has(self.tls) && has(self.tls.peer) && has(self.tls.peer.mode)) ||
+                !(has(oldSelf.tls) && has(oldSelf.tls.peer) && has(oldSelf.tls.peer.mode) &&
+                oldSelf.tls.peer.mode in ['Secret', 'CertManager'])
             - fieldPath: .tls
-              message: >-
-                cannot switch the client TLS mode directly, because members that trust
-                different CAs cannot connect; set spec.tls.client.mode to Disabled, wait for the rolling
-                update, then set the new mode
-              rule: "(has(oldSelf.tls) && has(oldSelf.tls.client) && has(oldSelf.tls.client.mode) ? oldSelf.tls.client.mode : 'Managed') == (has(self.tls) && has(self.tls.client) && has(self.tls.client.mode) ? self.tls.client.mode : 'Managed') || (has(oldSelf.tls) && has(oldSelf.tls.client) && has(oldSelf.tls.client.mode) ? oldSelf.tls.client.mode : 'Managed') == 'Disabled' || (has(self.tls) && has(self.tls.client) && has(self.tls.client.mode) ? self.tls.client.mode : 'Managed') == 'Disabled'"
+              message: "client.mode: the modes Secret and CertManager cannot be removed; to switch to Quorate's own CA, set the mode to Managed"
+              rule: >-
+                (has(self.tls) && has(self.tls.client) && has(self.tls.client.mode)) ||
+                !(has(oldSelf.tls) && has(oldSelf.tls.client) && has(oldSelf.tls.client.mode) &&
+                oldSelf.tls.client.mode in ['Secret', 'CertManager'])
           status:
             default:
               observedGeneration: -1

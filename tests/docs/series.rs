@@ -116,6 +116,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         options: EtcdOptions::default(),
         tls: Default::default(),
         awaited_credentials: None,
+        ca_changes: Default::default(),
         client_plaintext: false,
         server_only: false,
         rotation_window: None,

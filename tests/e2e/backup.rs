@@ -144,12 +144,20 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     until("no backup is running", all, |all| all.iter().all(over));
     kubectl.must(&["apply", "--filename", "-"], &[UNREACHABLE_STORE, UNREACHABLE_BACKUP].join("---"));
     namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| {
-// Without spec.backup, the condition is absent until a backup has ended.
-status.condition("BackedUp").is_some_and(|condition| condition.status == "False") });
+        // Without spec.backup, the condition is absent until a backup has ended.
+        status.condition("BackedUp").is_some_and(|condition| condition.status == "False")
+    });
     let status = namespace.status("demo");
     let message = &status.condition("BackedUp").unwrap().message;
     assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
     assert!(status.is("Ready") && status.condition("Recording").is_none(), "{status:?}");
+
+    namespace.delete_all_with_data(&namespace.names());
+    namespace.wait("demo", "the PVCs from before the restore are offered", SECONDS(60), |status| {
+        status
+            .condition("QuorumLost")
+            .is_some_and(|lost| members.iter().all(|pvc| lost.message.contains(pvc)))
+    });
 }
 
 /// Serves the buckets in `dir` to the Pods. Returns the server, and the manifest of the Secret `s3` for it.

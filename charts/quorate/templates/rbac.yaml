@@ -52,6 +52,10 @@ Only the permissions that the operator uses. tests/e2e_rights compares them with
 - apiGroups: [cert-manager.io]
   resources: [certificates]
   verbs: [get, create, patch, delete]
+# Requests the renewal of a certificate that would outlive its CA.
+- apiGroups: [cert-manager.io]
+  resources: [certificates/status]
+  verbs: [patch]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, list, watch, create, patch, delete]

@@ -69,8 +69,8 @@ pub struct BackupPolicy {
     pub store: BackupStore,
     /// Schedule in cron format (minute, hour, day of month, month and day of week), or one of @hourly, @daily,
     /// @weekly, @monthly and @yearly. For example, "0 3 * * *" runs daily at 03:00 UTC, and
-    /// "CRON_TZ=Europe/Berlin 0 3 * * *" at 03:00 in that time zone. A run is skipped if the previous backup has
-    /// not finished.
+    /// "CRON_TZ=Europe/Berlin 0 3 * * *" at 03:00 in that time zone. If the previous backup has not finished, the
+    /// next one starts afterwards.
     #[schemars(length(max = rules::SCHEDULE_LENGTH))]
     #[x_kube(validation = rules::schedule())]
     pub schedule: String,
@@ -185,7 +185,7 @@ pub struct BackupStore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Name of a Secret in the same namespace with the credentials and settings of the object store, one key
-    /// per setting, such as AWS_ACCESS_KEY_ID. If unset, the Pod's identity is used. In local mode, set
+    /// per setting, such as AWS_ACCESS_KEY_ID. If unset, the Pod's identity is used. Outside Kubernetes, set
     /// environment variables with the same names instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]
@@ -214,7 +214,7 @@ impl BackupStore {
 pub struct BackupSource {
     /// Backup store that holds the backup.
     pub store: BackupStore,
-    /// Cluster that the backup was taken from, as NAMESPACE/NAME. The namespace is _ in local mode. Defaults
+    /// Cluster that the backup was taken from, as NAMESPACE/NAME. The namespace is _ outside Kubernetes. Defaults
     /// to the namespace and name of the new cluster, or else to the only cluster in the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::NAME_LENGTH))]

@@ -335,22 +335,18 @@ pub(super) fn issuer_ref_matches_mode() -> Rule {
     )
 }
 
-/// Requires a change between TLS modes to go through `Disabled`, because members that trust different CAs
-/// cannot connect to each other.
+pub(super) const EXTERNAL_MODE_IS_KEPT: &str = "the modes Secret and CertManager cannot be removed; to switch to Quorate's own CA, set the mode to Managed";
+
+/// An unset mode keeps the current setting, which is impossible without the Secret's or the issuer's name.
 pub(super) fn tls_mode_transition(side: &str) -> Rule {
-    let mode = |of: &str| {
-        format!(
-            "(has({of}.tls) && has({of}.tls.{side}) && has({of}.tls.{side}.mode) ? {of}.tls.{side}.mode : 'Managed')"
-        )
-    };
-    let (from, to) = (mode("oldSelf"), mode("self"));
+    let has_mode = |of: &str| format!("has({of}.tls) && has({of}.tls.{side}) && has({of}.tls.{side}.mode)");
     rule(
-        format!("{from} == {to} || {from} == 'Disabled' || {to} == 'Disabled'"),
         format!(
-            "cannot switch the {side} TLS mode directly, because members that trust different CAs cannot \
-             connect; set spec.tls.{side}.mode to Disabled, wait for the rolling update, then set the new \
-             mode"
+            "({}) || !({} && oldSelf.tls.{side}.mode in ['Secret', 'CertManager'])",
+            has_mode("self"),
+            has_mode("oldSelf")
         ),
+        format!("{side}.mode: {EXTERNAL_MODE_IS_KEPT}"),
     )
     .field_path(".tls")
 }

@@ -19,7 +19,7 @@ pub struct Tls {
     /// TLS for connections from clients to members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<ClientTls>,
-    /// How long clients have to load their new files during the rotation of a managed CA, such as 90s, 10m or
+    /// How long clients have to load their new files when a CA is rotated or replaced, such as 90s, 10m or
     /// 24h. The rotation waits this long twice: before the new CA issues certificates, and before the old CA
     /// is no longer trusted. Defaults to 2m, and to 5s in local mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,8 +36,7 @@ pub struct PeerTls {
     /// Source of the peer certificates. Managed: the operator issues and renews them. Secret: you provide
     /// them in a Secret. CertManager: a cert-manager issuer issues them. Disabled: peers use plaintext. If
     /// unset, a new cluster uses Managed and an existing cluster keeps its current setting. Changing the mode
-    /// starts a rolling update. To switch between two TLS modes, go through Disabled. Secret and CertManager
-    /// are Kubernetes only.
+    /// starts a rolling update. Secret and CertManager are Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::TLS_MODES))]
@@ -70,8 +69,8 @@ pub struct ClientTls {
     /// Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients
     /// use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting.
     /// With TLS, clients must present a certificate from a trusted CA, such as the one in the Secret
-    /// <cluster>-client. Changing the mode starts a rolling update. To switch between two TLS modes, go
-    /// through Disabled. Secret and CertManager are Kubernetes only.
+    /// <cluster>-client. Changing the mode starts a rolling update. Secret
+    /// and CertManager are Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::TLS_MODES))]

@@ -16,8 +16,8 @@ use super::{rules, scalars, user_rules};
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Auth {
-    /// Turns etcd authentication on or off. Enabled: a client authenticates with a certificate, or with a
-    /// password on plaintext connections, and has the permissions of its user. Disabled: every client has
+    /// Turns etcd authentication on or off. Enabled: a client authenticates with a certificate or a
+    /// password, and has the permissions of its user. Disabled: every client has
     /// full access. If unset, a new cluster has authentication off and an existing cluster keeps its current
     /// setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]

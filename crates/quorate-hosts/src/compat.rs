@@ -6,12 +6,37 @@ mod restore;
 use std::time::Duration;
 
 use quorate_engine::compat::Observed;
-use quorate_plan::compat::World;
+use quorate_join::Access;
+use quorate_pki::Authorities;
+use quorate_plan::{Side, compat::World};
 
 use crate::{
-    hosts::{HostsError, admin::Admin, stored_state::Replica},
+    hosts::{
+        HostsError,
+        admin::Admin,
+        stored_state::{Replica, StoredState},
+    },
     process::{ProcessError, ProcessPlatform},
 };
+
+impl StoredState {
+    /// Returns whether the cluster was created with every CA that has its key in `access`.
+    ///
+    /// # Errors
+    /// Returns an error if the files of a CA are invalid.
+    pub fn was_created_with(&self, access: &Access) -> Result<bool, HostsError> {
+        for side in Side::ALL.into_iter().filter(|side| access.has_key(*side)) {
+            if !Authorities::of(&access.authorities(side)?)
+                .observed()
+                .trusted()
+                .is_subset(&self.extras.own_cas)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
 
 impl Admin {
     /// Observes the cluster through its agents.

@@ -273,10 +273,7 @@ pub enum LeafError {
     )]
     Unknown { side: Side, id: AuthorityId },
     /// Some members do not trust the certificate's issuer yet and would reject the certificate.
-    #[error(
-        "cannot use a {side} certificate signed by CA {id} until every member trusts that CA; add the previous \
-         CA certificate to the trusted CA bundle"
-    )]
+    #[error("cannot use a {side} certificate signed by CA {id} until every member trusts that CA")]
     NotTrusted {
         side: Side,
         /// The CA that signed the certificate.

@@ -127,6 +127,11 @@ pub fn authority_secret(cluster: &str, side: Side) -> String {
     format!("{cluster}-{side}-ca")
 }
 
+/// Returns the name of the Secret with the copy of the external certificates that are in use.
+pub(crate) fn source_secret(cluster: &str) -> String {
+    format!("{cluster}-tls-source")
+}
+
 /// Returns the name of the Secret that holds a member's certificates.
 pub fn member_secret(member: &str) -> String {
     format!("{member}-tls")

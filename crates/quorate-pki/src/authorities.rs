@@ -75,8 +75,17 @@ impl Authorities {
         found
     }
 
+    /// Also trusts these PEM certificates, which are listed after the others.
+    pub fn also_trusting<'p>(mut self, certificates: impl IntoIterator<Item = &'p String>) -> Self {
+        for pem in certificates {
+            let new = Certificate::read(pem).ok().filter(|facts| self.certificate(&facts.id).is_none());
+            self.trusted.extend(new.map(|facts| (facts, pem.clone())));
+        }
+        self
+    }
+
     /// Replaces the recorded problem.
-    pub(super) fn with_problem(self, problem: Option<String>) -> Self {
+    pub fn with_problem(self, problem: Option<String>) -> Self {
         Self { problem, ..self }
     }
 
@@ -119,6 +128,14 @@ impl Authorities {
     /// Returns the parsed certificates of the trusted CAs, oldest first.
     pub fn certificates(&self) -> Vec<Certificate> {
         self.trusted.iter().map(|(facts, _)| facts.clone()).collect()
+    }
+
+    /// Returns the trusted CAs in the order in which to look for the issuer of a certificate. The signing CA comes first,
+    /// because a CA that was renewed with the same key matches the same certificates as its predecessor.
+    pub fn candidates(&self) -> Vec<Certificate> {
+        let mut all = self.certificates();
+        all.sort_by_key(|ca| self.issuer().is_none_or(|issuer| *issuer.id() != ca.id));
+        all
     }
 
     /// Returns the PEM certificate of the trusted CA with the given ID.

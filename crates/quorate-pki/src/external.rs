@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use quorate_plan::certificates::{LeafFacts, StoredCertificate};
 
-use super::{Authorities, Authority, Certificate, Issued, PkiError, SecretKey, read, stored_certificate};
+use super::{
+    Authorities, Authority, Certificate, Issued, PkiError, SecretKey, first_expiring_ca, read,
+    stored_certificate,
+};
 
 /// The parsed content of an externally managed TLS Secret.
 #[derive(Debug, Default)]
@@ -50,6 +53,8 @@ impl ExternalCertificate {
         if let Some(Some(issuer)) = &issuer {
             trusted.push((issuer.facts().clone(), issuer.certificate().to_owned()));
         }
+        // The same order as in `Authorities`, in case two CAs share a key.
+        trusted.sort_by_key(|(facts, _)| (facts.since, facts.id.clone()));
         let known: Vec<_> = trusted.iter().map(|(facts, _)| facts.clone()).collect();
         let leaf = match (&issuer, pair) {
             (Some(_), _) => None,
@@ -135,6 +140,9 @@ fn usable(pair: Issued, trusted: &[Certificate], now: Timestamp) -> Result<(Leaf
         return Err("tls.crt is not signed by any CA in ca.crt".into());
     }
     valid(facts.not_before, facts.not_after, now)?;
+    if let Some(ca) = first_expiring_ca(&pair.certificate, trusted).filter(|ca| ca.until <= now) {
+        return Err(format!("the CA of tls.crt expired at {:.0}", ca.until));
+    }
     Ok((facts, pair))
 }
 

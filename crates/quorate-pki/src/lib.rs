@@ -34,7 +34,7 @@ pub use password::Password;
 pub use read::{Certificate, blocks, bundle};
 pub use seal::{seal, unseal};
 pub use secret::SecretKey;
-pub use stored_certificate::{in_use, stored_certificate};
+pub use stored_certificate::{first_expiring_ca, in_use, stored_certificate};
 pub use user::{USER_FILES, UserCredentials};
 
 /// The reason why a certificate cannot be created or used. No message contains key material.

@@ -12,7 +12,7 @@ use rustls::{
 use x509_parser::{
     extensions::{GeneralName, ParsedExtension},
     pem::Pem,
-    prelude::{X509Certificate, X509Version},
+    prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate, X509Error, X509Version},
 };
 
 use super::{PkiError, SecretKey};
@@ -45,6 +45,7 @@ pub struct Certificate {
     issuer: Vec<u8>,
     pub(super) key_id: Option<Vec<u8>>,
     issuer_key_id: Option<Vec<u8>>,
+    der: Vec<u8>,
 }
 
 impl Certificate {
@@ -58,14 +59,23 @@ impl Certificate {
 
     /// Returns whether `authority` issued this certificate, by comparing names and key identifiers.
     ///
-    /// The signature is not verified. The comparison is enough to distinguish a cluster's own CAs, and etcd
-    /// and its clients verify signatures themselves.
+    /// The signature is verified only if a key identifier is missing. That is enough to distinguish a cluster's CAs, and
+    /// etcd and its clients verify signatures themselves.
     pub fn is_signed_by(&self, authority: &Certificate) -> bool {
-        let keys = match (&self.issuer_key_id, &authority.key_id) {
-            (Some(named), Some(own_key_id)) => named == own_key_id,
-            _ => true,
-        };
-        self.issuer == authority.subject && keys
+        self.issuer == authority.subject
+            && match (&self.issuer_key_id, &authority.key_id) {
+                (Some(named), Some(own_key_id)) => named == own_key_id,
+                _ => !self.has_wrong_signature(&authority.public_key),
+            }
+    }
+
+    /// A signature whose algorithm is not supported does not count as wrong.
+    fn has_wrong_signature(&self, public_key: &[u8]) -> bool {
+        let parsed =
+            X509Certificate::from_der(&self.der).ok().zip(SubjectPublicKeyInfo::from_der(public_key).ok());
+        parsed.is_some_and(|((_, certificate), (_, key))| {
+            certificate.verify_signature(Some(&key)) == Err(X509Error::SignatureVerificationError)
+        })
     }
 
     /// Returns whether `key` is the private key of this certificate. Accepts ECDSA, RSA and Ed25519 keys in
@@ -140,6 +150,7 @@ fn facts(parsed: &X509Certificate<'_>, der: &[u8]) -> Result<Certificate, PkiErr
         public_key: parsed.public_key().raw.to_vec(),
         subject: parsed.subject().as_raw().to_vec(),
         issuer: parsed.issuer().as_raw().to_vec(),
+        der: der.to_vec(),
         key_id: extensions().find_map(|extension| match extension {
             ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0.to_vec()),
             _ => None,
@@ -169,6 +180,19 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_key_identifiers_the_signature_tells_cas_of_one_name_apart() {
+        use crate::{
+            Authority, Request,
+            samples::{YEAR, now},
+        };
+        let [one, other] = [(); 2].map(|()| Authority::generate("ours", now(), YEAR).unwrap());
+        let issued =
+            one.issue(&Request { common_name: "app".into(), names: Vec::new() }, now(), YEAR).unwrap();
+        let leaf = Certificate { issuer_key_id: None, ..Certificate::read(&issued.certificate).unwrap() };
+        assert!(leaf.is_signed_by(one.facts()) && !leaf.is_signed_by(other.facts()));
+    }
 
     #[test]
     fn an_invalid_bundle_is_reported() {

@@ -49,6 +49,17 @@ impl Authority {
     }
 }
 
+/// Returns the CA that ends the validity of the chain in `pem`: of its intermediates and its root in `authorities`, the
+/// one that expires first. Returns `None` if no CA in `authorities` has signed the chain.
+pub fn first_expiring_ca(pem: &str, authorities: &[Certificate]) -> Option<Certificate> {
+    let chain = bundle(pem).ok()?;
+    let (leaf, intermediates) = chain.split_first()?;
+    let roots = authorities.chunks(1).filter_map(|ca| issuer(pem, leaf, ca));
+    let root = roots.max_by_key(|ca| ca.until)?;
+    let is_needed = |ca: &&Certificate| ca.subject != root.subject && !leaf.is_signed_by(root);
+    intermediates.iter().filter(is_needed).chain([root]).min_by_key(|ca| ca.until).cloned()
+}
+
 /// Returns the CA in `authorities` that signed `leaf`, directly or through the intermediates in `pem`.
 fn issuer<'a>(pem: &str, leaf: &Certificate, authorities: &'a [Certificate]) -> Option<&'a Certificate> {
     let chain = bundle(pem).unwrap_or_default();

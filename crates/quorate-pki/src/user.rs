@@ -86,7 +86,7 @@ impl Authorities {
         files
             .extend(Some(self.bundle()).filter(|bundle| !bundle.is_empty()).map(|bundle| ("ca.crt", bundle)));
         if let Some(issuer) = self.issuer() {
-            let stored = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.certificates());
+            let stored = stored_certificate(Some((certificate, &SecretKey::new(key))), &self.candidates());
             let request =
                 Request { common_name: if user.logs_in { "" } else { user.name }.into(), names: Vec::new() };
             if issuer.renews(&stored, &request, now).is_some()

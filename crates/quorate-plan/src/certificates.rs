@@ -91,10 +91,54 @@ impl Certificates {
     }
 
     /// Returns the expiry time of the issuing CA or, if certificates are issued externally, the earliest
-    /// expiry time of the trusted CAs.
+    /// expiry time of the CAs that have issued them.
     pub fn authority_expires(&self) -> Option<Timestamp> {
-        let signs = |ca: &&Authority| self.issuer.as_ref().is_none_or(|issuer| *issuer == ca.id);
+        let signs = |ca: &&Authority| match &self.issuer {
+            Some(issuer) => *issuer == ca.id,
+            None => self.leaves.is_empty() || self.leaves.iter().any(|leaf| leaf.issuer == ca.id),
+        };
         self.authorities.iter().filter(signs).map(|ca| ca.until).min()
+    }
+}
+
+/// The replacement of the peer or client CAs: members trust the old and the new CAs, certificates are reissued, and the
+/// old CAs are dropped.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CaChange {
+    /// The CA of the members' new certificates.
+    pub issuer: AuthorityId,
+    /// The CAs to drop at the end.
+    pub retiring: BTreeSet<AuthorityId>,
+    /// Whether certificates already come from the new CA.
+    pub is_switched: bool,
+    /// When the current step began. `None` stands for the time at which the newest certificate was issued.
+    pub since: Option<Timestamp>,
+    /// The etcd user that the operator becomes with its new certificate, if that is another user.
+    pub operator: Option<String>,
+    /// Whether a CA of the user replaces a managed CA.
+    pub replaces_managed_ca: bool,
+    /// Whether Quorate can issue certificates for EtcdUsers before the change, but not after it.
+    pub ends_user_certificates: bool,
+}
+
+impl CaChange {
+    /// Returns a change to `issuer` that affects no etcd user. `added` is when the new CA was added, which matters
+    /// until it issues certificates.
+    pub fn to(
+        issuer: AuthorityId,
+        retiring: BTreeSet<AuthorityId>,
+        added: Timestamp,
+        is_switched: bool,
+    ) -> Self {
+        Self {
+            issuer,
+            retiring,
+            is_switched,
+            since: (!is_switched).then_some(added),
+            operator: None,
+            replaces_managed_ca: false,
+            ends_user_certificates: false,
+        }
     }
 }
 

@@ -106,8 +106,8 @@ impl Situation {
         };
         match Tls::external_source(tls, side).filter(|_| self.has_secrets) {
             Some(ExternalCertificates::Secrets { members, .. }) => Some(format!(
-                "they come from the Secret {members}; add a new CA to ca.crt, replace the certificates, and then \
-                 remove the old CA (see docs/guides/tls.md)"
+                "they come from the Secret {members}; put a new CA and its certificates there \
+                 (see docs/guides/tls.md)"
             )),
             Some(ExternalCertificates::Issuer(issuer)) => Some(format!(
                 "cert-manager issues them with the issuer {}; `cmctl renew` reissues them, but a leaked key stays \

@@ -15,6 +15,7 @@ use quorate_hosts::{
         ChangeRequest,
         admin::Admin,
         changes,
+        own_ca::NewCas,
         stored_state::{HostEntry, StoredState},
     },
     process::{logins::Logins, manifest::follow, state::RecordFile},
@@ -60,11 +61,17 @@ pub(super) async fn update(
         Some((text, _)) => state.complete_added_fields(manifest::added_fields(text, file)?, &hosts),
         None => state.added_fields().clone(),
     };
+    // The agents have a copy of the CA, so its files may have been locked away.
+    let cas = match desired.and(settings.as_ref()).map(Access::of_hosts) {
+        Some(Ok(access)) => NewCas::of(&access, &state, jiff::Timestamp::now())?,
+        _ => NewCas::default(),
+    };
     if desired.is_some() {
         let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
         changes.extend(changes::of_added(state.added_fields(), &added));
         changes.extend(settings.iter().flat_map(|settings| changes::of_hosts(&state, &hosts, settings)));
         changes.extend(changes::of_logins(state.logins(), &logins));
+        changes.extend(cas.changes());
         manifest::show_changes(&cluster.name, &changes)?;
         let mut risks: Vec<_> = changes.iter().filter_map(|change| change.risk).collect();
         risks.dedup();
@@ -103,6 +110,7 @@ pub(super) async fn update(
     if let Some(settings) = settings {
         admin.apply_settings(&state, settings).await?;
     }
+    admin.replace_cas(cas).await?;
     // Apply the logins before the users that they belong to, and the users before the spec, which may enable
     // authentication.
     admin.apply_logins(&state, logins).await?;
@@ -136,17 +144,6 @@ fn accept(
     changes::check_manifest(manifest, &settings, Some(&before.spec)).map_err(refused)?;
     if state.has_optional_client_certificates() {
         changes::check_users(manifest, &settings).map_err(refused)?;
-    }
-    // The files are needed only to create the cluster, so they may have been locked away since.
-    if let Ok(access) = Access::of_hosts(&settings)
-        && !state.was_created_with(&access)?
-    {
-        return Err(refused(format!(
-            "{}: tls.folder has a CA that cluster {} was not created with, and the CA of an existing cluster \
-             cannot be replaced with your own: remove the field, or restore a backup into a new cluster",
-            file.display(),
-            before.name
-        )));
     }
     Ok(RecordFile { spec, users: manifest.users.clone(), ..before.clone() })
 }

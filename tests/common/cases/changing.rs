@@ -93,18 +93,25 @@ pub fn changing(cases: &mut Vec<Case>) {
             (tls("mode: Managed"), String::new()),
             (String::new(), tls("mode: Disabled")),
             (tls("mode: Disabled"), String::new()),
-        ] {
-            change(&from, &to, Accepted);
-        }
-        for (from, to) in [
             (tls("mode: Managed"), tls(secret)),
             (tls(secret), tls(issuer)),
             (tls(issuer), tls("mode: Managed")),
             (String::new(), tls(secret)),
-            (tls(secret), String::new()),
-            (tls(issuer), "tls: {}".to_owned()),
         ] {
-            change(&from, &to, Refused("directly, because members that trust different CAs"));
+            change(&from, &to, Accepted);
+        }
+        for (from, to) in [(tls(secret), String::new()), (tls(issuer), "tls: {}".to_owned())] {
+            change(&from, &to, Refused("Secret and CertManager cannot be removed"));
+        }
+        for (mode, fields, verdict) in [
+            (issuer, "certificate: {keyType: RSA-3072, duration: 2160h, renewBefore: 90m}", Accepted),
+            (issuer, "certificate: {keyType: RSA-1024}", Refused("RSA-4096 or Ed25519")),
+            (issuer, "certificate: {duration: 90d}", Refused("minutes or hours")),
+            (secret, "certificate: {duration: 1h}", Refused("only allowed when mode is CertManager")),
+            (secret, "caBundle: {secretName: roots}", Accepted),
+            ("mode: Managed", "caBundle: {secretName: roots}", Refused("mode is Secret or CertManager")),
+        ] {
+            change("", &tls(&format!("{mode}, {fields}")), verdict);
         }
     }
 

@@ -126,8 +126,8 @@ spec:
                     description: >-
                       Name of a Secret in the same namespace with the credentials and settings of the
                       object store, one key per setting, such as AWS_ACCESS_KEY_ID. If unset, the
-                      Pod's identity is used. In local mode, set environment variables with the same names
-                      instead.
+                      Pod's identity is used. Outside Kubernetes, set environment variables with the same
+                      names instead.
                     maxLength: 253
                     nullable: true
                     type: string

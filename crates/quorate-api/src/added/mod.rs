@@ -6,6 +6,7 @@
 //! A field is omitted while it has its default value, so older releases see nothing of it until it is used. A field
 //! that holds a section needs `null_is_default`, because a manifest may leave the section empty.
 
+pub(crate) mod certificates;
 mod extended;
 pub(crate) mod extra_backups;
 mod schema;
@@ -15,9 +16,14 @@ mod tests;
 use std::collections::BTreeMap;
 
 use kube::KubeSchema;
+use quorate_plan::Side;
 use serde::{Deserialize, Serialize};
 
-pub use self::{extended::Extended, extra_backups::ExtraBackupsSpec};
+pub use self::{
+    certificates::{CaBundle, CertificateOptions},
+    extended::Extended,
+    extra_backups::ExtraBackupsSpec,
+};
 pub(crate) use self::{extended::merge, schema::extend_crd};
 use crate::{rules, scalars::null_is_default};
 
@@ -77,7 +83,22 @@ sections! {
     }
 
     /// `spec.tls.peer` and `spec.tls.client` of an EtcdCluster.
-    pub struct SideTls {}
+    #[x_kube(
+        validation = rules::rule(
+            "!has(self.certificate) || (has(self.mode) && self.mode == 'CertManager')",
+            certificates::NEEDS_CERT_MANAGER
+        ),
+        validation = rules::rule(
+            "!has(self.caBundle) || (has(self.mode) && self.mode in ['Secret', 'CertManager'])",
+            certificates::NEEDS_EXTERNAL_MODE
+        )
+    )]
+    pub struct SideTls {
+        /// Settings for the Certificates that the operator requests from cert-manager.
+        pub certificate: Option<CertificateOptions>,
+        /// CAs to trust in addition to ca.crt. Needed for an issuer that does not provide ca.crt.
+        pub ca_bundle: Option<CaBundle>,
+    }
 
     /// `spec.bootstrap` of an EtcdCluster.
     pub struct Bootstrap {
@@ -140,6 +161,16 @@ impl ClusterSpec {
     /// Returns whether a member is replaced when its node is drained.
     pub fn replaces_on_drain(&self) -> bool {
         self.drain_policy.as_deref() == Some("Replace")
+    }
+}
+
+impl Tls {
+    /// Returns the peer or client settings.
+    pub fn side(&self, side: Side) -> &SideTls {
+        match side {
+            Side::Peer => &self.peer,
+            Side::Client => &self.client,
+        }
     }
 }
 

@@ -1,10 +1,16 @@
 //! Validates the [added fields](crate::added). The CEL rules for the API server are attributes of their structs.
 
-use super::{Problem, Problems};
-use crate::{EtcdClusterSpec, added, rules};
+use quorate_plan::Side;
 
-/// Returns the problems with the added fields of an EtcdCluster. `_spec` holds its released fields.
-pub fn check_cluster(_spec: &EtcdClusterSpec, added: &added::ClusterSpec) -> Vec<Problem> {
+use super::{Problem, Problems};
+use crate::{
+    EtcdClusterSpec, Tls,
+    added::{self, certificates},
+    rules,
+};
+
+/// Returns the problems with the added fields of an EtcdCluster. `spec` holds its released fields.
+pub fn check_cluster(spec: &EtcdClusterSpec, added: &added::ClusterSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
     problems.one_of(
         "spec.drainPolicy",
@@ -13,10 +19,37 @@ pub fn check_cluster(_spec: &EtcdClusterSpec, added: &added::ClusterSpec) -> Vec
         "drain policy",
     );
     check_extra_backups(&added.backup.extra_backups, &mut problems);
+    for side in Side::ALL {
+        check_tls(side, Tls::side(spec.tls.as_ref(), side).mode, added.tls.side(side), &mut problems);
+    }
     if added.test_only.as_deref() == Some("invalid") {
         problems.add("spec.testOnly", "the tests reserve this value for a refusal");
     }
     problems.0
+}
+
+fn check_tls(side: Side, mode: Option<&str>, tls: &added::SideTls, problems: &mut Problems) {
+    let field = |name: &str| format!("spec.tls.{side}.{name}");
+    if tls.ca_bundle.is_some() && !matches!(mode, Some("Secret" | "CertManager")) {
+        problems.add(field("caBundle"), certificates::NEEDS_EXTERNAL_MODE);
+    }
+    let Some(options) = &tls.certificate else { return };
+    if mode != Some("CertManager") {
+        problems.add(field("certificate"), certificates::NEEDS_CERT_MANAGER);
+    }
+    problems.one_of(
+        field("certificate.keyType"),
+        options.key_type.as_deref(),
+        &certificates::KEY_TYPES,
+        "key type",
+    );
+    for (name, text) in
+        [("certificate.duration", &options.duration), ("certificate.renewBefore", &options.renew_before)]
+    {
+        if text.as_deref().is_some_and(|text| !certificates::is_duration(text)) {
+            problems.add(field(name), certificates::DURATION_FORMAT);
+        }
+    }
 }
 
 fn check_extra_backups(spec: &added::ExtraBackupsSpec, problems: &mut Problems) {

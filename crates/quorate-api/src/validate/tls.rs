@@ -67,20 +67,11 @@ fn is_name(name: &str) -> bool {
     name.len() <= rules::NAME_LENGTH && (host || address)
 }
 
-/// Requires a change between TLS modes to go through `Disabled`, because members that trust different CAs
-/// cannot connect to each other.
+/// See [`rules::tls_mode_transition`].
 pub(super) fn check_update(old: Option<&Tls>, new: Option<&Tls>, problems: &mut Problems) {
     for side in Side::ALL {
-        let [from, to] = [old, new].map(|tls| Tls::side(tls, side).mode.unwrap_or("Managed"));
-        if from != to && from != "Disabled" && to != "Disabled" {
-            problems.add(
-                format!("spec.tls.{side}.mode"),
-                format!(
-                    "cannot switch from {from} to {to} directly, because members that trust different CAs \
-                     cannot connect; set the mode to Disabled, wait for the rolling update, then set it to \
-                     {to}"
-                ),
-            );
+        if Tls::external_source(old, side).is_some() && Tls::side(new, side).mode.is_none() {
+            problems.add(format!("spec.tls.{side}.mode"), rules::EXTERNAL_MODE_IS_KEPT);
         }
     }
 }

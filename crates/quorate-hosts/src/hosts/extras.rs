@@ -2,13 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use quorate_api::{
     EtcdClusterSpec, added,
     manifest::hosts::{HostSettings, HostSpec},
 };
-use quorate_join::Access;
-use quorate_pki::Authorities;
 use quorate_plan::{
     OPERATOR, Side,
     auth::CLIENT,
@@ -20,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     change_request,
     error::{HostsError, Result},
-    stored_state::{HostEntry, Replica, StoredState},
+    stored_state::{HostEntry, StoredState},
 };
 use crate::process::{logins::Logins, state::StoredRecord};
 
@@ -191,23 +188,6 @@ impl StoredState {
         self.extras.own_cas.iter().any(|id| self.authorities.get(side).contains_key(&format!("{id}.crt")))
     }
 
-    /// Returns whether the cluster was created with every CA that has its key in `access`.
-    ///
-    /// # Errors
-    /// Returns an error if the files of a CA are invalid.
-    pub fn was_created_with(&self, access: &Access) -> Result<bool> {
-        for side in Side::ALL.into_iter().filter(|side| access.has_key(*side)) {
-            if !Authorities::of(&access.authorities(side)?)
-                .observed()
-                .trusted()
-                .is_subset(&self.extras.own_cas)
-            {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
     /// Returns the common name of the administrators' client certificate. The user's own CA may issue the name
     /// `client` to anyone, so that etcd user does not get the `root` role.
     pub(super) fn admin_name(&self) -> &'static str {
@@ -220,27 +200,5 @@ impl StoredState {
     /// Returns an error if a field cannot be applied.
     pub fn apply_settings(&mut self, settings: &HostSettings) -> Result<()> {
         Amendment::of(settings).apply(self, None)
-    }
-}
-
-impl Replica {
-    /// Makes the CAs in `access` the CAs of a cluster that does not exist yet.
-    ///
-    /// # Errors
-    /// Returns an error if a CA is incomplete, invalid or expired.
-    pub fn import_cas(&mut self, access: &Access, now: Timestamp) -> Result<()> {
-        for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
-            let entries = access.authorities(side)?;
-            let seen = Authorities::of(&entries).observed();
-            if let Some(end) = seen.authority_expires().filter(|end| *end <= now) {
-                return Err(HostsError::Refused(format!("the {side} CA in tls.folder expired at {end:.0}")));
-            }
-            self.register.extras.own_cas.extend(seen.trusted());
-            self.change_authorities(
-                side,
-                entries.into_iter().map(|(name, text)| (name, Some(text))).collect(),
-            );
-        }
-        Ok(())
     }
 }

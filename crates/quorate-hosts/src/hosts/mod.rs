@@ -33,6 +33,7 @@ pub mod host_dir;
 mod listen;
 pub mod logs;
 mod observe;
+pub mod own_ca;
 mod password;
 mod platform;
 pub mod protocol;

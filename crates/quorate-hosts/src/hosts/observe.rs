@@ -50,6 +50,8 @@ pub(super) fn observed(
     let BackupsFile { newest, failure, .. } = stored_state.backups.clone();
     let failure = unusable_schedule(&stored_state.cluster.spec).or(failure);
     let mut desired = desired(stored_state, reports)?;
+    let certificates = Sides::each(|side| replica.authorities(side).observed());
+    desired.ca_changes = Sides::each(|side| stored_state.ca_change(side, certificates.get(side)));
     stored_state.logins().mark(&mut desired.users, replica.password.as_ref());
     let hosts = stored_state
         .hosts
@@ -66,7 +68,7 @@ pub(super) fn observed(
         user_cas: user_cas(stored_state, &desired),
         desired,
         incarnations: Vec::new(),
-        certificates: Sides::each(|side| replica.authorities(side).observed()),
+        certificates,
         snapshots: Vec::new(),
         orphaned_volumes: Vec::new(),
         successor: None,

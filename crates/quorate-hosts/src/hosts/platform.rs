@@ -36,6 +36,7 @@ use super::{
     error::{HostsError, Result},
     extras::Amendment,
     observe,
+    own_ca::NewCas,
     protocol::Order,
     stored_state::{AgentId, MemberEntry, Replica, Stamp, StoredState},
 };
@@ -161,6 +162,12 @@ impl HostsPlatform {
     pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
         let agent_ca = self.agents.authority.id();
         self.change(|replica| replica.rotate_password(replaced, Password::generate(), &agent_ca)).await?;
+        self.requested.notify_one();
+        Ok(self.replica().register.clone())
+    }
+
+    pub async fn replace_cas(&self, cas: &NewCas) -> Result<StoredState> {
+        self.change(|replica| replica.replace_cas(cas, Timestamp::now())).await?;
         self.requested.notify_one();
         Ok(self.replica().register.clone())
     }

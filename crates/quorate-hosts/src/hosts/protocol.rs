@@ -16,6 +16,7 @@ use super::{
     change_request::ChangeRequest,
     extras::Amendment,
     logs::MemberLog,
+    own_ca::NewCas,
     stored_state::{AgentId, Replica},
 };
 use crate::process::network::Network;
@@ -46,6 +47,9 @@ pub(super) enum Request {
     EchoFields(Box<added::Manifest>),
     /// Asks the leading agent to replace the admin password with this fingerprint. Returns the updated cluster state.
     RotatePassword(String),
+    /// Asks the leading agent to replace the CAs with the user's. Returns the updated cluster state. An agent up to 08effe3
+    /// does not know this request.
+    ReplaceCas(NewCas),
     /// Returns the etcd flags of the agent's member, if it has been admitted.
     Flags(MemberName),
     /// Returns the end of a log of the agent's member. The first release does not know this request.
@@ -110,6 +114,7 @@ impl Request {
             | Self::Wish(_)
             | Self::Amend(_)
             | Self::RotatePassword(_)
+            | Self::ReplaceCas(_)
             | Self::Down(_)
             | Self::Wipe => Duration::from_secs(30),
             // These copy the whole database. TCP detects a host that fails in the meantime.

@@ -128,6 +128,9 @@ pub(crate) struct Extras {
     pub removed: BTreeSet<String>,
     /// The CAs that the user provided.
     pub own_cas: BTreeSet<AuthorityId>,
+    /// The last request to replace the CAs with the user's. An agent up to 08effe3 drops this field.
+    #[serde(skip_serializing_if = "added::is_default")]
+    pub ca_replacements: Sides<Option<CaReplacement>>,
     /// The names in the server certificates of adopted members, which clients may rely on.
     pub server_names: BTreeSet<String>,
     /// Whether TLS clients connect without a certificate, as they did before the cluster was adopted.
@@ -150,6 +153,14 @@ pub(crate) struct Extras {
     /// The added fields that were accepted with the spec.
     #[serde(skip_serializing_if = "added::is_default")]
     pub added: added::Manifest,
+}
+
+/// A request to replace the peer or client CAs. The CAs that exist show how far it has come.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CaReplacement {
+    pub issuer: AuthorityId,
+    pub retiring: BTreeSet<AuthorityId>,
+    pub since: Timestamp,
 }
 
 impl Extras {

@@ -14,18 +14,20 @@ use crate::{
 };
 
 impl ClusterCertificates<'_> {
-    /// Reads the peer or client CAs. A failure is recorded as their problem instead of being returned,
-    /// because running members do not depend on this Secret.
-    pub(super) async fn authorities(&self, side: Side, age: Duration) -> Authorities {
+    /// Reads the managed peer or client CAs.
+    pub(super) async fn authorities(
+        &self,
+        side: Side,
+        age: Duration,
+    ) -> Result<Authorities, KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
-        match self.secret(&name, age).await {
-            Ok(None) => Authorities::default(),
-            Ok(Some(secret)) if !is_owned(&secret, &self.uid()) => {
+        Ok(match self.secret(&name, age).await? {
+            None => Authorities::default(),
+            Some(secret) if !is_owned(&secret, &self.uid()) => {
                 Authorities::unusable(foreign_secret_message(&name))
             }
-            Ok(Some(secret)) => Authorities::of(&secret.held).kept_in(&format!("Secret {name}")),
-            Err(error) => Authorities::unusable(format!("cannot read Secret {name}: {error}")),
-        }
+            Some(secret) => Authorities::of(&secret.held).kept_in(&format!("Secret {name}")),
+        })
     }
 
     /// Generates an additional CA, and creates the Secret if necessary.
@@ -55,7 +57,7 @@ impl ClusterCertificates<'_> {
     }
 
     /// Applies `entries` to the CA Secret, which must exist.
-    pub(crate) async fn change_authorities(
+    pub(super) async fn change_authorities(
         &self,
         side: Side,
         entries: Entries,
@@ -65,7 +67,10 @@ impl ClusterCertificates<'_> {
         Ok(self.secrets.change(&secret.identity, &entries).await?)
     }
 
-    async fn authority_secret(&self, side: Side) -> Result<(String, Option<SecretView>), KubernetesError> {
+    pub(super) async fn authority_secret(
+        &self,
+        side: Side,
+    ) -> Result<(String, Option<SecretView>), KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
         match self.secret(&name, PASS_MAX_AGE).await? {
             Some(secret) if !is_owned(&secret, &self.uid()) => {

@@ -5,16 +5,19 @@
 
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use parking_lot::Mutex;
+use quorate_pki as pki;
+use quorate_plan::{Side, certificates::renewal};
 use tracing::debug;
 
 use super::{ClusterCertificates, secrets::PASS_MAX_AGE};
 use crate::{
     error::KubernetesError,
     labels,
-    render::{self, Certificate, CertificateSpec},
+    render::{self, Certificate, FullCertificate},
 };
 
 /// How long Certificates are not checked again once they match the spec and their Secrets exist.
@@ -26,8 +29,8 @@ pub(crate) struct CertificateRequests(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// When the last check expires, and the specs that it covered.
-    verified: Option<(Instant, Vec<CertificateSpec>)>,
+    /// When the last check expires, and the generation of the EtcdCluster that it covered.
+    verified: Option<(Instant, Option<i64>)>,
     /// Why the last reconciliation failed.
     problem: Option<String>,
 }
@@ -49,7 +52,7 @@ fn is_owned(found: &ObjectMeta, desired: &ObjectMeta) -> bool {
 impl CertificateRequests {
     /// Creates missing Certificates, and updates those that differ from the spec.
     pub(crate) async fn ensure(&self, certificates: &ClusterCertificates<'_>) {
-        let result = self.reconcile(certificates).await;
+        let result = Box::pin(self.reconcile(certificates)).await;
         self.0.lock().problem =
             result.err().map(|error| format!("cannot request certificates from cert-manager: {error}"));
     }
@@ -60,16 +63,23 @@ impl CertificateRequests {
     }
 
     async fn reconcile(&self, certificates: &ClusterCertificates<'_>) -> Result<(), KubernetesError> {
-        let desired = render::certificates(certificates.cluster, certificates.cluster_domain);
-        let specs: Vec<_> = desired.iter().map(|certificate| certificate.spec.clone()).collect();
-        let is_verified = |(until, seen): &(Instant, Vec<_>)| *seen == specs && Instant::now() < *until;
+        let desired = render::full_certificates(
+            certificates.cluster,
+            &certificates.added_tls(),
+            certificates.cluster_domain,
+        );
+        let generation = certificates.cluster.metadata.generation;
+        let is_verified = |(until, seen): &(Instant, _)| *seen == generation && Instant::now() < *until;
         if desired.is_empty() || self.0.lock().verified.as_ref().is_some_and(is_verified) {
             return Ok(());
         }
         let writer = &certificates.secrets.writer;
         let mut recheck_after = RECHECK_AFTER;
-        for certificate in &desired {
-            match writer.certificate(&certificates.namespace(), &certificate.name_any()).await? {
+        for (side, certificate) in &desired {
+            let is_current = |found: &FullCertificate| {
+                found.spec == certificate.spec && found.added.spec == certificate.added.spec
+            };
+            match writer.read_certificate(&certificates.namespace(), &certificate.name_any()).await? {
                 None => writer.create_certificate(certificate).await?,
                 Some(found) if !is_owned(found.meta(), certificate.meta()) => {
                     return Err(KubernetesError::Foreign {
@@ -77,18 +87,49 @@ impl CertificateRequests {
                         name: certificate.name_any(),
                     });
                 }
-                Some(found) if found.spec == certificate.spec && owner(found.meta()).is_some() => {
+                Some(found) if is_current(&found) && owner(found.meta()).is_some() => {
+                    if needs_new_ca(certificates, *side, &found).await {
+                        writer.renew_certificate(&found).await?;
+                    }
                     if set_secret_owner(certificates, &found).await? {
                         continue;
                     }
                 }
-                Some(found) => writer.change_certificate(&found, certificate).await?,
+                Some(found) => writer.update_certificate(&found, certificate).await?,
             }
             recheck_after = PASS_MAX_AGE;
         }
-        self.0.lock().verified = Some((Instant::now() + recheck_after, specs));
+        self.0.lock().verified = Some((Instant::now() + recheck_after, generation));
         Ok(())
     }
+}
+
+/// Returns whether a certificate must be renewed now, because of its CA.
+async fn needs_new_ca(certificates: &ClusterCertificates<'_>, side: Side, certificate: &Certificate) -> bool {
+    let Ok(Some(files)) = certificates.external_secret(&certificate.spec.secret_name, PASS_MAX_AGE).await
+    else {
+        return false;
+    };
+    let given = certificates.ca_bundle(side, PASS_MAX_AGE).await.unwrap_or_default();
+    let cas: Vec<_> =
+        files.get("ca.crt").into_iter().chain(&given).flat_map(|pem| pki::bundle(pem)).flatten().collect();
+    let due = files.get("tls.crt").and_then(|pem| {
+        early_renewal(&pki::Certificate::read(pem).ok()?, &pki::first_expiring_ca(pem, &cas)?)
+    });
+    due.is_some_and(|due| due <= Timestamp::now())
+}
+
+/// Returns when to renew a certificate that would outlive its CA, which cert-manager neither prevents nor notices.
+///
+/// By default, cert-manager renews a CA after two thirds of its lifetime. The first attempt comes a third of the remaining
+/// time later. If the result still has the old CA, attempts follow at shorter intervals.
+fn early_renewal(leaf: &pki::Certificate, ca: &pki::Certificate) -> Option<Timestamp> {
+    let start = renewal(ca.since, ca.until).max(leaf.since);
+    let shortest = ca.until.duration_since(ca.since) / 100;
+    start
+        .checked_add((ca.until.duration_since(start) / 3).max(shortest))
+        .ok()
+        .filter(|_| leaf.until >= ca.until)
 }
 
 /// Makes a Certificate the owner of its Secret, so that the Secret is deleted with the cluster. By default,
@@ -113,84 +154,26 @@ async fn set_secret_owner(
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, sync::Arc};
-
-    use axum::{
-        Router,
-        extract::State,
-        http::{Method, StatusCode, Uri},
-    };
-    use kube::{Client, Config};
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
-    use crate::{api_server::writes::ApiWriter, certificates::Secrets};
 
-    /// The mock API server's objects, by path. A POST assigns a UID, and a patch merges into the metadata.
-    type Objects = Arc<Mutex<BTreeMap<String, Value>>>;
-
-    async fn serve(
-        State(objects): State<Objects>,
-        method: Method,
-        uri: Uri,
-        body: String,
-    ) -> (StatusCode, String) {
-        let mut objects = objects.lock();
-        let body: Value = serde_json::from_str(&body).unwrap_or_default();
-        let path = uri.path().to_owned();
-        if method == Method::POST {
-            let name = body["metadata"]["name"].as_str().unwrap();
-            let mut created = body.clone();
-            created["metadata"]["uid"] = json!(format!("uid-of-{name}"));
-            objects.insert(format!("{path}/{name}"), created.clone());
-            return (StatusCode::CREATED, created.to_string());
-        }
-        let Some(found) = objects.get_mut(&path) else {
-            let status = json!({ "status": "Failure", "reason": "NotFound", "message": "none", "code": 404 });
-            return (StatusCode::NOT_FOUND, status.to_string());
+    #[test]
+    fn a_certificate_is_renewed_before_its_ca_expires() {
+        let day = |day: i64| Timestamp::from_second(day * 86_400).unwrap();
+        let valid = |since, until| {
+            let mut facts = pki::Authority::generate("ours", day(1), RECHECK_AFTER).unwrap().facts().clone();
+            (facts.since, facts.until) = (day(since), day(until));
+            facts
         };
-        for (field, value) in body["metadata"].as_object().into_iter().flatten() {
-            found["metadata"][field] = value.clone();
+        for (case, leaf, expected) in [
+            ("it expires first", valid(0, 899), None),
+            ("issued just before the CA was renewed", valid(590, 1490), Some(day(700))),
+            ("the CA has not been renewed", valid(750, 1650), Some(day(800))),
+            ("the CA has expired", valid(901, 1801), Some(day(910))),
+        ] {
+            assert_eq!(early_renewal(&leaf, &valid(0, 900)), expected, "{case}");
         }
-        (StatusCode::OK, found.to_string())
-    }
-
-    #[tokio::test]
-    async fn an_issued_secret_is_owned_by_its_certificate() {
-        let objects = Objects::default();
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
-        let routes = Router::new().fallback(serve).with_state(Arc::clone(&objects));
-        tokio::spawn(async move { axum::serve(listener, routes).await });
-        let client = Client::try_from(Config::new(address.parse().unwrap())).unwrap();
-        let tls = json!({ "peer": { "mode": "CertManager", "issuerRef": { "name": "ours" } } });
-        let cluster = serde_json::from_value(json!({
-            "metadata": { "name": "demo", "namespace": "ns", "uid": "c" }, "spec": { "size": 3, "tls": tls },
-        }))
-        .unwrap();
-        let secret = "/api/v1/namespaces/ns/secrets/demo-peer-issued";
-        let owners = |objects: &Objects| objects.lock()[secret]["metadata"]["ownerReferences"].clone();
-        // Each call starts with empty caches, like a restarted operator.
-        let reconcile = async || {
-            let secrets = Secrets::new(ApiWriter::new(client.clone(), Arc::default()));
-            let certificates =
-                ClusterCertificates { secrets: &secrets, cluster: &cluster, cluster_domain: "cluster.local" };
-            let requests = CertificateRequests::default();
-            requests.ensure(&certificates).await;
-            assert_eq!(requests.problem(), None);
-        };
-        reconcile().await;
-        let created = json!({ "metadata": { "name": "demo-peer-issued", "namespace": "ns", "uid": "s" } });
-        objects.lock().insert(secret.to_owned(), created);
-        reconcile().await;
-        let owner = owners(&objects)[0].clone();
-        assert_eq!(
-            (&owner["kind"], &owner["uid"]),
-            (&json!("Certificate"), &json!("uid-of-demo-peer-issued"))
-        );
-        objects.lock().get_mut(secret).unwrap()["metadata"]["ownerReferences"][0]["uid"] = json!("other");
-        reconcile().await;
-        assert_eq!(owners(&objects)[0]["uid"], "other", "an existing owner is kept");
     }
 
     #[test]

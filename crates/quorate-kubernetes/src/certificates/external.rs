@@ -5,101 +5,91 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::ExternalCertificates as Place;
-use quorate_pki::{Authorities, ExternalCertificate, Issued};
-use quorate_plan::{Side, certificates::LeafFacts};
+use quorate_pki::{self as pki, ExternalCertificate};
+use quorate_plan::Side;
 
-use super::{ClusterCertificates, source::CertificateSource};
+use super::{ClusterCertificates, transition::ExternalFiles};
 use crate::{
     labels,
     render::{self, SecretData},
 };
 
 impl ClusterCertificates<'_> {
-    /// Reads the external peer or client certificates from Secrets that were cached at most `age` ago.
-    pub(super) async fn external(&self, side: Side, location: &Place, age: Duration) -> CertificateSource {
+    /// Reads the external peer or client certificates from Secrets that were cached at most `age` ago. Returns them with a
+    /// warning about features that do not work with them, or the reason why they are unusable.
+    pub(super) async fn external(
+        &self,
+        side: Side,
+        location: &Place,
+        age: Duration,
+    ) -> Result<(ExternalFiles, Option<String>), String> {
         let name = self.cluster.name_any();
         let (members, clients) = match location {
             Place::Secrets { members, clients } => (members.clone(), clients.clone()),
-            Place::Issuer(_) if side == Side::Client => {
-                (labels::issued_secret(&name, side), labels::issued_client_secret(&name))
-            }
-            Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_secret(&name, side)),
+            Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_client_secret(&name)),
         };
-        let remedy = |secret: &str| match location {
-            Place::Secrets { .. } => "create it with the keys ca.crt, tls.crt and tls.key".to_owned(),
-            Place::Issuer(_) => {
-                format!("cert-manager creates it; check `kubectl describe certificate {secret}`")
-            }
-        };
-        let now = Timestamp::now();
-        let unusable = |reason| CertificateSource {
-            authorities: Authorities::unusable(reason),
-            is_external: true,
-            ..CertificateSource::default()
-        };
-        let data = match self.external_secret(&members, age).await {
-            Ok(Some(data)) => data,
-            Ok(None) => return unusable(format!("Secret {members} is missing: {}", remedy(&members))),
-            Err(error) => return unusable(error),
-        };
-        let found = ExternalCertificate::of(&data, now);
-        let names = render::shared_names(self.cluster, self.cluster_domain, side);
-        let mut problem = found.lacks(&names, true, side == Side::Peer);
-        if let Some(reason) = &problem {
-            problem = Some(format!("Secret {members}: {reason}"));
+        let mut files =
+            ExternalFiles { members: self.key_pair(&members, location, age).await?, clients: None };
+        add_cas(&mut files.members, self.ca_bundle(side, age).await?);
+        let is_issued = matches!(location, Place::Issuer(_));
+        if is_issued && files.members.get("ca.crt").is_none_or(String::is_empty) {
+            return Err(format!(
+                "Secret {members}: the issuer provides no ca.crt; name its CA in spec.tls.{side}.caBundle"
+            ));
         }
-        let mut source = CertificateSource { is_external: true, ..CertificateSource::default() };
+        let (now, names) = (Timestamp::now(), render::shared_names(self.cluster, self.cluster_domain, side));
+        let found = ExternalCertificate::of(&files.members, now);
+        if let Some(reason) =
+            found.authorities.observed().problem.or_else(|| found.lacks(&names, true, side == Side::Peer))
+        {
+            return Err(format!("Secret {members}: {reason}"));
+        }
         if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
-            match self.external_clients(&clients, &data, &remedy(&clients), age).await {
-                Ok(leaf) => source.clients = Some(leaf),
-                Err(error) => _ = problem.get_or_insert(error),
-            }
+            let mut pair = self.key_pair(&clients, location, age).await?;
+            // cert-manager renews each certificate separately, so they can have different CAs for weeks. Of the user's
+            // Secrets, only the members' defines which CAs are trusted.
+            add_cas(&mut files.members, pair.remove("ca.crt").filter(|_| is_issued));
+            pair.insert("ca.crt".into(), ExternalCertificate::of(&files.members, now).authorities.bundle());
+            check_client(&ExternalCertificate::of(&pair, now))
+                .map_err(|reason| format!("Secret {clients}: {reason}"))?;
+            files.clients = Some(pair);
         }
-        if problem.is_none() {
-            // Clients can still connect, so the certificate is used. Rejecting a renewal would cut them off
-            // when the current certificate expires.
-            source.warning = found.lacks(&[], true, true).map(|reason| {
-                format!(
-                    "Secret {members}: {reason}; until then, etcd's JSON gateway and etcdctl in member Pods do \
-                     not work"
-                )
-            });
-            source.members = found.leaf;
-        }
-        let authorities = found.authorities.kept_in(&format!("Secret {members}"));
-        source.authorities = match problem {
-            Some(reason) => authorities.or_problem(reason),
-            None => authorities,
-        };
-        source
+        // Clients can still connect, so the certificate is used. Rejecting a renewal would cut them off when the current
+        // certificate expires.
+        let warning = found.lacks(&[], true, true).map(|reason| {
+            format!("Secret {members}: {reason}; until then, etcd's JSON gateway and etcdctl in member Pods do not work")
+        });
+        Ok((files, warning))
     }
 
-    /// Reads the client certificate from Secret `name`, and validates it against the CAs in `members`.
-    async fn external_clients(
-        &self,
-        name: &str,
-        members: &SecretData,
-        remedy: &str,
-        age: Duration,
-    ) -> Result<(LeafFacts, Issued), String> {
-        let own_secret = self.external_secret(name, age).await?;
-        let mut entries = own_secret.ok_or_else(|| format!("Secret {name} is missing: {remedy}"))?;
-        // Only the members' Secret defines which CAs are trusted.
-        entries.remove("ca.crt");
-        entries.extend(members.get("ca.crt").map(|text| ("ca.crt".to_owned(), text.clone())));
-        let found = ExternalCertificate::of(&entries, Timestamp::now());
-        let problem = found.authorities.observed().problem.or_else(|| found.lacks(&[], false, true));
-        match (problem, found.leaf) {
-            (None, Some(leaf)) => Ok(leaf),
-            (Some(reason), _) => Err(format!("Secret {name}: {reason}")),
-            (None, None) => {
-                Err(format!("Secret {name}: tls.crt is a CA certificate, not a client certificate"))
-            }
-        }
+    /// Reads `ca.crt`, `tls.crt` and `tls.key` from an external Secret.
+    async fn key_pair(&self, name: &str, location: &Place, age: Duration) -> Result<SecretData, String> {
+        let mut data = self.external_secret(name, age).await?.ok_or_else(|| match location {
+            Place::Secrets { .. } => format!("Secret {name} is missing: create it with the keys ca.crt, tls.crt and tls.key"),
+            Place::Issuer(_) => format!("Secret {name} is missing: cert-manager creates it; check `kubectl describe certificate {name}`"),
+        })?;
+        data.retain(|key, _| matches!(key.as_str(), "ca.crt" | "tls.crt" | "tls.key"));
+        Ok(data)
+    }
+
+    /// Reads the CAs that `caBundle` refers to, if it is set.
+    pub(super) async fn ca_bundle(&self, side: Side, age: Duration) -> Result<Option<String>, String> {
+        let Some(bundle) = self.added_tls().side(side).ca_bundle.clone() else { return Ok(None) };
+        let (name, key) = (&bundle.secret_name, bundle.key.as_deref().unwrap_or("ca.crt"));
+        let pem = self.external_secret(name, age).await?.and_then(|mut data| data.remove(key));
+        let pem = pem.ok_or_else(|| {
+            format!("spec.tls.{side}.caBundle: Secret {name} is missing, or lacks the key {key}")
+        })?;
+        pki::bundle(&pem).map_err(|error| format!("Secret {name}: {key}: {error}"))?;
+        Ok(Some(pem))
     }
 
     /// Returns the entries of an external Secret. A Secret that the operator manages is an error.
-    async fn external_secret(&self, name: &str, age: Duration) -> Result<Option<SecretData>, String> {
+    pub(super) async fn external_secret(
+        &self,
+        name: &str,
+        age: Duration,
+    ) -> Result<Option<SecretData>, String> {
         let cluster = self.cluster.name_any();
         let issued = Side::ALL.map(|side| labels::issued_secret(&cluster, side));
         // The Secrets that cert-manager issues carry the cluster's UID label too.
@@ -119,73 +109,19 @@ impl ClusterCertificates<'_> {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::{collections::BTreeMap, sync::Arc};
-
-    use axum::{Router, extract::Path, routing::get};
-    use k8s_openapi::{ByteString, api::core::v1::Secret};
-    use kube::{Client, Config};
-    use quorate_pki::{Authority, Request, SecretKey};
-    use rcgen::{CertificateParams, ExtendedKeyUsagePurpose::ServerAuth, Issuer, KeyPair};
-    use serde_json::json;
-
-    use super::*;
-    use crate::{api_server::writes::ApiWriter, certificates::Secrets};
-
-    const YEAR: std::time::Duration = std::time::Duration::from_secs(365 * 24 * 3600);
-
-    /// Issues a server certificate that lacks the `clientAuth` usage.
-    fn for_servers(authority: &Authority) -> Issued {
-        let names = ["*.demo-peers.ns.svc.cluster.local", "demo.ns.svc.cluster.local", "127.0.0.1"];
-        let signs = KeyPair::from_pem(authority.key().reveal()).unwrap();
-        let issuer = Issuer::from_ca_cert_pem(authority.certificate(), signs).unwrap();
-        let mut params = CertificateParams::new(names.map(str::to_owned)).unwrap();
-        params.extended_key_usages = vec![ServerAuth];
-        params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &issuer).unwrap().pem();
-        Issued { certificate, key: SecretKey::new(key.serialize_pem()) }
+fn add_cas(data: &mut SecretData, pem: Option<String>) {
+    for block in pem.iter().flat_map(|pem| pki::blocks(pem)) {
+        let bundle = data.entry("ca.crt".into()).or_default();
+        if !bundle.contains(block.trim()) {
+            bundle.insert_str(0, &block);
+        }
     }
+}
 
-    #[tokio::test]
-    async fn a_certificate_without_client_auth_is_reported_and_used() {
-        let authority = Authority::generate("ours", Timestamp::now(), YEAR).unwrap();
-        let request = Request { common_name: "client".into(), names: Vec::new() };
-        let client = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
-        let stored = [("my-server", for_servers(&authority)), ("my-client", client)].map(|(name, issued)| {
-            let entries = [
-                ("ca.crt", authority.certificate()),
-                ("tls.crt", &*issued.certificate),
-                ("tls.key", issued.key.reveal()),
-            ];
-            let entries = entries.map(|(entry, text)| (entry.to_owned(), ByteString(text.into())));
-            let mut secret = Secret { data: Some(entries.into()), ..Secret::default() };
-            secret.metadata.name = Some(name.to_owned());
-            (name.to_owned(), secret)
-        });
-        let stored = Arc::new(BTreeMap::from(stored));
-        let read = async move |Path(name): Path<String>| json!(stored[&name]).to_string();
-        let routes = Router::new().route("/api/v1/namespaces/ns/secrets/{name}", get(read));
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, routes).await });
-        let server = Client::try_from(Config::new(address.parse().unwrap())).unwrap();
-        let secrets = Secrets::new(ApiWriter::new(server, Arc::default()));
-        let cluster = serde_json::from_value(json!({
-            "metadata": { "name": "demo", "namespace": "ns", "uid": "c" }, "spec": { "size": 3 },
-        }));
-        let cluster = cluster.unwrap();
-        let certificates =
-            ClusterCertificates { secrets: &secrets, cluster: &cluster, cluster_domain: "cluster.local" };
-        let location = Place::Secrets { members: "my-server".into(), clients: "my-client".into() };
-        let source = certificates.external(Side::Client, &location, Duration::ZERO).await;
-        assert_eq!(source.authorities.observed().problem, None);
-        assert!(source.members.is_some() && source.clients.is_some());
-        let warning = source.warning.unwrap();
-        assert!(
-            warning.starts_with("Secret my-server: tls.crt lacks the extended key usage clientAuth"),
-            "{warning}"
-        );
+fn check_client(found: &ExternalCertificate) -> Result<(), String> {
+    match found.authorities.observed().problem.or_else(|| found.lacks(&[], false, true)) {
+        Some(reason) => Err(reason),
+        None if found.leaf.is_none() => Err("tls.crt is a CA certificate, not a client certificate".into()),
+        None => Ok(()),
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn of_clients(
         true => {
             let known = data.get(CLIENT_ENTRIES.authorities).and_then(|pem| pki::bundle(pem).ok());
             let former = known.into_iter().flatten().map(|ca| ca.id);
-            let former = former.filter(|id| source.trusted_by_any.contains(id));
+            let former = former.filter(|id| source.trust.by_any.contains(id));
             let external = source.authorities.certificates().into_iter().map(|ca| ca.id);
             let all: BTreeSet<_> = external.chain(former).collect();
             bundle(Side::Client, &all, &source.authorities, data.get(CLIENT_ENTRIES.authorities))?
@@ -108,7 +108,7 @@ fn issue_if_due(
         };
     };
     let Some(reason) = issuer.renews(&stored, request, now) else { return Ok(Entries::new()) };
-    if !source.all_members_trust(issuer.id()) {
+    if !source.trust.all_accept(issuer.id()) {
         return keep_until_trusted(&stored, side, issuer.id());
     }
     let issued = issuer.issue(request, now, lifetime)?;
@@ -129,7 +129,7 @@ fn copy_external(
     if same && data.get(files.key).is_some_and(|current| current == key) {
         return Ok(Entries::new());
     }
-    if !source.all_members_trust(&facts.issuer) {
+    if !source.trust.all_accept(&facts.issuer) {
         return keep_until_trusted(
             &stored_certificate(data, files, &source.authorities),
             side,
@@ -163,7 +163,7 @@ fn stored_certificate(data: &SecretData, files: EntryNames, authorities: &Author
     let key = data.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
     let former = data.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();
-    let known: Vec<_> = authorities.certificates().into_iter().chain(former).collect();
+    let known: Vec<_> = authorities.candidates().into_iter().chain(former).collect();
     pki::stored_certificate(data.get(files.certificate).map(String::as_str).zip(key.as_ref()), &known)
 }
 

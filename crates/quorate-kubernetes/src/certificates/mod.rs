@@ -1,6 +1,7 @@
 //! Manages a cluster's certificates and credentials, which are stored in these Secrets:
 //!
 //! * `<cluster>-peer-ca`, `<cluster>-client-ca`: the peer and client CAs (see [`quorate_pki::Authorities`]).
+//! * `<cluster>-tls-source`: a copy of the external certificates that are in use (see [`transition`]).
 //! * `<member>-tls`: the files mounted into a member's Pod (see [`quorate_member::guard::protocol`]).
 //! * `<cluster>-client`: a client certificate, its key and the CA bundle.
 //! * `<cluster>-login`: the admin user name and password, which replace that certificate without TLS.
@@ -21,6 +22,8 @@ mod from_backup;
 mod leaves;
 mod secrets;
 mod source;
+mod source_record;
+mod transition;
 mod users;
 
 use std::{sync::Arc, time::Duration};
@@ -35,12 +38,12 @@ use secrets::{CACHE_TTL, PASS_MAX_AGE};
 pub use secrets::{SecretView, Secrets};
 pub(super) use users::UserSource;
 
-use quorate_api::{EtcdCluster, Tls};
+use quorate_api::{EtcdCluster, Tls, added};
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
 use quorate_pki::Entries;
 use quorate_plan::{
     Desired, Policy, Side, Sides,
-    certificates::{Certificates, Source},
+    certificates::{CaChange, Certificates, Source},
 };
 
 use super::{
@@ -66,6 +69,7 @@ pub(super) struct ObservedCertificates {
     pub(super) operator_identities: Sides<OperatorIdentity>,
     /// The input for the planner.
     pub(super) certificates: Sides<Certificates>,
+    pub(super) ca_changes: Sides<Option<Box<CaChange>>>,
     /// The members whose Secrets need an update.
     pub(super) outdated: Vec<Key>,
 }
@@ -97,6 +101,16 @@ impl ClusterCertificates<'_> {
 
     fn uid(&self) -> String {
         self.cluster.uid().unwrap_or_default()
+    }
+
+    fn members(&self) -> Vec<Arc<MemberView>> {
+        self.secrets.writer.stores.members_of(&self.namespace(), &self.cluster.name_any())
+    }
+
+    /// Returns the added fields of `spec.tls`.
+    fn added_tls(&self) -> added::Tls {
+        let key = Key::new(&self.namespace(), &self.cluster.name_any());
+        self.secrets.writer.stores.clusters.added::<added::Cluster>(&key).spec.tls
     }
 
     /// Returns a Secret in the cluster's namespace, from the cache if it was read less than `age` ago.
@@ -216,6 +230,7 @@ impl ClusterCertificates<'_> {
         let source = self.source(side, PASS_MAX_AGE).await;
         let mut certificates = source.authorities.observed();
         certificates.shortcoming.clone_from(&source.warning);
+        known.ca_changes.get_mut(side).clone_from(&source.change);
         let mut stored = None;
         for member in listening {
             let holder = &member.identity.name;

@@ -133,6 +133,13 @@ impl Secrets {
         self.cache_write(secret.key(), changed)
     }
 
+    /// Deletes a Secret, unless it was recreated since it was read.
+    pub(super) async fn delete(&self, secret: &Identity) -> Result<(), CallError> {
+        let deleted = self.writer.delete_secret(secret).await;
+        self.cache.lock().remove(&secret.key());
+        deleted
+    }
+
     /// Adopts a Secret that a former cluster of the same name left behind, and sets its owner. Skips a Secret
     /// that has a different owner, because it is about to be garbage collected.
     ///

@@ -1,18 +1,16 @@
 //! The source of a cluster's peer or client certificates: its own CAs, or external Secrets.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 
-use kube::ResourceExt;
-use quorate_api::Tls;
 use quorate_etcd::{Identity, OperatorIdentity};
 use quorate_pki::{Authorities, Issued};
 use quorate_plan::{
     Side,
-    certificates::LeafFacts,
+    certificates::{CaChange, LeafFacts},
     transport::{AuthorityId, Listen},
 };
 
-use super::{ClusterCertificates, entries::EntryNames};
+use super::entries::EntryNames;
 use crate::{cache::cached::MemberView, render::SecretData};
 
 /// The source of the certificates of one side (peer or client).
@@ -24,11 +22,9 @@ pub(super) struct CertificateSource {
     pub(super) members: Option<(LeafFacts, Issued)>,
     /// The external certificate that clients present. `None` if the operator issues it.
     pub(super) clients: Option<(LeafFacts, Issued)>,
-    /// The CAs that every TLS member trusts, or `None` if no member uses TLS. Some member would reject a
-    /// certificate from any other CA.
-    pub(super) trusted: Option<BTreeSet<AuthorityId>>,
-    /// The CAs that at least one member trusts.
-    pub(super) trusted_by_any: BTreeSet<AuthorityId>,
+    pub(super) trust: MemberTrust,
+    /// The change to another source or CA that is in progress.
+    pub(super) change: Option<Box<CaChange>>,
     /// Whether the source is external.
     pub(super) is_external: bool,
     /// A warning about features that do not work with the members' certificate.
@@ -36,9 +32,9 @@ pub(super) struct CertificateSource {
 }
 
 impl CertificateSource {
-    /// Returns whether every member accepts certificates signed by `issuer`.
-    pub(super) fn all_members_trust(&self, issuer: &AuthorityId) -> bool {
-        self.trusted.as_ref().is_none_or(|trusted| trusted.contains(issuer))
+    /// Returns a source that consists of managed CAs.
+    pub(super) fn of(authorities: Authorities) -> Self {
+        Self { authorities, ..Self::default() }
     }
 
     /// Returns whether a member's Secret lacks the external certificate although every member trusts its CA.
@@ -47,51 +43,43 @@ impl CertificateSource {
         let same = EntryNames::of_member(side)
             .of(data)
             .is_some_and(|current| current.certificate == issued.certificate);
-        !same && self.all_members_trust(&facts.issuer)
+        !same && self.trust.all_accept(&facts.issuer)
     }
 
     /// Returns the identity with which the operator connects to members. Falls back to the stored identity,
     /// `stored`, if the source is external or some member does not trust the signing CA yet.
     pub(super) fn operator_identity(self, stored: Option<Identity>) -> OperatorIdentity {
-        let signs = self.authorities.issuer().is_some_and(|issuer| self.all_members_trust(issuer.id()));
+        let signs = self.authorities.issuer().is_some_and(|issuer| self.trust.all_accept(issuer.id()));
         match stored {
             _ if signs && !self.is_external => OperatorIdentity::Signed(Box::new(self.authorities)),
             Some(stored) => OperatorIdentity::Kept(stored),
             None => OperatorIdentity::Nothing,
         }
     }
+}
 
-    /// Records which CAs the members trust on this side.
-    fn with_member_trust(mut self, members: &[Arc<MemberView>], side: Side) -> Self {
-        let channels = members
+/// The CAs that the members trust on one side.
+#[derive(Debug, Default)]
+pub(super) struct MemberTrust {
+    /// The CAs that every TLS member trusts, or `None` if no member uses TLS.
+    pub by_all: Option<BTreeSet<AuthorityId>>,
+    /// The CAs that at least one member trusts.
+    pub by_any: BTreeSet<AuthorityId>,
+}
+
+impl MemberTrust {
+    pub fn of(members: &[Arc<MemberView>], side: Side) -> Self {
+        let each = members
             .iter()
             .filter(|member| !member.object.spec.discarded)
             .map(|member| member.object.spec.transport.get(side))
-            .filter(|channel| channel.listen != Listen::Plain);
-        for channel in channels {
-            self.trusted_by_any.extend(channel.trust.iter().cloned());
-            self.trusted = Some(match self.trusted {
-                Some(all) => all.intersection(&channel.trust).cloned().collect(),
-                None => channel.trust.clone(),
-            });
-        }
-        self
+            .filter(|channel| channel.listen != Listen::Plain)
+            .map(|channel| channel.trust.clone());
+        Self { by_all: each.clone().reduce(|all, one| &all & &one), by_any: each.flatten().collect() }
     }
-}
 
-impl ClusterCertificates<'_> {
-    /// Reads the peer or client certificate source from Secrets that were cached at most `age` ago. A failure
-    /// is recorded as a problem instead of being returned, because running members do not depend on the
-    /// source.
-    pub(super) async fn source(&self, side: Side, age: Duration) -> CertificateSource {
-        let source = match Tls::external_source(self.cluster.spec.tls.as_ref(), side) {
-            Some(location) => self.external(side, &location, age).await,
-            None => {
-                let authorities = self.authorities(side, age).await;
-                CertificateSource { authorities, ..CertificateSource::default() }
-            }
-        };
-        let members = self.secrets.writer.stores.members_of(&self.namespace(), &self.cluster.name_any());
-        source.with_member_trust(&members, side)
+    /// Returns whether every member accepts certificates signed by `issuer`.
+    pub fn all_accept(&self, issuer: &AuthorityId) -> bool {
+        self.by_all.as_ref().is_none_or(|trusted| trusted.contains(issuer))
     }
 }

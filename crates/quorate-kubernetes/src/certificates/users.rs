@@ -105,7 +105,7 @@ impl ClusterCertificates<'_> {
         let members = &self.cluster.status.as_ref()?.members;
         let plain = with_passwords
             && members.iter().any(|member| Scheme::of(&member.client_url) == Scheme::Http && member.ready);
-        let (scheme, port) = if plain || source.trusted.is_none() {
+        let (scheme, port) = if plain || source.trust.by_all.is_none() {
             ("http", CLIENT_PORT)
         } else {
             ("https", CLIENT_TLS_PORT)
@@ -115,7 +115,7 @@ impl ClusterCertificates<'_> {
             labels::client_service(&self.cluster.name_any()),
             self.namespace()
         );
-        let trusted = source.authorities.issuer().is_none_or(|issuer| source.all_members_trust(issuer.id()));
+        let trusted = source.authorities.issuer().is_none_or(|issuer| source.trust.all_accept(issuer.id()));
         trusted.then_some(UserSource { authorities: source.authorities, password, endpoints })
     }
 

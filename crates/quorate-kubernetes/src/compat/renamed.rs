@@ -54,7 +54,21 @@ impl ApiWriter {
 
     #[doc(hidden)]
     pub async fn make_certificate(&self, certificate: &Certificate) -> Result<(), CallError> {
-        self.create_certificate(certificate).await
+        self.create_certificate(&certificate.clone().into()).await
+    }
+
+    #[doc(hidden)]
+    pub async fn certificate(&self, namespace: &str, name: &str) -> Result<Option<Certificate>, CallError> {
+        Ok(self.read_certificate(namespace, name).await?.map(|found| found.released))
+    }
+
+    #[doc(hidden)]
+    pub async fn change_certificate(
+        &self,
+        found: &Certificate,
+        desired: &Certificate,
+    ) -> Result<(), CallError> {
+        self.update_certificate(&found.clone().into(), &desired.clone().into()).await
     }
 
     #[doc(hidden)]

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Storage};
 use quorate_engine::{Observed, Platform};
 use quorate_member::guard::protocol::Phase;
-use quorate_pki::{Authorities, Entries, Password};
+use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World,
     auth::AuthStore, backlog::Backlog, join::Join, restore::Refusal, status::ClusterStatus,
@@ -237,11 +237,13 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        self.change_authorities(side, Authorities::appointing(id)).await
+        let cluster = self.objects.cluster()?;
+        self.enqueue_members(Box::pin(self.shared.certificates(&cluster).use_authority(side, id)).await)
     }
 
     async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        self.change_authorities(side, Authorities::without(id)).await
+        let cluster = self.objects.cluster()?;
+        self.enqueue_members(Box::pin(self.shared.certificates(&cluster).drop_authority(side, id)).await)
     }
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), KubernetesError> {
@@ -384,11 +386,6 @@ impl KubernetesPlatform {
         warn!(reason, "withdrawing a restore request");
         self.discard(&name).await?;
         self.withdraw_request(&reason).await
-    }
-
-    async fn change_authorities(&self, side: Side, entries: Entries) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
-        self.enqueue_members(self.shared.certificates(&cluster).change_authorities(side, entries).await)
     }
 
     /// Queues all members, so that their certificates follow a CA change immediately. Does so after an error

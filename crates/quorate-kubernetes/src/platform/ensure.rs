@@ -72,6 +72,10 @@ impl KubernetesPlatform {
             ("a running Pod", self.in_place.apply(&self.objects, &cluster, &context, has_no_pod).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
             ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, &desired)).await),
+            (
+                "the source of certificates",
+                Box::pin(self.shared.certificates(&cluster).ensure_sources(&desired)).await,
+            ),
             ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(&desired).await),
             ("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await),
         ];
@@ -106,7 +110,9 @@ impl KubernetesPlatform {
     async fn adopt_secrets(&self, cluster: &EtcdCluster, from: Option<&str>) -> Result<(), KubernetesError> {
         let name = &self.objects.name;
         let authorities = Side::ALL.map(|side| labels::authority_secret(name, side));
-        for secret in authorities.into_iter().chain([labels::client_secret(name)]) {
+        for secret in
+            authorities.into_iter().chain([labels::client_secret(name), labels::source_secret(name)])
+        {
             self.shared.secrets.adopt_from(from, cluster, &secret, &render::owner(cluster)).await?;
         }
         Ok(())

@@ -6,12 +6,23 @@
 use std::sync::Arc;
 
 use quorate_api::EtcdCluster;
-use quorate_plan::{Blocker, Drift, DriftCause, Incarnation, Process};
+use quorate_plan::{Blocker, Drift, DriftCause, Incarnation, MemberName, Process, status::ConditionType};
 
 use super::{cluster::KubernetesPlatform, formed::formed_with};
 use crate::{cache::cached::MemberView, labels, render};
 
 impl KubernetesPlatform {
+    /// Returns the PVCs that a restore has set aside, which the status offers after a loss of quorum. They are not
+    /// watched, so they are listed only then.
+    pub(super) async fn former_pvcs(&self, cluster: &EtcdCluster) -> Vec<MemberName> {
+        let is_lost = cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost));
+        if !is_lost || render::lineage(cluster).lineage.replaces.is_none() {
+            return Vec::new();
+        }
+        let names = self.objects.writer.former_pvcs(&self.objects.namespace, &self.objects.name).await;
+        names.unwrap_or_default().into_iter().map(MemberName).collect()
+    }
+
     /// Marks the member whose Pod holds up the deletion of a PVC as outdated, and tells how to make room for members
     /// that a ResourceQuota rejects.
     pub(super) async fn observe_former_data(

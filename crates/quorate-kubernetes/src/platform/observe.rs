@@ -49,6 +49,7 @@ impl KubernetesPlatform {
         desired.not_applied.extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
         let certificates = self.shared.certificates(&cluster);
         let known = certificates.observe(&desired, &members, &self.requests).await;
+        desired.ca_changes = known.ca_changes;
         // Authentication may still be enabled from an earlier spec. A failure to read the password does not
         // stop the members from being managed.
         let unread = self.password.lock().is_none() && formed(&cluster).is_some();
@@ -99,13 +100,7 @@ impl KubernetesPlatform {
         let mut orphaned = BTreeSet::new();
         if formed(&cluster).is_some() {
             incarnations.extend(without_member.map(|pvc| self.orphan(pvc, &domain, &desired)));
-            // A restore removes the cluster's UID from the PVCs that it sets aside.
-            let set_aside = former.iter().filter(|pvc| {
-                pvc.cluster_uid.is_none()
-                    && !pvc.identity.deleting
-                    && members.iter().all(|member| member.identity.name != pvc.identity.name)
-            });
-            orphaned.extend(set_aside.map(|pvc| MemberName(pvc.identity.name.clone())));
+            orphaned.extend(Box::pin(self.former_pvcs(&cluster)).await);
         } else {
             let former = former.iter().filter(|pvc| !pvc.identity.deleting).chain(without_member);
             orphaned.extend(former.map(|pvc| MemberName(pvc.identity.name.clone())));

@@ -1,7 +1,10 @@
 //! Renders the cert-manager Certificates for members and clients.
 
 use kube::{CustomResource, ResourceExt};
-use quorate_api::{EtcdCluster, ExternalCertificates, IssuerRef, Tls};
+use quorate_api::{
+    EtcdCluster, ExternalCertificates, IssuerRef, Tls,
+    added::{self, CertificateOptions, Extended},
+};
 use quorate_plan::Side;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +32,24 @@ pub struct CertificateSpec {
     pub private_key: PrivateKey,
     /// The issuer that signs the certificate.
     pub issuer_ref: Issuer,
+}
+
+/// A Certificate with the fields that the released struct lacks.
+pub(crate) type FullCertificate = Extended<Certificate, added::Object<Lifetime, Conditions>>;
+
+/// The durations in a Certificate's spec. An unset duration is written as null, so that a patch removes it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Lifetime {
+    duration: Option<String>,
+    renew_before: Option<String>,
+}
+
+/// The conditions in a Certificate's status.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Conditions {
+    #[serde(default)]
+    pub conditions: Vec<serde_json::Value>,
 }
 
 /// The private key settings of a Certificate.
@@ -65,60 +86,70 @@ fn issuers(cluster: &EtcdCluster) -> impl Iterator<Item = (Side, IssuerRef)> {
     })
 }
 
-/// Renders a cluster's Certificates.
+/// Renders a cluster's Certificates with the default options.
 pub fn certificates(cluster: &EtcdCluster, cluster_domain: &str) -> Vec<Certificate> {
+    let all = full_certificates(cluster, &added::Tls::default(), cluster_domain);
+    all.into_iter().map(|(_, certificate)| certificate.released).collect()
+}
+
+/// Renders a cluster's Certificates, each with the side that uses it.
+pub(crate) fn full_certificates(
+    cluster: &EtcdCluster,
+    tls: &added::Tls,
+    cluster_domain: &str,
+) -> Vec<(Side, FullCertificate)> {
     let name = cluster.name_any();
     let mut all = Vec::new();
     for (side, issuer) in issuers(cluster) {
-        let extra = Tls::extra_names(cluster.spec.tls.as_ref().filter(|_| side == Side::Client));
-        let names = shared_names(cluster, cluster_domain, side).into_iter().chain(extra);
-        let (addresses, mut dns_names): (Vec<_>, Vec<_>) =
-            names.partition(|name| name.parse::<core::net::IpAddr>().is_ok());
-        dns_names.push("localhost".to_owned());
+        let options = tls.side(side).certificate.clone().unwrap_or_default();
+        let mut names = shared_names(cluster, cluster_domain, side);
+        names.extend(Tls::extra_names(cluster.spec.tls.as_ref().filter(|_| side == Side::Client)));
+        let short = |name: String| (!options.omit_short_names).then_some(name);
+        names.extend(short("localhost".to_owned()));
         if side == Side::Client {
-            let namespace = cluster.namespace().unwrap_or_default();
-            let service = labels::client_service(&name);
-            dns_names.extend([
-                format!("{service}.{namespace}.svc"),
-                format!("{service}.{namespace}"),
-                service,
-            ]);
+            let (service, namespace) =
+                (labels::client_service(&name), cluster.namespace().unwrap_or_default());
+            names.push(format!("{service}.{namespace}.svc"));
+            names.extend([format!("{service}.{namespace}"), service].into_iter().filter_map(short));
         }
-        let secret_name = labels::issued_secret(&name, side);
-        // Members need `client auth` too: they connect to each other, and etcd's JSON gateway is a client of
-        // its own member.
-        all.push(certificate(
-            cluster,
-            secret_name,
-            (dns_names, addresses),
-            &["server auth", "client auth"],
-            &issuer,
-        ));
+        all.push((side, certificate(cluster, labels::issued_secret(&name, side), names, &issuer, &options)));
         if side == Side::Client {
-            let secret = labels::issued_client_secret(&name);
-            all.push(certificate(cluster, secret, (Vec::new(), Vec::new()), &["client auth"], &issuer));
+            all.push((
+                side,
+                certificate(cluster, labels::issued_client_secret(&name), Vec::new(), &issuer, &options),
+            ));
         }
     }
     all
 }
 
+/// Renders a Certificate for members, or for a client if there are no `names`.
 fn certificate(
     cluster: &EtcdCluster,
     name: String,
-    (dns_names, ip_addresses): (Vec<String>, Vec<String>),
-    usages: &[&str],
+    names: Vec<String>,
     issuer: &IssuerRef,
-) -> Certificate {
-    let usages = ["digital signature"].iter().chain(usages);
+    options: &CertificateOptions,
+) -> FullCertificate {
+    let (algorithm, size) = options.key();
+    let usages = [
+        Some("digital signature"),
+        (algorithm == "RSA").then_some("key encipherment"),
+        (!names.is_empty()).then_some("server auth"),
+        // Members need this too: they connect to each other, and etcd's JSON gateway is a client of its own member.
+        Some("client auth"),
+    ];
+    let (ip_addresses, dns_names) =
+        names.into_iter().partition(|name| name.parse::<core::net::IpAddr>().is_ok());
     let spec = CertificateSpec {
         secret_name: name.clone(),
-        common_name: name.clone(),
+        common_name: format!("{name}{}", options.common_name_suffix.as_deref().unwrap_or_default()),
         dns_names,
         ip_addresses,
-        usages: usages.map(|usage| (*usage).to_owned()).collect(),
+        usages: usages.into_iter().flatten().map(str::to_owned).collect(),
         private_key: PrivateKey {
-            algorithm: "ECDSA".to_owned(),
-            size: 256,
+            algorithm: algorithm.to_owned(),
+            size,
             encoding: "PKCS8".to_owned(),
             rotation_policy: "Always".to_owned(),
         },
@@ -128,7 +159,11 @@ fn certificate(
             group: issuer.group.clone().unwrap_or_else(|| "cert-manager.io".to_owned()),
         },
     };
-    Certificate { metadata: meta::of_cluster(name, cluster), spec }
+    let mut certificate =
+        FullCertificate::from(Certificate { metadata: meta::of_cluster(name, cluster), spec });
+    certificate.added.spec =
+        Lifetime { duration: options.duration.clone(), renew_before: options.renew_before.clone() };
+    certificate
 }
 
 /// Returns the names that a certificate must cover if all members share it.

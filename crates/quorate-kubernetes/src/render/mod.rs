@@ -34,6 +34,7 @@ pub use backup::{StoreTask, backup_pod, backup_pod_with_lineage, recorder, sched
 pub use budget::budget;
 pub(crate) use budget::budget_without_evictions;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, shared_names};
+pub(crate) use certificate::{FullCertificate, full_certificates};
 pub(crate) use credentials_pod::credentials_pod;
 pub use in_place::{InPlaceFields, differ_in_place};
 pub(crate) use limit_range::{within_limits_of, without_default_resources};

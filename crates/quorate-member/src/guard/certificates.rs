@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, path::Path, sync::Arc};
 
 use jiff::Timestamp;
 use quorate_etcd::{Credentials, Identity};
-use quorate_pki::{Certificate, SecretKey, bundle};
+use quorate_pki::{Certificate, SecretKey, bundle, first_expiring_ca};
 use quorate_plan::{Side, Sides, transport::AuthorityId};
 use rustls::pki_types::ServerName;
 
@@ -86,7 +86,7 @@ fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timestamp) 
     if !own_certificate.fits(&identity.key) {
         return Err("the private key does not match the certificate".into());
     }
-    if !authorities.iter().any(|authority| own_certificate.is_signed_by(authority)) {
+    if first_expiring_ca(&identity.certificate, &authorities).is_none() {
         return Err("the certificate is not signed by a trusted CA".into());
     }
     if now >= own_certificate.until {

@@ -33,6 +33,17 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     if let Some(problem) = &certificates.problem {
         return stands(Reason::NotUsable, format!("{side} certificates: {problem}"));
     }
+    let ends_user_certificates =
+        world.desired.ca_changes.get(side).as_ref().is_some_and(|change| change.ends_user_certificates);
+    if ends_user_certificates
+        && !world.desired.server_only
+        && world.desired.users.as_ref().is_none_or(|users| !users.is_empty())
+    {
+        let message = "the new source of client certificates cannot issue certificates for EtcdUsers, so the previous source \
+                       stays in use; set spec.tls.client.serverOnly so that users log in with passwords, provide a CA in \
+                       the mode Secret, or delete the EtcdUsers";
+        return stands(Reason::NotUsable, message.into());
+    }
     if certificates.authorities.is_empty() {
         let known = trust(world, side);
         return match source {

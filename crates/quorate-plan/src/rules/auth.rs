@@ -139,13 +139,19 @@ fn marks(store: &AuthStore, users: &Users, now: Timestamp) -> Vec<AuthChange> {
 }
 
 /// Returns the changes that create the users with the `root` role, so that nothing breaks when authentication
-/// is enabled. While it is enabled, a user whose roles an administrator has set keeps those roles, except for
-/// `root` and the operator if the spec enables authentication.
+/// is enabled, or when the client certificates get other names. A user whose roles an administrator has set keeps
+/// those roles, except for `root` and the operator if the spec enables authentication.
 fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let desired = &world.desired;
     // Create the certificate user even without TLS, which may be enabled while authentication is on.
     let operator = if store.operator == ADMIN { OPERATOR } else { &store.operator };
     let mut names = vec![ROOT, operator];
+    // The operator's next certificate may have another name. An EtcdUser of that name must not become an administrator.
+    let change = desired.ca_changes.client.as_ref().filter(|change| !change.is_switched);
+    let next = change.and_then(|change| change.operator.as_deref());
+    let is_user = |name: &str| desired.users.as_ref().is_none_or(|users| users.contains_key(name));
+    let next = next.filter(|name| !name.is_empty() && !names.contains(name) && !is_user(name));
+    names.extend(next);
     // An external or imported CA may issue the name `client` to anyone.
     let imported_ca = world.certificates.client.authorities.iter().any(|ca| world.is_imported_ca(&ca.id));
     let marked = store.roles.contains_key(&role_of(CLIENT));
@@ -153,9 +159,12 @@ fn administrators(store: &AuthStore, world: &World) -> Vec<AuthChange> {
     let is_own = marked || !store.users.contains_key(CLIENT);
     names.extend((desired.tls.client != Source::Given && !imported_ca && is_own).then_some(CLIENT));
     names.dedup();
-    let needed = |user: &str| desired.auth == Some(true) && [ROOT, operator].contains(&user);
+    let needed =
+        |user: &str| desired.auth == Some(true) && ([ROOT, operator].contains(&user) || next == Some(user));
     let roleless = |user: &str| store.users.get(user).is_none_or(Vec::is_empty);
-    names.retain(|user| !store.enabled && (needed(user) || roleless(user)));
+    let is_new =
+        |user: &str| change.is_some_and(|change| user == CLIENT || change.operator.as_deref() == Some(user));
+    names.retain(|user| (!store.enabled || is_new(user)) && (needed(user) || roleless(user)));
     let mark = (!marked && names.contains(&CLIENT)).then(|| AuthChange::RoleAdd(role_of(CLIENT)));
     let by_certificate =
         names.into_iter().flat_map(|user| [add(store, user), grant(store, user, ROOT.into())]);

@@ -1,4 +1,4 @@
-//! Creates and rotates the managed CAs of a cluster.
+//! Creates and rotates the managed CAs of a cluster, and carries out the changes of CA that a platform has begun.
 //!
 //! A rotation has three steps. The current step is derived from the CAs that exist:
 //!
@@ -13,11 +13,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::{
-    certificates::{Authority, Certificates, Source, awaited, renewal},
+    auth::{AuthChange, CLIENT, ROOT, role_of},
+    certificates::{Authority, CaChange, Certificates, Source, awaited, renewal},
     changes::trust::{obstacle, trust},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
     step::Step,
-    transport::{AuthorityId, Listen, Side},
+    transport::{Listen, Side},
     view::View,
     world::{Incarnation, World, waited},
 };
@@ -69,10 +70,15 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
         let reason = format!("creating the {side} CA");
         return Some(step(Step::AddAuthority { side }, reason));
     }
-    if *desired.tls.get(side) != Source::Managed || obstacle(view.world, side).is_some() {
+    if obstacle(view.world, side).is_some() {
         return None;
     }
-    let newest = certificates.authorities.last()?;
+    match change(view.world, side) {
+        Some(change) if change.is_switched => return retire(view, side, &change),
+        Some(change) => return Some(switch(view, side, &change)),
+        None => {}
+    }
+    let newest = certificates.authorities.last().filter(|_| *desired.tls.get(side) == Source::Managed)?;
     if view.world.is_imported_ca(&newest.id) {
         // Clients hold certificates from an imported CA that Quorate does not know about, so the client CA is
         // rotated only on request.
@@ -84,35 +90,102 @@ fn of_side(view: &View<'_>, side: Side) -> Option<Decision> {
             )
         });
     }
-    if certificates.issuer.as_ref() != Some(&newest.id) {
-        if let Some(member) = listening(view, side).find(|member| !trusts(member, side, &newest.id)) {
-            let message = format!("waiting for {} to trust the new {side} CA {}", member.name, newest.id);
-            return Some(waiting(message, RECHECK_INTERVAL));
-        }
-        let message = format!("waiting for clients to load the new {side} CA {}", newest.id);
-        return Some(after(newest.since, view.world.rotation_window(), view.now, message).unwrap_or_else(
-            || {
-                let reason =
-                    format!("switching to the new {side} CA {}, which every member trusts", newest.id);
-                step(Step::UseAuthority { side, id: newest.id.clone() }, reason)
-            },
-        ));
-    }
-    if let Some(old) = certificates.authorities.iter().find(|ca| ca.id != newest.id) {
-        if let Some(holder) = pending_holder(view, certificates, side) {
-            let message = format!("waiting for CA {} to issue the {side} certificate of {holder}", newest.id);
-            return Some(waiting(message, RECHECK_INTERVAL));
-        }
-        let last = certificates.leaves.iter().map(|leaf| leaf.since).max().unwrap_or(newest.since);
-        let message = format!("waiting for members and clients to load their new {side} certificates");
-        return Some(after(last, view.world.rotation_window(), view.now, message).unwrap_or_else(|| {
-            let reason =
-                format!("removing the old {side} CA {}, whose certificates are no longer in use", old.id);
-            step(Step::DropAuthority { side, id: old.id.clone() }, reason)
-        }));
-    }
     let reason = due(view.world, newest, view.now)?;
     Some(step(Step::AddAuthority { side }, format!("rotating the {side} CA: {reason}")))
+}
+
+/// Returns the change of CA that is in progress on `side`.
+fn change(world: &World, side: Side) -> Option<CaChange> {
+    match (world.desired.tls.get(side), world.desired.ca_changes.get(side)) {
+        (Source::None, _) | (Source::Given, None) => None,
+        (_, Some(change)) => Some(CaChange::clone(change)),
+        (Source::Managed, None) => {
+            let certificates = world.certificates.get(side);
+            let (newest, older) = certificates.authorities.split_last()?;
+            let is_switched = certificates.issuer.as_ref() == Some(&newest.id);
+            let is_settled = world.is_imported_ca(&newest.id) || (is_switched && older.is_empty());
+            let retiring = older.iter().map(|ca| ca.id.clone()).collect();
+            (!is_settled).then(|| CaChange::to(newest.id.clone(), retiring, newest.since, is_switched))
+        }
+    }
+}
+
+/// Lets the new CA issue certificates, once members and clients accept them.
+fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
+    let (certificates, id) = (view.world.certificates.get(side), &change.issuer);
+    if let Some(member) = listening(view, side).find(|member| !trusts_all(member, side, certificates)) {
+        return waiting(
+            format!("waiting for {} to trust the new {side} CA {id}", member.name),
+            RECHECK_INTERVAL,
+        );
+    }
+    if let Some(user) = change.operator.as_ref().filter(|user| !can_administer(view.world, user)) {
+        let message = format!(
+            "waiting for the etcd user {user:?}, the common name of the operator's new certificate, to get the root role"
+        );
+        return waiting(message, RECHECK_INTERVAL);
+    }
+    let since = step_start(change, certificates);
+    // A long window must not outlast the certificates that are being replaced.
+    let expiry = certificates
+        .expires()
+        .into_iter()
+        .chain(certificates.authority_expires())
+        .filter(|end| *end > since)
+        .min();
+    let window = view.world.rotation_window().min(expiry.map_or(Duration::MAX, |end| waited(since, end) / 2));
+    after(since, window, view.now, format!("waiting for clients to load the new {side} CA {id}"))
+        .unwrap_or_else(|| {
+            let reason = format!("switching to the new {side} CA {id}, which every member trusts");
+            step(Step::UseAuthority { side, id: id.clone() }, reason)
+        })
+}
+
+/// Drops an old CA, once members and clients have their new certificates.
+fn retire(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
+    let (certificates, old) = (view.world.certificates.get(side), change.retiring.first()?);
+    if let Some(holder) = pending_holder(view, side, change) {
+        let message = format!("waiting for CA {} to issue the {side} certificate of {holder}", change.issuer);
+        return Some(waiting(message, RECHECK_INTERVAL));
+    }
+    let message = format!("waiting for members and clients to load their new {side} certificates");
+    after(step_start(change, certificates), view.world.rotation_window(), view.now, message).or_else(|| {
+        let mut steps = match side {
+            Side::Client if change.replaces_managed_ca => delete_client_user(view.world),
+            _ => Vec::new(),
+        };
+        steps.push(Step::DropAuthority { side, id: old.clone() });
+        let reason = format!("removing the old {side} CA {old}, whose certificates are no longer in use");
+        Some(Decision::act(operation(), steps, reason))
+    })
+}
+
+fn step_start(change: &CaChange, certificates: &Certificates) -> Timestamp {
+    let reissued = || certificates.leaves.iter().map(|leaf| leaf.since).max();
+    change
+        .since
+        .or_else(reissued)
+        .or_else(|| Some(certificates.authorities.last()?.since))
+        .unwrap_or_default()
+}
+
+/// Returns whether the operator is known to keep its permissions as the etcd user `user`.
+fn can_administer(world: &World, user: &str) -> bool {
+    let is_root = |roles: &Vec<String>| roles.iter().any(|role| role == ROOT);
+    world.auth.as_ref().is_some_and(|store| !store.enabled || store.users.get(user).is_some_and(is_root))
+}
+
+/// Returns the steps that delete the administrator `client` that Quorate created. The user's CA may issue that name to
+/// anyone.
+fn delete_client_user(world: &World) -> Vec<Step> {
+    let store = world.auth.as_deref();
+    let Some(store) =
+        store.filter(|store| store.operator != CLIENT && store.roles.contains_key(&role_of(CLIENT)))
+    else {
+        return Vec::new();
+    };
+    let user = store.users.contains_key(CLIENT).then(|| AuthChange::UserDelete(CLIENT.into()));
+    user.into_iter().chain([AuthChange::RoleDelete(role_of(CLIENT))]).map(Step::Auth).collect()
 }
 
 /// Returns why the issuing CA must be rotated, or `None` if it need not be.
@@ -144,10 +217,10 @@ fn can_create_first(world: &World, side: Side) -> bool {
         && trust(world, side).is_empty()
 }
 
-/// Returns a holder whose certificate is missing or was not issued by the newest CA.
-fn pending_holder(view: &View<'_>, certificates: &Certificates, side: Side) -> Option<String> {
-    let newest = &certificates.authorities.last()?.id;
-    if let Some(leaf) = certificates.leaves.iter().find(|leaf| leaf.issuer != *newest) {
+/// Returns a holder whose certificate is missing or comes from an old CA.
+fn pending_holder(view: &View<'_>, side: Side, change: &CaChange) -> Option<String> {
+    let certificates = view.world.certificates.get(side);
+    if let Some(leaf) = certificates.leaves.iter().find(|leaf| change.retiring.contains(&leaf.issuer)) {
         return Some(leaf.holder.clone());
     }
     let has = |member: &Incarnation| certificates.leaves.iter().any(|leaf| leaf.holder == member.name.0);
@@ -161,9 +234,9 @@ fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Inc
         .filter(move |member| member.transport.get(side).listen != Listen::Plain)
 }
 
-/// Returns whether the member was started with the CA `id` among its trusted CAs.
-fn trusts(member: &Incarnation, side: Side, id: &AuthorityId) -> bool {
-    member.drift.is_none() && member.transport.get(side).trust.contains(id)
+/// Returns whether the member was started with all CAs that it should trust.
+fn trusts_all(member: &Incarnation, side: Side, certificates: &Certificates) -> bool {
+    member.drift.is_none() && member.transport.get(side).trust.is_superset(&certificates.trusted())
 }
 
 /// The progress of a CA rotation.
@@ -177,28 +250,31 @@ pub struct Rotation {
 /// Returns the progress of the CA rotation on `side`, or `None` if none is in progress.
 pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     let certificates = view.world.certificates.get(side);
-    if *view.world.desired.tls.get(side) != Source::Managed {
-        return None;
-    }
-    let issuer = certificates.authorities.last().filter(|newest| !view.world.is_imported_ca(&newest.id))?;
-    let newest = &issuer.id;
-    let members = listening(view, side).count();
-    let only = |member: &&Incarnation| member.transport.get(side).trust.len() <= 1;
-    if certificates.issuer.as_ref() != Some(newest) {
-        let ready = listening(view, side).filter(|member| trusts(member, side, newest)).count();
-        let message = format!("{ready} of {members} members trust the new {side} CA {newest}");
-        return Some(Rotation { step: "Trust", message });
-    }
-    if certificates.authorities.len() > 1 {
+    let (source, members) = (*view.world.desired.tls.get(side), listening(view, side).count());
+    if let Some(CaChange { issuer, retiring, is_switched, .. }) = change(view.world, side) {
+        if !is_switched {
+            let ready = listening(view, side).filter(|member| trusts_all(member, side, certificates)).count();
+            let message = format!("{ready} of {members} members trust the new {side} CA {issuer}");
+            return Some(Rotation { step: "Trust", message });
+        }
         let all = certificates.leaves.len();
-        let created = certificates.leaves.iter().filter(|leaf| leaf.issuer == *newest).count();
-        let message = format!("{created} of {all} {side} certificates are issued by the new CA {newest}");
+        let created = certificates.leaves.iter().filter(|leaf| !retiring.contains(&leaf.issuer)).count();
+        let message = format!("{created} of {all} {side} certificates are issued by the new CA {issuer}");
         return Some(Rotation { step: "Reissue", message });
     }
-    let done = listening(view, side).filter(only).count();
+    let issuer = certificates
+        .authorities
+        .last()
+        .filter(|newest| source.under_tls() && !view.world.is_imported_ca(&newest.id))?;
+    let trusted = certificates.trusted();
+    let done =
+        listening(view, side).filter(|member| member.transport.get(side).trust.is_subset(&trusted)).count();
     if done < members {
-        let message = format!("{done} of {members} members trust only the new {side} CA {newest}");
+        let message = format!("{done} of {members} members trust only the new {side} CA {}", issuer.id);
         return Some(Rotation { step: "Drop", message });
+    }
+    if source != Source::Managed {
+        return None;
     }
     let (reason, desired) = (due(view.world, issuer, view.now)?, view.world.desired_size());
     let message = format!(

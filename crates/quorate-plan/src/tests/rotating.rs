@@ -3,7 +3,8 @@
 use super::{builder::*, trust::*};
 use crate::{
     Admission, ClusterState, Decision, Incarnation, Side, Step, World,
-    certificates::{Certificates, Source},
+    auth::{AuthChange, AuthStore},
+    certificates::{CaChange, Certificates, Source},
     transport::Listen::{Both, Plain, Tls},
 };
 
@@ -147,6 +148,74 @@ fn external_cas_are_rolled_out_unless_that_would_partition_the_members() {
             "settled",
         ),
     ]);
+}
+
+/// Returns a cluster with authentication whose members trust both client CAs of a change that began 50 seconds ago.
+fn changing(edit: impl FnOnce(&mut CaChange)) -> World {
+    let mut change = CaChange::to(id("9f3c"), [id("1a2b")].into(), ago(50), false);
+    edit(&mut change);
+    let mut world = cluster(3, 3).secured();
+    world.desired.tls.client = Source::Given;
+    world.certificates.client.authorities.push(authority("9f3c", 5000));
+    world.incarnations.iter_mut().for_each(|member| _ = member.transport.client.trust.insert(id("9f3c")));
+    if change.is_switched {
+        world.certificates.client.leaves.iter_mut().for_each(|leaf| leaf.issuer = id("9f3c"));
+    }
+    world.desired.ca_changes.client = Some(change.into());
+    world.desired.users = Some([].into());
+    let users = ["root", "old", "client"].map(|user| (user.to_owned(), vec!["root".to_owned()])).into();
+    let roles = [("quorate:client".to_owned(), Vec::new())].into();
+    world.auth = Some(
+        AuthStore { operator: "old".into(), enabled: true, users, roles, ..AuthStore::default() }.into(),
+    );
+    world
+}
+
+#[test]
+fn a_change_of_the_source_takes_the_steps_of_a_rotation() {
+    let long_window =
+        || changing(|_| {}).with(|w| w.desired.rotation_window = Some(std::time::Duration::from_secs(3600)));
+    let switched =
+        |seconds| changing(|change| (change.is_switched, change.since) = (true, Some(ago(seconds))));
+    check([
+        ("a member lacks the CA", changing(|_| {}).one(2, Tls), "Drain 2"),
+        ("the age of the CA does not count", changing(|change| change.since = Some(ago(1))), "wait"),
+        ("all are ready", changing(|_| {}), "UseAuthority"),
+        ("a long window", long_window(), "wait"),
+        (
+            "certificates would expire in it",
+            long_window().with(|w| w.certificates.client.leaves[0].until = ago(-40)),
+            "UseAuthority",
+        ),
+        ("the age of the certificates does not count", switched(1), "wait"),
+        (
+            "an old certificate is left",
+            switched(50).with(|w| w.certificates.client.leaves[0].issuer = id("1a2b")),
+            "wait",
+        ),
+        ("the old CA is dropped", switched(50), "DropAuthority"),
+    ]);
+}
+
+#[test]
+fn a_change_of_the_source_locks_nobody_out() {
+    let renamed = || changing(|change| change.operator = Some("new".into()));
+    let grant = [AuthChange::UserAdd("new".into()), AuthChange::UserGrant("new".into(), "root".into())];
+    assert_eq!(renamed().decide().steps(), grant.map(Step::Auth));
+    renamed().with(|w| w.auth = None).waits_for("to get the root role");
+    let has_user = |world: &mut World| world.desired.users = Some([("new".into(), Vec::new())].into());
+    let root = Step::Auth(AuthChange::UserGrant("new".into(), "root".into()));
+    assert!(!renamed().with(has_user).decide().steps().contains(&root));
+
+    let cannot_sign = || changing(|change| change.ends_user_certificates = true).with(has_user);
+    assert_eq!(cannot_sign().condition("CertificatesReady").reason, "NotUsable");
+    assert_eq!(
+        cannot_sign().with(|w| w.desired.server_only = true).condition("CertificatesReady").reason,
+        "Rotating"
+    );
+
+    let left = changing(|change| (change.is_switched, change.replaces_managed_ca) = (true, true));
+    assert_eq!(left.decide().steps()[0], Step::Auth(AuthChange::UserDelete("client".into())));
 }
 
 #[test]

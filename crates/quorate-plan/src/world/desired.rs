@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::MemberTemplate;
 use crate::{
     auth::{Users, password_marks},
-    certificates::Source,
+    certificates::{CaChange, Source},
     join::{Join, JoinRequest},
     maintenance::Maintenance,
     options::EtcdOptions,
@@ -35,6 +35,8 @@ pub struct Desired {
     pub rotation_window: Option<Duration>,
     /// When a CA rotation was last requested.
     pub rotate: Option<Timestamp>,
+    /// The changes of CA that the platform has begun, because the user's CA or the source of certificates has changed.
+    pub ca_changes: Sides<Option<Box<CaChange>>>,
     /// The prefix of `--initial-cluster-token`, before the UID. Defaults to the cluster name.
     pub token: Option<String>,
     /// Whether to adopt the volumes that a previous cluster with this name left behind.

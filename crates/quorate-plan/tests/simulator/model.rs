@@ -173,6 +173,7 @@ impl Model {
                 options: EtcdOptions::default(),
                 tls,
                 awaited_credentials: None,
+                ca_changes: Default::default(),
                 client_plaintext: false,
                 server_only: false,
                 rotation_window: None,

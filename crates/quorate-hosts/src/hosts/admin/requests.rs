@@ -17,6 +17,7 @@ use crate::{
         change_request::ChangeRequest,
         error::{HostsError, Result},
         extras::Amendment,
+        own_ca::NewCas,
         protocol::{Order, Request},
         stored_state::{HostEntry, Replica, StoredState},
     },
@@ -124,6 +125,17 @@ impl Admin {
             return Ok(());
         }
         self.submit(Request::Amend(Amendment::of(settings)), None).await.map(drop)
+    }
+
+    /// Begins to replace the cluster's CAs, if there are new ones.
+    ///
+    /// # Errors
+    /// Returns an error if no agent leads before the timeout.
+    pub async fn replace_cas(&self, cas: NewCas) -> Result<()> {
+        if cas.is_empty() {
+            return Ok(());
+        }
+        self.submit(Request::ReplaceCas(cas), None).await.map(drop)
     }
 
     /// Encrypts the users' own passwords with the admin password of the existing cluster.

@@ -48,6 +48,9 @@ impl Agent {
             Request::RotatePassword(replaced) => {
                 to_value(leading.ok_or(HostsError::NotLeading)?.rotate_password(&replaced).await?)
             }
+            Request::ReplaceCas(cas) => {
+                to_value(leading.ok_or(HostsError::NotLeading)?.replace_cas(&cas).await?)
+            }
             Request::EchoFields(added) => to_value(added),
             Request::Flags(name) => to_value(self.members.flags(self.check_own_member(&name)?)?),
             Request::Log(log) => {

@@ -126,7 +126,7 @@ fn read(
 ) -> Result<StoredCertificate, FileError> {
     let certificate = files::read(&dir.join(certificate))?;
     let key = files::read(&dir.join(key))?.map(SecretKey::new);
-    Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &known.certificates()))
+    Ok(pki::stored_certificate(certificate.as_deref().zip(key.as_ref()), &known.candidates()))
 }
 
 /// Returns a new certificate if the stored one is due for renewal and a CA can sign.

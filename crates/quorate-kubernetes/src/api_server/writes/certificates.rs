@@ -3,11 +3,16 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::{ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::OwnerReference};
+use kube::{
+    ResourceExt,
+    api::{DeleteParams, Patch, PatchParams, Preconditions},
+};
+use quorate_api::added::Extended;
 use quorate_pki::Entries;
 use serde_json::json;
 
 use super::{ApiWriter, Result};
-use crate::{cache::store::Identity, labels, render::Certificate};
+use crate::{cache::store::Identity, error::failed, labels, render::FullCertificate};
 
 impl ApiWriter {
     /// Creates a Secret.
@@ -22,6 +27,16 @@ impl ApiWriter {
             entries.iter().map(|(name, text)| (name, text.as_ref().map(bytes))).collect();
         let version = secret.version.to_string();
         self.patch(secret, json!({ "metadata": { "resourceVersion": version }, "data": data })).await
+    }
+
+    /// Deletes a Secret. Fails if the Secret was recreated after it was read.
+    pub(crate) async fn delete_secret(&self, secret: &Identity) -> Result<()> {
+        let same = Preconditions { uid: Some(secret.uid.clone()), resource_version: None };
+        let deleted = self
+            .api::<Secret>(&secret.namespace)
+            .delete(&secret.name, &DeleteParams::default().preconditions(same))
+            .await;
+        deleted.map(drop).map_err(|source| failed::<Secret>("delete", &secret.name, source))
     }
 
     /// Sets the cluster UID label and the owner of a Secret. Fails if the Secret changed after it was read.
@@ -49,15 +64,46 @@ impl ApiWriter {
     }
 
     /// Creates a Certificate.
-    pub async fn create_certificate(&self, certificate: &Certificate) -> Result<()> {
-        self.create::<Certificate, _>(certificate).await.map(drop)
+    pub(crate) async fn create_certificate(&self, certificate: &FullCertificate) -> Result<()> {
+        self.create::<FullCertificate, _>(certificate).await.map(drop)
     }
 
     /// Updates the spec, labels and owners of an existing Certificate to match `desired`.
-    pub async fn change_certificate(&self, found: &Certificate, desired: &Certificate) -> Result<()> {
-        let Certificate { metadata, spec } = desired;
-        let owned = json!({ "labels": metadata.labels, "ownerReferences": metadata.owner_references });
+    pub(crate) async fn update_certificate(
+        &self,
+        found: &FullCertificate,
+        desired: &FullCertificate,
+    ) -> Result<()> {
+        let owned = json!({ "labels": desired.metadata.labels, "ownerReferences": desired.metadata.owner_references });
+        let spec = Extended {
+            released: &desired.spec,
+            added: (found.added.spec != desired.added.spec).then_some(&desired.added.spec),
+        };
         let change = json!({ "metadata": owned, "spec": spec });
-        self.patch::<Certificate>(&Identity::of(&found.metadata), change).await.map(drop)
+        self.patch::<FullCertificate>(&Identity::of(&found.metadata), change).await.map(drop)
+    }
+
+    /// Asks cert-manager to issue a Certificate again, in the same way as `cmctl renew`. Does nothing while
+    /// cert-manager is issuing it, or is waiting to try again.
+    pub(crate) async fn renew_certificate(&self, found: &FullCertificate) -> Result<()> {
+        let mut conditions = found.added.status.conditions.clone();
+        if conditions.iter().any(|condition| condition.get("type").is_some_and(|kind| kind == "Issuing")) {
+            return Ok(());
+        }
+        tracing::info!(certificate = found.name_any(), "renewing a certificate that would outlive its CA");
+        conditions.push(json!({
+            "type": "Issuing",
+            "status": "True",
+            "reason": "ManuallyTriggered",
+            "message": "Quorate requested a renewal, because the CA expires before the certificate",
+            "observedGeneration": found.metadata.generation,
+            "lastTransitionTime": format!("{:.0}", jiff::Timestamp::now()),
+        }));
+        let metadata = json!({ "resourceVersion": found.metadata.resource_version });
+        let change = Patch::Merge(json!({ "metadata": metadata, "status": { "conditions": conditions } }));
+        let (api, name) =
+            (self.api::<FullCertificate>(&found.namespace().unwrap_or_default()), found.name_any());
+        let patched = api.patch_status(&name, &PatchParams::default(), &change).await;
+        patched.map(drop).map_err(|source| failed::<FullCertificate>("renew", &name, source))
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     },
     error::failed,
     labels,
-    render::Certificate,
+    render::FullCertificate,
 };
 
 /// Gets an object by name. Returns `None` if it does not exist.
@@ -83,8 +83,24 @@ impl ApiWriter {
     }
 
     /// Gets a Certificate. Also returns `None` if cert-manager is not installed.
-    pub async fn certificate(&self, namespace: &str, name: &str) -> Result<Option<Certificate>> {
+    pub(crate) async fn read_certificate(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<FullCertificate>> {
         find(self.api(namespace), name).await
+    }
+
+    /// Lists the names of the PVCs that restores of a cluster have set aside.
+    pub(crate) async fn former_pvcs(&self, namespace: &str, cluster: &str) -> Result<Vec<String>> {
+        let selector = ListParams::default().labels(&format!("{}={cluster}", labels::FORMER_DATA_OF));
+        let all = self.api::<PersistentVolumeClaim>(namespace).list(&selector).await;
+        let all = all.map_err(|source| failed::<PersistentVolumeClaim>("list", cluster, source))?;
+        Ok(all
+            .iter()
+            .filter(|pvc| pvc.meta().deletion_timestamp.is_none())
+            .map(ResourceExt::name_any)
+            .collect())
     }
 
     /// Gets a PersistentVolume.

@@ -54,8 +54,8 @@ fn external_source(
         authorities,
         members: leaf.clone(),
         clients: leaf,
-        trusted: Some(ids.clone()),
-        trusted_by_any: ids,
+        trust: crate::certificates::source::MemberTrust { by_all: Some(ids.clone()), by_any: ids },
+        change: None,
         is_external: true,
         warning: None,
     }

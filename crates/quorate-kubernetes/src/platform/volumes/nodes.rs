@@ -4,16 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cache::partial_types::{Node, NodeSelectorTerm, PersistentVolume};
 
-/// The labels with which local volume drivers pin a volume to one node: the Kubernetes host name label (which
-/// may differ from the node's name), and the labels of TopoLVM, OpenEBS and Azure. Other labels do not count,
-/// because a zone or a node pool without nodes can get new ones.
-const NODE_NAME_LABELS: [&str; 5] = [
-    "kubernetes.io/hostname",
-    "topology.topolvm.io/node",
-    "openebs.io/nodename",
-    "openebs.io/nodeid",
-    "topology.localdisk.csi.acstor.io/node",
-];
+/// What follows the slash in a label with which a driver pins a volume to one node, as in `kubernetes.io/hostname` and
+/// `openebs.io/nodeid`. Other labels do not count, because a zone or a node pool without nodes can get new ones.
+const NODE_LABEL_NAMES: [&str; 6] = ["hostname", "node", "nodename", "node-name", "nodeid", "node-id"];
 /// The taint with which an administrator marks a node as permanently shut down:
 /// <https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown>.
 pub(super) const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
@@ -30,7 +23,8 @@ pub(super) fn node_labels(volume: &PersistentVolume) -> BTreeSet<NodeLabel> {
 }
 
 fn of_term(term: &NodeSelectorTerm) -> Option<Vec<NodeLabel>> {
-    let names_a_node = |key: &String| NODE_NAME_LABELS.contains(&key.as_str());
+    let names_a_node =
+        |key: &String| key.split_once('/').is_some_and(|(_, name)| NODE_LABEL_NAMES.contains(&name));
     let named =
         term.match_expressions.iter().find(|rule| names_a_node(&rule.key) && rule.operator == "In")?;
     Some(named.values.iter().map(|value| (named.key.clone(), value.clone())).collect())
@@ -63,7 +57,7 @@ mod tests {
     }
 
     fn lost_reason_of(nodes: &[(&str, &[Node])]) -> Option<String> {
-        let label = |name: &str| (NODE_NAME_LABELS[0].to_owned(), name.to_owned());
+        let label = |name: &str| ("kubernetes.io/hostname".to_owned(), name.to_owned());
         lost_reason(&nodes.iter().map(|(name, nodes)| (label(name), nodes.to_vec())).collect())
     }
 
@@ -97,8 +91,13 @@ mod tests {
         let host = on("kubernetes.io/hostname", &["node1"]);
         let term = |all: &[&Value]| json!({ "matchExpressions": all });
         assert_eq!(placed(json!([term(&[&host, &zone])])), [label("kubernetes.io/hostname", "node1")]);
-        for key in ["topology.topolvm.io/node", "openebs.io/nodeid", "topology.localdisk.csi.acstor.io/node"]
-        {
+        assert_eq!(placed(json!([term(&[&on("karpenter.sh/nodepool", &["b"])])])), []);
+        for key in [
+            "directpv.min.io/node",
+            "topology.topolvm.io/node",
+            "openebs.io/nodeid",
+            "topology.localdisk.csi.acstor.io/node",
+        ] {
             assert_eq!(placed(json!([term(&[&on(key, &["b"])])])), [label(key, "b")]);
         }
         assert_eq!(placed(json!([term(&[&zone])])), [], "a zone has other nodes, or gets some");

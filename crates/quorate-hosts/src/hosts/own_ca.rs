@@ -1,0 +1,152 @@
+//! The user's own CAs from `tls.folder`: for a new cluster, and in place of the CAs of a running cluster.
+
+use std::{collections::BTreeMap, fmt};
+
+use jiff::Timestamp;
+use quorate_join::Access;
+use quorate_pki::Authorities;
+use quorate_plan::{
+    Side, Sides,
+    certificates::{CaChange, Certificates, awaited},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    changes::Change,
+    error::{HostsError, Result},
+    stored_state::{CaReplacement, Replica, StoredState},
+};
+
+/// The entries of [`Authorities`], with the private key.
+type CaFiles = BTreeMap<String, String>;
+
+/// The CAs that are to replace those of a running cluster.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct NewCas(Sides<Option<CaFiles>>);
+
+impl fmt::Debug for NewCas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NewCas").finish_non_exhaustive()
+    }
+}
+
+impl NewCas {
+    /// Returns the CAs in `access` that the cluster neither has nor is changing to. A CA that was replaced never comes
+    /// back, because its key may have leaked, and an outdated directory may still hold it.
+    ///
+    /// # Errors
+    /// Returns an error if a new CA is invalid, or if the cluster cannot change its CAs now.
+    pub fn of(access: &Access, state: &StoredState, now: Timestamp) -> Result<Self> {
+        let mut new = Self::default();
+        for side in Side::ALL.into_iter().filter(|side| access.has_key(*side)) {
+            let files = access.authorities(side)?;
+            let (given, mut target) = (Authorities::of(&files).observed(), state.cas(side));
+            if let Some(replacement) = state.extras.ca_replacements.get(side) {
+                target.authorities.retain(|ca| !replacement.retiring.contains(&ca.id));
+            }
+            let was_replaced = given.issuer.as_ref().is_some_and(|id| {
+                state.extras.own_cas.contains(id)
+                    && (state.rotate.is_some() || !state.cas(side).trusted().contains(id))
+            });
+            if !was_replaced && given.authorities != target.authorities {
+                check_validity(side, &given, now)?;
+                check_replaceable(state)?;
+                *new.0.get_mut(side) = Some(files);
+            }
+        }
+        Ok(new)
+    }
+
+    /// Returns whether no CA changes.
+    pub fn is_empty(&self) -> bool {
+        self.0 == Sides::default()
+    }
+
+    /// Describes the replacements.
+    pub fn changes(&self) -> impl Iterator<Item = Change> {
+        Side::ALL.into_iter().filter_map(|side| {
+            let authorities = Authorities::of(self.0.get(side).as_ref()?);
+            let ca = authorities.issuer()?.facts();
+            let text = format!("{side} CA: {} ({:?}) from tls.folder", ca.id, ca.common_name);
+            Some(Change { text, risk: Some("replaces the trusted CAs") })
+        })
+    }
+}
+
+fn check_validity(side: Side, cas: &Certificates, now: Timestamp) -> Result<()> {
+    let issuer = cas.authorities.iter().find(|ca| cas.issuer.as_ref() == Some(&ca.id));
+    let problem = match issuer.map(|ca| (awaited(ca.since, now), ca.until)) {
+        Some((Some(start), _)) => format!("is not valid before {start:.0}"),
+        Some((_, end)) if end <= now => format!("expired at {end:.0}"),
+        _ => return Ok(()),
+    };
+    Err(HostsError::Refused(format!("the {side} CA in tls.folder {problem}")))
+}
+
+fn check_replaceable(state: &StoredState) -> Result<()> {
+    if state.has_manual_members() || state.cluster.record.open_join().is_some() {
+        let message = "tls.folder has a new CA, which members that Quorate does not run cannot follow: finish the \
+                       adoption or the migration first";
+        return Err(HostsError::Refused(message.into()));
+    }
+    Ok(())
+}
+
+impl StoredState {
+    /// Returns the trusted CAs. The last one issues certificates, or is about to.
+    fn cas(&self, side: Side) -> Certificates {
+        Authorities::of(self.authorities.get(side)).observed()
+    }
+
+    /// Returns the replacement that is in progress, given the CAs that exist.
+    pub(super) fn ca_change(&self, side: Side, cas: &Certificates) -> Option<Box<CaChange>> {
+        let CaReplacement { issuer, retiring, since } = self.extras.ca_replacements.get(side).as_ref()?;
+        let (retiring, is_switched) = (retiring & &cas.trusted(), cas.issuer.as_ref() == Some(issuer));
+        let is_over = cas.authorities.last()?.id != *issuer || (is_switched && retiring.is_empty());
+        (!is_over).then(|| {
+            let replaces_managed_ca = !retiring.is_subset(&self.extras.own_cas);
+            CaChange { replaces_managed_ca, ..CaChange::to(issuer.clone(), retiring, *since, is_switched) }
+                .into()
+        })
+    }
+}
+
+impl Replica {
+    /// Makes the CAs in `access` the CAs of a cluster that does not exist yet.
+    ///
+    /// # Errors
+    /// Returns an error if a CA is incomplete, invalid or expired.
+    pub fn import_cas(&mut self, access: &Access, now: Timestamp) -> Result<()> {
+        for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
+            let files = access.authorities(side)?;
+            check_validity(side, &Authorities::of(&files).observed(), now)?;
+            self.add_own_cas(side, files);
+        }
+        Ok(())
+    }
+
+    /// Begins to replace the CAs. The current CA issues certificates until the members trust the new ones.
+    pub(super) fn replace_cas(&mut self, new: &NewCas, now: Timestamp) -> Result<()> {
+        check_replaceable(&self.register)?;
+        for side in Side::ALL {
+            let Some(files) = new.0.get(side) else { continue };
+            let (before, given) = (self.authorities(side).observed(), Authorities::of(files).observed());
+            let retiring = &before.trusted() - &given.trusted();
+            let issuer =
+                given.issuer.ok_or_else(|| HostsError::Refused(format!("the new {side} CA has no key")))?;
+            self.add_own_cas(side, files.clone());
+            self.change_authorities(side, Authorities::appointing(before.issuer.as_ref().unwrap_or(&issuer)));
+            *self.register.extras.ca_replacements.get_mut(side) =
+                Some(CaReplacement { issuer, retiring, since: now });
+        }
+        // An earlier request for a rotation would replace the user's CA with a managed one.
+        self.register.rotate = None;
+        self.register.cluster.generation += 1;
+        Ok(())
+    }
+
+    fn add_own_cas(&mut self, side: Side, files: CaFiles) {
+        self.register.extras.own_cas.extend(Authorities::of(&files).observed().trusted());
+        self.change_authorities(side, files.into_iter().map(|(name, text)| (name, Some(text))).collect());
+    }
+}
