@@ -8,8 +8,7 @@ enabled: true
 # Changing the name deletes the cluster and creates an empty one.
 fullnameOverride: ""
 
-# -- The spec of the EtcdCluster, passed through unchanged. Set `storage` at installation if you may want to resize the
-# volumes, because that field cannot be added later.
+# -- The spec of the EtcdCluster, passed through unchanged.
 spec:
   size: 3
 

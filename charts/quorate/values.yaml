@@ -80,7 +80,7 @@ extraArgs: []
 # -- Additional environment variables for the operator's container, in the format of a container's `env`.
 extraEnv: []
 
-# -- The operator's resource requests and limits. It uses about 20 MiB for one cluster and 46 MiB for 300 clusters.
+# -- The operator's resource requests and limits.
 resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 128Mi}

@@ -22,7 +22,7 @@ spec:
         # Every write waits for this disk. Use a fast, expandable class that is local to the node or the zone.
         storageClassName: fast
         accessModes: [ReadWriteOncePod] # prevents a second Pod from mounting the volume
-        resources: { requests: { storage: 20Gi } } # twice the database for defragmentation, plus the WAL and snapshots
+        resources: { requests: { storage: 30Gi } } # three times the quota for an upgrade, plus the WAL
   # Keep the PVCs when the cluster is deleted. This is the default.
   deletionPolicy: Retain
   etcd:

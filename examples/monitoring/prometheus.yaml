@@ -1,4 +1,4 @@
-# A Prometheus configuration that scrapes the operator, the members and the registrators.
+# A Prometheus configuration that scrapes the operator, the agents, the members and the registrators. Keep the jobs that you need.
 # If you use the Prometheus Operator, see pod-monitors.yaml instead.
 global:
   scrape_interval: 30s
@@ -28,6 +28,18 @@ scrape_configs:
       - { source_labels: [__meta_kubernetes_namespace], target_label: etcd_namespace }
       - { source_labels: [__meta_kubernetes_pod_label_quorate_dev_cluster], target_label: etcd_cluster }
       - { source_labels: [__meta_kubernetes_pod_label_quorate_dev_member], target_label: etcd_member }
+
+  # On hosts, set QUORATE_HTTP=0.0.0.0:9180 in /etc/default/quorate. Give each cluster its own job.
+  - job_name: quorate-agents
+    static_configs:
+      - targets: ["host1:9180", "host2:9180", "host3:9180"]
+
+  - job_name: etcd-on-hosts
+    static_configs:
+      - targets: ["host1:2381", "host2:2381", "host3:2381"]
+        labels: { etcd_cluster: demo }
+    relabel_configs:
+      - { source_labels: [__address__], regex: "(.+):2381", target_label: etcd_member }
 
   # Start each host's registrator with -listen=:9100.
   - job_name: registrator

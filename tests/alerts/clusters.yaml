@@ -75,6 +75,21 @@ tests:
         summary: 'Member demo-2 of etcd cluster demo in prod is down'
         description: 'The member has not been ready for 5 minutes, so the cluster tolerates one failure fewer. Run quorate status to see the cause.'
         runbook_url: docs/runbooks/EtcdMemberDown.md
+- name: a planned change delays the alert for a member that stays down
+  interval: 1m
+  input_series:
+  - {series: 'quorate_member_ready{etcd_namespace="prod", etcd_cluster="demo", etcd_member="demo-2"}', values: '1 0x20'}
+  - {series: 'quorate_cluster_planned_change{etcd_namespace="prod", etcd_cluster="demo"}', values: '1x9 0x10'}
+  promql_expr_test:
+  - {eval_time: 9m, expr: 'ALERTS{alertname="EtcdMemberDown"}'}
+  - {eval_time: 16m, expr: 'count(ALERTS{alertname="EtcdMemberDown", alertstate="firing"})', exp_samples: [{value: 1}]}
+- name: a CA expires before its certificates
+  interval: 1m
+  input_series:
+  - {series: 'quorate_certificate_expiry_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '5000000x70'}
+  - {series: 'quorate_certificate_authority_expiry_timestamp_seconds{etcd_namespace="prod", etcd_cluster="demo"}', values: '90000x70'}
+  promql_expr_test:
+  - {eval_time: 65m, expr: 'count(ALERTS{alertname="EtcdCertificateNearExpiry", alertstate="firing"})', exp_samples: [{value: 1}]}
 - name: members are missing, a cluster has no members, and a scale-out takes ten minutes
   interval: 1m
   input_series:
@@ -105,8 +120,8 @@ tests:
 - name: five leader changes in one cluster, and two in another
   interval: 1m
   input_series:
-  - {series: 'quorate_cluster_leader_changes_total{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x15 0+1x5 5x30'}
-  - {series: 'quorate_cluster_leader_changes_total{etcd_namespace="prod", etcd_cluster="calm"}', values: '0x15 1 2 2x30'}
+  - {series: 'quorate_cluster_unplanned_leader_changes_total{etcd_namespace="prod", etcd_cluster="demo"}', values: '0x15 0+1x5 5x30'}
+  - {series: 'quorate_cluster_unplanned_leader_changes_total{etcd_namespace="prod", etcd_cluster="calm"}', values: '0x15 1 2 2x30'}
   alert_rule_test:
   - {eval_time: 14m, alertname: EtcdManyLeaderChanges}
   - eval_time: 22m
@@ -115,7 +130,7 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'etcd cluster demo in prod had 5 leader changes in 15 minutes'
-        description: 'Each election briefly blocks writes. Unless planned operations caused the changes, check for slow disks, network latency and CPU throttling.'
+        description: 'Each election briefly blocks writes. Check for slow disks, network latency and CPU throttling.'
         runbook_url: docs/runbooks/EtcdManyLeaderChanges.md
   - {eval_time: 45m, alertname: EtcdManyLeaderChanges}
 - name: one database is near its quota, and another has no quota
@@ -193,7 +208,7 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'A certificate of etcd cluster demo in prod expires in 2d 23h 0m 0s'
-        description: 'A peer or client certificate has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
+        description: 'A certificate or its CA has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
         runbook_url: docs/runbooks/EtcdCertificateNearExpiry.md
 - name: a cluster is short of memory
   interval: 1m

@@ -29,7 +29,9 @@ groups:
       description: 'No member has reported a leader and the cluster has not been available for 2 minutes. Check the nodes or hosts, the network and the disks. A new cluster that has not formed also triggers this alert.'
       runbook_url: docs/runbooks/EtcdNoLeader.md
   - alert: EtcdMemberDown
-    expr: max by (etcd_namespace, etcd_cluster, etcd_member) (quorate_member_ready) == 0
+    expr: >-
+      max by (etcd_namespace, etcd_cluster, etcd_member) (quorate_member_ready) == 0
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_planned_change == 1
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -39,6 +41,7 @@ groups:
   - alert: EtcdMembersMissing
     expr: >-
       max by (etcd_namespace, etcd_cluster) (quorate_cluster_size_wanted) - (sum by (etcd_namespace, etcd_cluster) (max by (etcd_namespace, etcd_cluster, etcd_member) (quorate_member_ready)) or 0 * max by (etcd_namespace, etcd_cluster) (quorate_cluster_size_wanted)) > 0
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_planned_change == 1
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -46,11 +49,11 @@ groups:
       description: 'Fewer members than spec.size have been ready for 15 minutes. A member is down, or a scale-out or replacement is stuck. Check the Progressing condition.'
       runbook_url: docs/runbooks/EtcdMembersMissing.md
   - alert: EtcdManyLeaderChanges
-    expr: sum by (etcd_namespace, etcd_cluster) (increase(quorate_cluster_leader_changes_total[15m])) >= 4
+    expr: sum by (etcd_namespace, etcd_cluster) (increase(quorate_cluster_unplanned_leader_changes_total[15m])) >= 4
     labels: {severity: warning}
     annotations:
       summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} had {{ $value | humanize }} leader changes in 15 minutes'
-      description: 'Each election briefly blocks writes. Unless planned operations caused the changes, check for slow disks, network latency and CPU throttling.'
+      description: 'Each election briefly blocks writes. Check for slow disks, network latency and CPU throttling.'
       runbook_url: docs/runbooks/EtcdManyLeaderChanges.md
   - alert: EtcdDatabaseNearQuota
     expr: >-
@@ -71,7 +74,9 @@ groups:
       description: 'The database is above 50% of its quota and, at the growth rate of the last 4 hours, will be full within 24 hours. etcd then rejects all writes.'
       runbook_url: docs/runbooks/EtcdDatabaseWillBeFull.md
   - alert: EtcdDegraded
-    expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Degraded"}) == 1
+    expr: >-
+      max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Degraded"}) == 1
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_planned_change == 1
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -113,6 +118,7 @@ groups:
   - alert: EtcdSpecNotApplied
     expr: >-
       max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="SpecApplied"}) == 0 unless max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Paused"}) == 1
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_planned_change == 1
     for: 1h
     labels: {severity: warning}
     annotations:
@@ -130,11 +136,12 @@ groups:
   - alert: EtcdCertificateNearExpiry
     expr: >-
       min by (etcd_namespace, etcd_cluster) (quorate_certificate_expiry_timestamp_seconds) - time() < 7 * 24 * 3600
+      or min by (etcd_namespace, etcd_cluster) (quorate_certificate_authority_expiry_timestamp_seconds) - time() < 7 * 24 * 3600
     for: 1h
     labels: {severity: warning}
     annotations:
       summary: 'A certificate of etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} expires in {{ $value | humanizeDuration }}'
-      description: 'A peer or client certificate has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
+      description: 'A certificate or its CA has not been renewed. After it expires, new TLS connections fail. Check the CertificatesReady condition.'
       runbook_url: docs/runbooks/EtcdCertificateNearExpiry.md
   - alert: EtcdBackupTooOld
     expr: >-

@@ -24,6 +24,8 @@ use quorate_plan::{
     status::{CertificatesStatus, ClusterStatus, Condition, ConditionType, MemberStatus, Reason, SideStatus},
 };
 
+use crate::planned::Disruption;
+
 /// All managed clusters.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Clusters(Arc<Mutex<Vec<Weak<Cluster>>>>);
@@ -49,11 +51,18 @@ struct Facts {
     desired: Option<i64>,
     quota: Option<i64>,
     leader_changes: u64,
+    unplanned_leader_changes: u64,
+    disruption: Disruption,
     status: ClusterStatus,
     backlog: Option<Backlog>,
 }
 
 impl Facts {
+    fn set_status(&mut self, status: &ClusterStatus, now: Timestamp) {
+        self.disruption = self.disruption.after(status, now);
+        self.status.clone_from(status);
+    }
+
     /// Returns the backlog while a recorder keeps it up to date.
     fn backlog(&self) -> Option<Backlog> {
         self.backlog.filter(|_| self.status.holds(ConditionType::Recording))
@@ -93,15 +102,13 @@ impl Cluster {
     /// Records a successful reconcile pass.
     pub(super) fn pass(&self, desired: &Desired, status: &ClusterStatus, leader_changed: bool) {
         let mut facts = self.facts.lock();
-        let before = facts.as_ref().map_or(0, |facts| facts.leader_changes);
-        *facts = Some(Facts {
-            at: Some(Timestamp::now().as_second()),
-            desired: i64::try_from(desired.size.get()).ok(),
-            quota: quota(&desired.options),
-            leader_changes: before + u64::from(leader_changed),
-            status: status.clone(),
-            backlog: facts.as_ref().and_then(|facts| facts.backlog),
-        });
+        let (facts, now) = (facts.get_or_insert_default(), Timestamp::now());
+        facts.at = Some(now.as_second());
+        facts.desired = i64::try_from(desired.size.get()).ok();
+        facts.quota = quota(&desired.options);
+        facts.leader_changes += u64::from(leader_changed);
+        facts.unplanned_leader_changes += u64::from(leader_changed && !facts.disruption.is_planned(now));
+        facts.set_status(status, now);
     }
 
     /// Records the backlog of the change log.
@@ -111,7 +118,7 @@ impl Cluster {
 
     /// Records the status of a failed reconcile pass.
     pub(super) fn unobserved(&self, status: &ClusterStatus) {
-        self.facts.lock().get_or_insert_default().status.clone_from(status);
+        self.facts.lock().get_or_insert_default().set_status(status, Timestamp::now());
     }
 }
 
@@ -144,7 +151,15 @@ impl Collector for Clusters {
         page.cluster("cluster_has_leader", "1 if a member reports a leader, otherwise 0", has_leader)?;
         let last_pass = "Time of the last successful reconcile pass";
         page.cluster("cluster_last_pass_timestamp_seconds", last_pass, |facts| facts.at)?;
-        page.leader_changes()?;
+        let changes = "Number of observed leader changes in the cluster";
+        page.counter("cluster_leader_changes", changes, |facts| facts.leader_changes)?;
+        let unplanned = "Number of observed leader changes outside planned changes";
+        page.counter("cluster_unplanned_leader_changes", unplanned, |facts| facts.unplanned_leader_changes)?;
+        let planned =
+            "1 for up to ten minutes of an operation that began while the cluster was healthy, otherwise 0";
+        page.cluster("cluster_planned_change", planned, |facts| {
+            Some(facts.disruption.is_planned(Timestamp::now()).into())
+        })?;
         page.gauge("cluster_condition", "1 if the cluster's condition is True, otherwise 0", |facts| {
             let of = |condition: &Condition| {
                 (Some(("condition", condition.kind.clone())), Some(i64::from(condition.is_true())))
@@ -239,13 +254,12 @@ impl Page<'_, '_> {
         })
     }
 
-    fn leader_changes(&mut self) -> fmt::Result {
-        let (name, help) = ("cluster_leader_changes", "Number of observed leader changes in the cluster");
+    fn counter(&mut self, name: &str, help: &str, value: fn(&Facts) -> u64) -> fmt::Result {
         let mut family = self.encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (cluster, facts) in &self.known {
             let labels = labels(cluster);
             let mut sample = family.encode_family(&labels)?;
-            sample.encode_counter::<NoLabelSet, _, u64>(&facts.leader_changes, None)?;
+            sample.encode_counter::<NoLabelSet, _, u64>(&value(facts), None)?;
         }
         Ok(())
     }

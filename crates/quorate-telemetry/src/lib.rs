@@ -17,6 +17,7 @@ pub mod last_error;
 pub mod logs;
 pub mod metrics;
 pub mod operator;
+mod planned;
 pub mod redact;
 mod register;
 
