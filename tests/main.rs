@@ -35,6 +35,7 @@ mod join;
 mod keys;
 mod leader_election;
 mod maintenance;
+mod monitoring;
 mod observability;
 mod old_kernel;
 mod out_of_memory;

@@ -11,6 +11,7 @@ pub mod encryption;
 mod extra;
 mod history;
 mod member;
+mod real_stores;
 mod recover;
 mod replay;
 mod replica;

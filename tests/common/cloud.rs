@@ -1,4 +1,4 @@
-//! Local object store emulators.
+//! Object stores and their emulators, on this machine.
 
 use std::{
     fs,
@@ -12,7 +12,11 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use jiff::Timestamp;
 use ring::hmac;
 
-use super::{etcd::wait_until, ports::free_port, tree::tool};
+use super::{
+    etcd::{http_status, wait_until},
+    ports::free_port,
+    tree::{output_text, tool},
+};
 
 pub const LOOPBACK: &str = "127.0.0.1";
 /// Azurite's well-known development account and key.
@@ -74,6 +78,37 @@ impl Cloud {
             &flags,
             &[("ROOT_ACCESS_KEY", "test"), ("ROOT_SECRET_KEY", "testtest")],
         )
+    }
+
+    /// Starts MinIO without a bucket. Its built-in KMS has the key `backups`.
+    pub fn minio(dir: &Path) -> Self {
+        let (key, dir) = (format!("backups:{}", BASE64.encode([7; 32])), dir.to_str().unwrap());
+        let environment = [
+            ("MINIO_ROOT_USER", "test"),
+            ("MINIO_ROOT_PASSWORD", "testtest"),
+            ("MINIO_KMS_SECRET_KEY", &key),
+            ("MINIO_BROWSER", "off"),
+            ("MINIO_UPDATE", "off"),
+            ("HOME", dir),
+        ];
+        let cloud = Self::start(
+            "minio",
+            LOOPBACK,
+            &["server", "--address=127.0.0.1:PORT", &format!("{dir}/data")],
+            &environment,
+        );
+        wait_until("MinIO is ready", || {
+            http_status(&format!("{}/minio/health/cluster", cloud.url)) == Some(200)
+        });
+        cloud
+    }
+
+    /// Runs MinIO's client, in which this server has the alias `store`.
+    pub fn mc(&self, arguments: &str) -> String {
+        let (mut command, home) = (Command::new(tool("mc")), tempfile::tempdir().unwrap());
+        command.env("MC_HOST_store", self.url.replace("://", "://test:testtest@")).env("NO_PROXY", LOOPBACK);
+        command.env("MC_CONFIG_DIR", home.path()).arg("--quiet").args(arguments.split(' '));
+        output_text(&command.output().unwrap()).unwrap_or_else(|error| panic!("mc {arguments}: {error}"))
     }
 
     pub fn azurite() -> Self {

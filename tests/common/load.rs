@@ -282,11 +282,14 @@ pub fn channel_to(url: &str, mut config: ClientConfig, name: Option<ServerName<'
     Some(Channel::Custom(BoxCloneSyncService::new(channel.map_err(tower::BoxError::from))))
 }
 
+/// An endpoint, and where the link to the TLS files leads. A client connects again when it gets new files.
+type Connection = (String, Option<PathBuf>);
+
 struct Shared {
     target: Arc<Target>,
     prefix: String,
     /// One shared connection per endpoint, opened on first use, to avoid a connection storm.
-    clients: Mutex<HashMap<String, Arc<OnceCell<Client>>>>,
+    clients: Mutex<HashMap<Connection, Arc<OnceCell<Client>>>>,
     endpoints: Mutex<Vec<String>>,
     outcome: Mutex<Outcome>,
     turn: AtomicUsize,
@@ -320,7 +323,7 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
                 followed = Instant::now();
                 let now = (shared.target.endpoints)();
                 if !now.is_empty() {
-                    shared.clients.lock().unwrap().retain(|url, _| now.contains(url));
+                    shared.clients.lock().unwrap().retain(|(url, _), _| now.contains(url));
                     *shared.endpoints.lock().unwrap() = now;
                 }
             }
@@ -365,7 +368,8 @@ async fn put(shared: Arc<Shared>, number: usize) {
 }
 
 async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
-    let connection = Arc::clone(shared.clients.lock().unwrap().entry(url.to_owned()).or_default());
+    let files = std::fs::read_link(shared.target.tls.join("..data")).ok();
+    let connection = Arc::clone(shared.clients.lock().unwrap().entry((url.to_owned(), files)).or_default());
     let connected =
         connection.get_or_try_init(|| async { connect_with(url, &shared.target.tls).await.ok_or(()) }).await;
     let Ok(mut client) = connected.cloned() else { return false };

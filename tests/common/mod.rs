@@ -25,6 +25,7 @@ pub mod load;
 pub mod old;
 pub mod pages;
 pub mod ports;
+pub mod prometheus;
 pub mod readiness;
 pub mod rows;
 pub mod scenario;

@@ -1,89 +1,236 @@
-//! CA rotation. The test takes minutes, so the module name sorts before those of the other TLS tests, which
-//! makes it start first.
+//! Certificates from the real cert-manager, and changes between the sources of certificates, under load over TLS.
 
 use std::{
-    cell::{Cell, RefCell},
-    time::{Duration, Instant},
+    process::{Child, Command, Stdio},
+    thread::sleep,
 };
 
 use jiff::Timestamp;
-use quorate_plan::status::ClusterStatus;
+use quorate_pki::{Authority, Certificate, Issued};
+use quorate_plan::{status::ClusterStatus, transport::Listen};
+use serde_json::{Value, json};
 
 use crate::{
-    common::keys::assert_no_key_is_exposed,
-    load_report::planned,
-    namespace::TestNamespace,
-    tls::{MANAGED_WITH_PLAINTEXT, der, presented_certificate, secret},
+    common::{SECONDS, gateway::Gateway, keys::assert_no_key_is_exposed, load::Load, tree::tool, users::app},
+    external_certificates::{apply_secret, authority, member_files, reported},
+    mounted_client::Mount,
+    namespace::{TestNamespace, addresses},
+    tls::{eventually, restarts, secret},
 };
 
-/// Allows for two rolling restarts, plus two minutes before and after the new CA starts issuing certificates.
-const ROTATED: Duration = Duration::from_secs(420);
+const ISSUED: &str = "mode: CertManager, issuerRef: {name: ours}";
 
-/// A member's etcd process: the Pod UID, the first certificate that it presented, and when its Secret was
-/// first seen with a different certificate.
-type Process = Option<(String, Vec<u8>, Option<Instant>)>;
+/// cert-manager's controllers for one namespace, with the issuer `ours`, whose CA is in the Secret `ours`.
+struct CertManager<'n> {
+    namespace: &'n TestNamespace,
+    process: Child,
+}
 
-/// Returns the time since the certificate was reissued, once the same process presents the new one. etcd
-/// reads its certificate for each connection, so the delay is the time that the kubelet takes to update the
-/// volume.
-fn reload_delay(namespace: &TestNamespace, member: &str, known: &mut Process) -> Option<Duration> {
-    let pod = namespace.pod_uid(member)?;
-    let shows = presented_certificate(namespace, member)?;
-    if known.as_ref().is_none_or(|(of, ..)| *of != pod) {
-        *known = Some((pod, shows.clone(), None));
+impl<'n> CertManager<'n> {
+    fn start(namespace: &'n TestNamespace) -> Self {
+        let (program, kubectl) = (tool("cert-manager"), &namespace.kubectl);
+        let crds = format!("--filename={}", program.parent().unwrap().with_file_name("crds").display());
+        kubectl.must(&["apply", "--server-side", "--force-conflicts", &crds], "");
+        kubectl.eventually(&["wait", "--for=condition=Established", &crds], SECONDS(90));
+        let process = Command::new(program).arg(kubectl.name()).stderr(Stdio::null()).spawn().unwrap();
+        let manager = Self { namespace, process };
+        manager.apply("Issuer", "self-signed", &json!({"selfSigned": {}}));
+        manager.apply("Issuer", "ours", &json!({"ca": {"secretName": "ours"}}));
+        manager
     }
-    let (_, first, created) = known.as_mut()?;
-    let stored = der(&secret(namespace, &format!("{member}-tls"))?["server.crt"]);
-    if created.is_none() && stored != *first {
-        *created = Some(Instant::now());
+
+    fn apply(&self, kind: &str, name: &str, spec: &Value) {
+        let object = json!({"apiVersion": "cert-manager.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+        self.namespace.kubectl.must(&["apply", "--filename=-"], &object.to_string());
     }
-    (shows != *first).then(|| created.map(|created| created.elapsed()).unwrap_or_default())
+
+    /// Lets cert-manager manage a CA and its Issuer. `rotation` says when a renewal generates a new key.
+    fn manage_ca(&self, name: &str, issuer: &str, rotation: &str) {
+        let spec = json!({
+            "isCA": true, "commonName": name, "secretName": name, "issuerRef": {"name": issuer},
+            "privateKey": {"algorithm": "ECDSA", "rotationPolicy": rotation},
+        });
+        self.apply("Certificate", name, &spec);
+        self.apply("Issuer", name, &json!({"ca": {"secretName": name}}));
+        self.namespace
+            .kubectl
+            .must(&["wait", "certificate", name, "--for=condition=Ready", "--timeout=120s"], "");
+    }
+
+    /// Renews the CA `ours` now instead of in 60 days, as `cmctl renew` does.
+    fn renew_ca(&self) {
+        let before = self.root();
+        let issuing = json!({"type": "Issuing", "status": "True", "lastTransitionTime": format!("{:.0}", Timestamp::now())});
+        let patch = json!([{"op": "add", "path": "/status/conditions/-", "value": issuing}]).to_string();
+        self.namespace
+            .kubectl
+            .must(&["patch", "certificate/ours", "--subresource=status", "--type=json", "-p", &patch], "");
+        eventually("the CA is renewed", || self.root() != before);
+    }
+
+    fn root(&self) -> String {
+        secret(self.namespace, "ours").unwrap()["ca.crt"].clone()
+    }
+}
+
+impl Drop for CertManager<'_> {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Applies a cluster with authentication. The window is the time that the kubelet may take to update a volume.
+fn apply(namespace: &TestNamespace, peer: &str, client: &str) {
+    let tls = format!("tls: {{rotationWindow: 90s, peer: {{{peer}}}, client: {{{client}}}}}");
+    namespace.apply("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{tls}"));
+}
+
+fn apply_ca(namespace: &TestNamespace, name: &str, ca: &Authority) {
+    let pair = Issued { certificate: ca.certificate().into(), key: ca.key().clone() };
+    apply_secret(namespace, name, ca.certificate(), &pair);
+}
+
+/// Waits until the members trust only these CAs. Meanwhile, no member may accept plain text or refuse the operator.
+fn wait_for_cas(namespace: &TestNamespace, mount: &Mount<'_>, [peer, client]: [&str; 2]) {
+    let trusts = |file, ca| member_files(namespace, file).iter().all(|bundle| bundle == ca);
+    let elapsed = namespace.wait("demo", "the members trust only the new CAs", SECONDS(180), |status| {
+        sleep(SECONDS(2));
+        mount.refresh();
+        for transport in namespace.members().into_iter().map(|member| member.spec.transport) {
+            assert_eq!([transport.peer.listen, transport.client.listen], [Listen::Tls; 2]);
+        }
+        assert_ne!(status.condition("Degraded").unwrap().reason, "RoleMissing");
+        status.is("Ready")
+            && step(status).is_none()
+            && trusts("peer-ca.crt", peer)
+            && trusts("client-ca.crt", client)
+    });
+    println!("the CAs were replaced after {:.0} s", elapsed.as_secs_f64());
+}
+
+fn step(status: &ClusterStatus) -> Option<&str> {
+    status.certificates.as_ref()?.client.as_ref()?.step.as_deref()
+}
+
+/// A put that times out on a busy machine is printed, but only an error fails the test.
+fn assert_no_failed_write(load: Load) {
+    let outcome = load.finish();
+    println!("{outcome}");
+    outcome.assert_most_acknowledged("the change of CA");
+    assert_eq!((outcome.rejected, outcome.lost), (0, 0));
 }
 
 #[test]
-fn cas_are_rotated_under_load() {
-    let namespace = TestNamespace::new("quorate-tls-rotation");
-    namespace.apply("demo", MANAGED_WITH_PLAINTEXT);
-    namespace.wait_ready("demo", 3);
-    let names = namespace.names();
-    let signs = |status: &ClusterStatus| {
-        let sides = status.certificates.clone().unwrap_or_default();
-        [sides.peer, sides.client]
-            .map(|side| side.unwrap_or_default())
-            .map(|side| (side.authority, side.step))
-    };
-    let before = signs(&namespace.status("demo"));
-    // The rotation pauses twice for two minutes, so that clients can fetch the new CA and certificates.
-    let load = namespace.load(20);
-    let now = format!("quorate.dev/rotateCertificates={}", Timestamp::now());
-    namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
-    let (swapped, process, requested) = (Cell::new(None), RefCell::default(), Cell::new(Instant::now()));
-    let elapsed = namespace.wait("demo", "CA rotation", ROTATED, |status| {
-        if swapped.get().is_none() && requested.get().elapsed() > Duration::from_secs(1) {
-            requested.set(Instant::now());
-            swapped.set(reload_delay(&namespace, &names[0], &mut process.borrow_mut()));
-        }
-        let now = signs(status);
-        let done = |(now, old): (&(Option<String>, _), &(Option<String>, _))| now.0 != old.0;
-        now.iter().zip(&before).all(done)
-            && now.iter().all(|(_, step)| step.is_none())
-            && status.updated_members == 3
-            && status.is("Ready")
-            && status.is("CertificatesReady")
+fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
+    let namespace = TestNamespace::new("quorate-cert-manager");
+    let manager = CertManager::start(&namespace);
+    let every_minute = "duration: 1h, renewBefore: 59m";
+    let names = "commonNameSuffix: .example.com, omitShortNames: true";
+    let client = format!("{ISSUED}, certificate: {{keyType: RSA-2048, {every_minute}, {names}}}");
+    apply(&namespace, &format!("{ISSUED}, certificate: {{keyType: Ed25519, {every_minute}}}"), &client);
+    eventually("the pending Certificate is reported", || {
+        reported(&namespace, "kubectl describe certificate demo-peer-issued")
     });
-    println!("CA rotation: {:.1} s", elapsed.as_secs_f64());
-    let swapped: Duration = swapped.get().expect("a running member must present its renewed certificate");
-    println!("a member presented its renewed certificate after {:.1} s", swapped.as_secs_f64());
-    planned("CA rotation", &load.finish());
-    assert_eq!(namespace.names(), names, "no member may be replaced");
-    for side in ["peer", "client"] {
-        let stored = secret(&namespace, &format!("demo-{side}-ca")).unwrap();
-        let certificates: Vec<_> = stored.iter().filter(|(name, _)| name.ends_with(".crt")).collect();
-        let [(_, authority)] = certificates.as_slice() else { panic!("{:?}", stored.keys()) };
-        for member in &names {
-            let trusted = &secret(&namespace, &format!("{member}-tls")).unwrap()[&format!("{side}-ca.crt")];
-            assert_eq!(trusted, *authority, "{member} must trust only the new {side} CA");
-        }
+    manager.manage_ca("ours", "self-signed", "Always");
+    namespace.wait_ready("demo", 3);
+
+    let first = member_files(&namespace, "server.crt").remove(0);
+    let facts = Certificate::read(&first).unwrap();
+    assert_eq!(
+        (&*facts.common_name, facts.until),
+        ("demo-client-issued.example.com", facts.since + SECONDS(3600))
+    );
+    assert!(!facts.names.contains(&"localhost".into()), "{:?}", facts.names);
+    let algorithm = |file| rcgen::KeyPair::from_pem(&member_files(&namespace, file)[0]).unwrap().algorithm();
+    assert_eq!(["peer.key", "server.key"].map(algorithm), [&rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256]);
+
+    let (mount, members, pods) = (Mount::new(&namespace), namespace.names(), restarts(&namespace));
+    let load = mount.load();
+    namespace.wait("demo", "a renewal reaches the members", SECONDS(120), |_| {
+        sleep(SECONDS(2));
+        !member_files(&namespace, "server.crt").contains(&first)
+    });
+    assert_eq!(restarts(&namespace), pods, "a renewal restarts no member");
+    for new_key in ["Always", "Never"] {
+        manager.manage_ca("ours", "self-signed", new_key);
+        manager.renew_ca();
+        wait_for_cas(&namespace, &mount, [manager.root().as_str(); 2]);
     }
+    assert_no_failed_write(load);
+    assert_eq!(namespace.names(), members);
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
+    drop(manager);
+    namespace.kubectl.must(&["delete", "etcd", "demo"], "");
+    eventually("the keys are deleted", || {
+        ["demo-issued", "demo-tls-source"].iter().all(|name| secret(&namespace, name).is_none())
+    });
+}
+
+#[test]
+fn certificates_that_would_outlive_their_ca_are_renewed_early() {
+    let namespace = TestNamespace::new("quorate-ca-expiry");
+    let _manager = CertManager::start(&namespace);
+    apply_ca(&namespace, "ours", &Authority::generate("ours", Timestamp::now(), SECONDS(720)).unwrap());
+    apply(&namespace, ISSUED, ISSUED);
+    namespace.wait_ready("demo", 3);
+    let (mount, renewed) = (Mount::new(&namespace), authority("ours"));
+    let load = mount.load();
+    apply_ca(&namespace, "ours", &renewed);
+    wait_for_cas(&namespace, &mount, [renewed.certificate(); 2]);
+    assert_no_failed_write(load);
+
+    // With server-side TLS only, a user needs no certificate from the issuer.
+    namespace.kubectl.must(&["apply", "--filename=-"], &app("app", "secret: {name: for-app}"));
+    apply(&namespace, ISSUED, &format!("{ISSUED}, serverOnly: true"));
+    eventually("the user has credentials", || secret(&namespace, "for-app").is_some());
+    let data = secret(&namespace, "for-app").unwrap();
+    let gateway = Gateway::new(&data, &["ca.crt"], Some(format!("demo.{}.svc", namespace.kubectl.name())));
+    let members = namespace
+        .endpoints_by("demo", |slice| addresses(slice).map(|address| format!("{address}:2384")).collect());
+    let anonymous = gateway.keep_trying(move || members());
+    namespace.wait_applied();
+    let leader = format!("{}:2384", namespace.address(&namespace.leader()));
+    assert!(gateway.can_put(&leader, ("app", &data["password"]), "/app/a"));
+    anonymous.assert_refused();
+}
+
+#[test]
+fn the_source_of_certificates_changes_without_plain_text() {
+    let namespace = TestNamespace::new("quorate-tls-source");
+    let (manager, kubectl, own) = (CertManager::start(&namespace), &namespace.kubectl, authority("own"));
+    // The issuer is an intermediate CA.
+    manager.manage_ca("root", "self-signed", "Always");
+    manager.manage_ca("ours", "root", "Always");
+    apply_ca(&namespace, "own", &own);
+    kubectl.must(&["apply", "--filename=-"], &app("app", "secret: {name: for-app}"));
+    apply(&namespace, "mode: Managed", "mode: Managed");
+    namespace.wait_ready("demo", 3);
+    let mount = Mount::new(&namespace);
+
+    apply(&namespace, "mode: Managed", ISSUED);
+    eventually("the user prevents the change", || {
+        reported(&namespace, "cannot issue certificates for EtcdUsers")
+    });
+    kubectl.must(&["delete", "etcduser", "app"], "");
+    apply(&namespace, "mode: Secret, secretName: own", ISSUED);
+    // A member that joins in the middle of the change needs certificates that the others accept.
+    let lost = namespace.follower();
+    namespace.delete_with_data(&lost);
+    namespace.wait("demo", "the member is replaced", SECONDS(60), |status| {
+        status.ready_members == 3 && status.members.iter().all(|member| member.name != lost)
+    });
+    let load = mount.load();
+    wait_for_cas(&namespace, &mount, [own.certificate(), &manager.root()]);
+    assert!(
+        secret(&namespace, "demo-peer-ca").or(secret(&namespace, "demo-client-ca")).is_none(),
+        "the old keys are deleted"
+    );
+
+    apply(&namespace, ISSUED, "mode: Managed");
+    eventually("a managed CA is created", || secret(&namespace, "demo-client-ca").is_some());
+    let managed = quorate_pki::Authorities::of(&secret(&namespace, "demo-client-ca").unwrap()).bundle();
+    wait_for_cas(&namespace, &mount, [&manager.root(), &managed]);
+    assert_no_failed_write(load);
+    assert_no_key_is_exposed(kubectl, "quorate-system");
 }

@@ -1,13 +1,8 @@
-//! External certificates: user-provided Secrets, and cert-manager Certificates, which a stub signs here.
+//! Certificates in Secrets that the user provides.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use jiff::Timestamp;
-use kube::ResourceExt;
-use quorate_kubernetes::render;
 use quorate_pki::{Authority, Certificate, Issued, Request, SecretKey};
 use serde_json::json;
 
@@ -23,12 +18,10 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Allows for two rolling restarts.
 const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(240);
 
-const SECRETS: &str = "size: 3\ntls:\n  peer: {mode: Secret, secretName: my-peer}\n  \
+const SECRETS: &str = "size: 3\ntls:\n  rotationWindow: 5s\n  peer: {mode: Secret, secretName: my-peer}\n  \
      client: {mode: Secret, secretName: my-server, clientSecretName: my-client, plaintext: true}";
-const ISSUED: &str = "size: 3\ntls:\n  peer: {mode: CertManager, issuerRef: {name: stub}}\n  \
-     client: {mode: CertManager, issuerRef: {name: stub, kind: ClusterIssuer}}";
 
-fn authority(name: &str) -> Authority {
+pub fn authority(name: &str) -> Authority {
     Authority::generate(name, Timestamp::now(), YEAR).unwrap()
 }
 
@@ -67,7 +60,7 @@ fn server_only(namespace: &TestNamespace, authority: &Authority) -> Issued {
 }
 
 /// Creates or updates a TLS Secret.
-fn apply_secret(namespace: &TestNamespace, name: &str, authorities: &str, issued: &Issued) {
+pub fn apply_secret(namespace: &TestNamespace, name: &str, authorities: &str, issued: &Issued) {
     let manifest = json!({
         "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls", "metadata": { "name": name },
         "stringData": { "ca.crt": authorities, "tls.crt": issued.certificate, "tls.key": issued.key.reveal() },
@@ -77,7 +70,7 @@ fn apply_secret(namespace: &TestNamespace, name: &str, authorities: &str, issued
         .must(&["apply", "--server-side", "--force-conflicts", "--filename=-"], &manifest.to_string());
 }
 
-fn reported(namespace: &TestNamespace, expected: &str) -> bool {
+pub fn reported(namespace: &TestNamespace, expected: &str) -> bool {
     namespace.status("demo").conditions.iter().any(|condition| condition.message.contains(expected))
 }
 
@@ -86,7 +79,7 @@ fn usable(namespace: &TestNamespace) -> bool {
 }
 
 /// Returns the content of `file` in each member's TLS Secret.
-fn member_files(namespace: &TestNamespace, file: &str) -> Vec<String> {
+pub fn member_files(namespace: &TestNamespace, file: &str) -> Vec<String> {
     let names = namespace.names();
     names.iter().map(|name| secret(namespace, &format!("{name}-tls")).unwrap()[file].clone()).collect()
 }
@@ -153,36 +146,13 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     });
     assert_eq!(restarts(&namespace), before, "no member may be restarted");
 
-    // Switch to a new CA without an overlap with the old CA.
-    let new = authority("new");
-    apply_secret(&namespace, "my-peer", new.certificate(), &leaf(&namespace, &new, "peer"));
-    eventually("the untrusted CA is reported", || reported(&namespace, "add that CA to the trusted CAs"));
-    assert_eq!(
-        member_files(&namespace, "peer.crt")[0],
-        renewed.certificate,
-        "the untrusted certificate must not be used"
-    );
-    assert_eq!(restarts(&namespace), before);
-
-    // The correct procedure: trust both CAs, then only the new one.
-    let load = namespace.load(20);
-    let both = format!("{}{}", old.certificate(), new.certificate());
-    let (peer, server) = (leaf(&namespace, &new, "peer"), leaf(&namespace, &new, "client"));
-    apply_secret(&namespace, "my-peer", &both, &peer);
-    apply_secret(&namespace, "my-server", &both, &server);
+    // A new CA replaces the old one in a single edit. The peers' CA comes from a separate bundle.
+    let (new, load) = (authority("new"), namespace.load(20));
+    apply_secret(&namespace, "my-peer", "", &leaf(&namespace, &new, "peer"));
+    apply_secret(&namespace, "my-server", new.certificate(), &leaf(&namespace, &new, "client"));
     apply_secret(&namespace, "my-client", "", &mine(&new));
+    namespace.apply_spec("demo", &SECRETS.replace("my-peer", "my-peer, caBundle: {secretName: my-server}"));
     let uses = |file: &str, text: &str| member_files(&namespace, file).iter().all(|item| item == text);
-    let started = Instant::now();
-    while !(uses("peer.crt", &peer.certificate) && uses("server.crt", &server.certificate)) {
-        assert!(started.elapsed() < ROLLOUT_TIMEOUT, "{:?}", namespace.status("demo").conditions);
-        std::thread::sleep(Duration::from_secs(1));
-    }
-    println!(
-        "all members trust both CAs and use the new certificates: {:.1} s",
-        started.elapsed().as_secs_f64()
-    );
-    apply_secret(&namespace, "my-peer", new.certificate(), &peer);
-    apply_secret(&namespace, "my-server", new.certificate(), &server);
     let elapsed = namespace.wait("demo", "the old CA is removed", ROLLOUT_TIMEOUT, |status| {
         status.updated_members == 3
             && status.is("Ready")
@@ -192,82 +162,6 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     });
     println!("no member trusts the old CA: {:.1} s", elapsed.as_secs_f64());
     planned("external CA rotation", &load.finish());
-    assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
-}
-
-/// Issues the certificate for a Certificate resource, as cert-manager would.
-fn sign(namespace: &TestNamespace, authority: &Authority, requested: &render::Certificate) {
-    let spec = &requested.spec;
-    assert_eq!((spec.private_key.algorithm.as_str(), spec.issuer_ref.name.as_str()), ("ECDSA", "stub"));
-    let names = spec.dns_names.iter().chain(&spec.ip_addresses).cloned().collect();
-    let request = Request { common_name: spec.common_name.clone(), names };
-    let issued = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
-    apply_secret(namespace, &spec.secret_name, authority.certificate(), &issued);
-}
-
-#[test]
-fn an_issuer_of_cert_manager_signs() {
-    let namespace = TestNamespace::new("quorate-tls-issuer");
-    namespace.apply_spec("demo", ISSUED);
-    eventually("the absence of cert-manager is reported", || {
-        reported(&namespace, "cannot request certificates from cert-manager")
-    });
-    namespace.kubectl.must(
-        &["apply", "--server-side", "--filename=-"],
-        include_str!("data/certificates.cert-manager.io.yaml"),
-    );
-    let requested = || {
-        let found = namespace.wait_for(namespace.api::<render::Certificate>().list(&Default::default()));
-        found.map(|list| list.items).unwrap_or_default()
-    };
-    eventually("the Certificates are created", || requested().len() == 3);
-    eventually("the pending Certificate is reported", || {
-        reported(&namespace, "check `kubectl describe certificate demo-peer-issued`")
-    });
-    let authority = authority("stub");
-    requested().iter().for_each(|item| sign(&namespace, &authority, item));
-    namespace.wait_ready("demo", 3);
-    let status = namespace.status("demo");
-    assert!(status.members.iter().all(|member| member.client_url.starts_with("https://")), "{status:?}");
-
-    let kinds: BTreeMap<_, _> =
-        requested().iter().map(|object| (object.name_any(), object.spec.issuer_ref.kind.clone())).collect();
-    assert_eq!(
-        (kinds["demo-peer-issued"].as_str(), kinds["demo-issued"].as_str()),
-        ("Issuer", "ClusterIssuer")
-    );
-    let before = restarts(&namespace);
-    requested().iter().for_each(|item| sign(&namespace, &authority, item));
-    let created = || secret(&namespace, "demo-client-issued").unwrap()["tls.crt"].clone();
-    eventually("the renewed certificate reaches all members", || {
-        member_files(&namespace, "server.crt").iter().all(|file| *file == created())
-    });
-    let clients = || secret(&namespace, "demo-client").unwrap()["tls.crt"].clone();
-    eventually("the client Secret is updated", || {
-        clients() == secret(&namespace, "demo-issued").unwrap()["tls.crt"]
-    });
-    assert_eq!(restarts(&namespace), before, "no member may be restarted");
-    namespace.apply_spec("demo", &ISSUED.replace(", kind: ClusterIssuer", ""));
-    eventually("the Certificates use the new issuer", || {
-        requested().iter().all(|item| item.spec.issuer_ref.kind == "Issuer")
-    });
-
-    // With server-side TLS only, a user needs no certificate from the issuer.
-    namespace.kubectl.must(&["apply", "--filename", "-"], &app("app", "secret: {name: for-app}"));
-    let server_only = ISSUED.replace("client: {", "client: {serverOnly: true, ");
-    namespace.apply_spec("demo", &format!("{server_only}\nauth: {{mode: Enabled}}"));
-    eventually("the user has credentials", || secret(&namespace, "for-app").is_some());
-    let data = secret(&namespace, "for-app").unwrap();
-    let gateway = Gateway::new(&data, &["ca.crt"], Some(format!("demo.{}.svc", namespace.kubectl.name())));
-    let members = namespace
-        .endpoints_by("demo", |slice| addresses(slice).map(|address| format!("{address}:2384")).collect());
-    let anonymous = gateway.keep_trying(move || members());
-    namespace.wait("demo", "every member is restarted", ROLLOUT_TIMEOUT, |status| {
-        status.is("Ready") && restarts(&namespace).iter().all(|pod| !before.contains(pod))
-    });
-    let leader = format!("{}:2384", namespace.address(&namespace.leader()));
-    assert!(gateway.can_put(&leader, ("app", &data["password"]), "/app/a"));
-    anonymous.assert_refused();
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
 }
 

@@ -32,8 +32,7 @@ impl<'a> Volumes<'a> {
         Self { namespace, dir: std::env::temp_dir().join(name) }
     }
 
-    /// Creates a volume and returns its directory. `node` pins the volume to a `kubernetes.io/hostname`
-    /// label.
+    /// Creates a volume and returns its directory. `node` pins the volume to a node, as the ZFS driver of OpenEBS does.
     pub fn add(&self, number: usize, node: Option<&str>) -> PathBuf {
         let dir = self.dir.join(number.to_string());
         fs::create_dir_all(&dir).unwrap();
@@ -42,7 +41,7 @@ impl<'a> Volumes<'a> {
         let only = node.map(|node| {
             format!(
                 "  nodeAffinity: {{required: {{nodeSelectorTerms: [{{matchExpressions: \
-                 [{{key: kubernetes.io/hostname, operator: In, values: [{node}]}}]}}]}}}}\n"
+                 [{{key: openebs.io/nodeid, operator: In, values: [{node}]}}]}}]}}}}\n"
             )
         });
         let volume = format!(
@@ -125,14 +124,14 @@ fn a_full_volume_is_reported_and_its_member_kept() {
 /// Returns the manifest of a Node that has no kubelet and accepts no Pods.
 fn fake_node(name: &str) -> String {
     format!(
-        "apiVersion: v1\nkind: Node\nmetadata: {{name: {name}, labels: {{kubernetes.io/hostname: {name}}}}}\n\
+        "apiVersion: v1\nkind: Node\nmetadata: {{name: {name}, labels: {{openebs.io/nodeid: {name}}}}}\n\
          spec: {{taints: [{{key: fake_node, effect: NoSchedule}}]}}\n"
     )
 }
 
-/// Sets the only node's `kubernetes.io/hostname` label, which the volumes' node affinity matches.
-fn set_hostname_label(namespace: &TestNamespace, name: &str) {
-    let label = format!("kubernetes.io/hostname={name}");
+/// Sets the only node's `openebs.io/nodeid` label, which the volumes' node affinity matches.
+fn set_node_id(namespace: &TestNamespace, name: &str) {
+    let label = format!("openebs.io/nodeid={name}");
     namespace.kubectl.must(&["label", "node", "node1", "--overwrite", &label], "");
 }
 
@@ -141,14 +140,14 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
     let namespace = TestNamespace::new("quorate-node");
     let node = format!("{}-node", namespace.kubectl.name());
     let volumes = Volumes::new(&namespace);
-    // While the members start, the real node has the hostname label of the node that will be lost.
+    // While the members start, the real node has the ID of the node that will be lost.
     volumes.add(0, Some(&node));
     volumes.add(1, None);
     volumes.add(2, None);
-    set_hostname_label(&namespace, &node);
+    set_node_id(&namespace, &node);
     namespace.apply("demo", &volumes.spec());
     namespace.wait_ready("demo", 3);
-    set_hostname_label(&namespace, "node1");
+    set_node_id(&namespace, "node1");
     namespace.kubectl.must(&["apply", "--filename", "-"], &fake_node(&node));
     let (lost, names) = (volumes.holder(0), namespace.names());
     volumes.add(3, None);
@@ -173,7 +172,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
 
     // The next member is on a node whose Node object no longer exists.
     let gone = format!("{}-gone", namespace.kubectl.name());
-    set_hostname_label(&namespace, &gone);
+    set_node_id(&namespace, &gone);
     volumes.add(4, Some(&gone));
     let names = namespace.names();
     namespace
@@ -184,7 +183,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
             && status.ready_members == 3
             && status.members.iter().any(|member| !names.contains(&member.name))
     });
-    set_hostname_label(&namespace, "node1");
+    set_node_id(&namespace, "node1");
     volumes.add(5, None);
     replaced(&namespace, &volumes.holder(4), "a node that was deleted");
 }

@@ -17,6 +17,14 @@ pub fn helm() -> PathBuf {
     PathBuf::from(stdout(Command::new("scripts/tool").arg("helm")).expect("this test needs helm").trim())
 }
 
+/// Copies the chart as Flux takes it from Git: only its own directory, and without symbolic links.
+pub fn chart_without_links() -> tempfile::TempDir {
+    let chart = tempfile::tempdir().unwrap();
+    stdout(Command::new("cp").args(["-RP", "charts/quorate/."]).arg(chart.path())).unwrap();
+    stdout(Command::new("find").arg(chart.path()).args(["-type", "l", "-delete"])).unwrap();
+    chart
+}
+
 /// The chart of the earlier build from which the test upgrades.
 pub struct OlderChart {
     chart: tempfile::TempDir,

@@ -9,6 +9,7 @@ mod engine;
 mod keys;
 mod manifests;
 mod network;
+mod own_ca;
 mod power;
 mod reboots;
 mod recorder;

@@ -35,8 +35,6 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     client(1).run("put key kept");
     hosts.etcdctl(&["put", "admin", "too"]);
     hosts.sh(1, &format!("openssl x509 -in {MEMBERS}/*/tls/client/tls.crt -text | grep -q DNS:host1"));
-    let other = certificates("DNS:unused.example");
-    assert_refused(&hosts.apply(&manifest(4379, other.path(), &private), &[]), 3, "was not created with");
     assert_refused(&hosts.apply(&manifest(5379, issued.path(), &private), &[]), 3, "cannot change to 5379");
 
     for n in 1..=3 {

@@ -162,7 +162,7 @@ async fn coredns_and_traefik_follow_the_containers_as_users() {
     engine.put(&first);
     let docker_run =
         guide.settings("docker run", &up, "registrator").replace("-ip=10.9.17.201", "-ip=127.0.0.1");
-    let (options, arguments) = docker_run.split_once("quorate-registrator:dev").unwrap();
+    let (options, arguments) = docker_run.split_once("quorate-registrator:0.1.0").unwrap();
     let variables = options.split_whitespace().filter(|word| word.starts_with("ETCD_"));
     let variables: Vec<_> = variables.filter_map(|word| word.split_once('=')).collect();
     let arguments: Vec<_> = arguments.split_whitespace().filter(|word| *word != "\\").collect();
