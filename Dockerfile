@@ -1,4 +1,4 @@
-# Builds two images. Each contains one static binary and the public CA certificates, and has no base image.
+# Builds two images. Each contains one static binary, the public CA certificates and the license notices, and has no base image.
 #
 #   docker build --target quorate --tag quorate:dev .
 #   docker build --target registrator --tag quorate-registrator:dev .
@@ -21,7 +21,7 @@ FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS build
 ARG TARGETARCH
 WORKDIR /quorate
 ENV CARGO_TARGET_DIR=/target
-RUN packages="ca-certificates gcc libc6-dev"; \
+RUN packages="ca-certificates gcc libc6-dev python3"; \
     if [ "${TARGETARCH:-amd64}" = arm64 ] && [ "$(uname -m)" != aarch64 ]; then \
       packages="$packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross"; \
       ! command -v rustup >/dev/null || rustup target add aarch64-unknown-linux-gnu; \
@@ -38,12 +38,16 @@ COPY src src
 COPY crates crates
 # cargo compares modification times, and the source files are older than the placeholders that were just compiled.
 RUN find src crates -exec touch {} +
+COPY LICENSE ./
+COPY scripts/notices scripts/
+RUN scripts/notices "${TARGETARCH:-$(dpkg --print-architecture)}" image >NOTICES.txt
 ARG COMMIT
 RUN programs=$(TARGETARCH=${TARGETARCH} QUORATE_COMMIT=${COMMIT} scripts/static quorate quorate-registrator) && \
     for program in quorate quorate-registrator; do \
       root=/image/$program; \
       install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt" && \
       install -m 755 "$programs/$program" "$root/$program" && \
+      install -D -m 644 -t "$root/licenses" LICENSE NOTICES.txt && \
       install -d -m 1777 "$root/tmp" || exit 1; \
     done && \
     find /image -exec touch --date=@0 {} +
