@@ -1,10 +1,12 @@
 # Runs a host's agent in a container. Run these commands on each host before `quorate up`:
 #
 #   install -d -m 700 -o 65532 -g 65532 /var/lib/quorate && install -d /usr/local/lib/quorate/etcd
-#   docker compose up -d
+#   REGISTRY=registry.example.com/you docker compose up -d
+#
+# Without REGISTRY, Docker uses the image of `docker load`.
 services:
   agent:
-    image: quorate:dev
+    image: ${REGISTRY:-docker.io/library}/quorate:0.1.0
     # etcd stops with the container, so the agent first stops its member gracefully, as in a rolling restart.
     command: [host, run, --stop-member]
     stop_grace_period: 60s

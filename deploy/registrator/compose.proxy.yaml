@@ -1,5 +1,6 @@
 # Runs the registrator behind a read-only Docker socket proxy. A compromised registrator can then list and inspect
 # containers, but cannot start any. Run `docker compose -f compose.proxy.yaml up -d` in this directory.
+# compose.yaml describes the variables.
 services:
   docker-proxy:
     image: tecnativa/docker-socket-proxy
@@ -15,7 +16,7 @@ services:
     ports: ["127.0.0.1:2375:2375"]
     restart: always
   registrator:
-    image: quorate-registrator:dev
+    image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     command: ["-ip=${HOST_IP:?}", "${ETCD:-etcd://127.0.0.1:2379/registrator}"]
     network_mode: host
     environment: { DOCKER_HOST: "tcp://127.0.0.1:2375" }

@@ -1,11 +1,12 @@
 # Runs the registrator with least privilege. Set these variables, and run `docker compose up -d` in this directory.
 #
+# REGISTRY    the registry that has the image, such as registry.example.com/you (default: the image of `docker load`)
 # ETCD        the registry URI, with the etcd endpoints and the key prefix
 # HOST_IP     the address at which clients reach this host
 # DOCKER_GID  the group ID of the Docker socket: stat -c %g /var/run/docker.sock
 services:
   registrator:
-    image: quorate-registrator:dev
+    image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     command: ["-ip=${HOST_IP:?}", "-listen=127.0.0.1:9100", "${ETCD:-etcd://127.0.0.1:2379/registrator}"]
     # With the host network, the container has the host's name, which is the first part of each service ID.
     network_mode: host

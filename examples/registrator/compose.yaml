@@ -5,12 +5,13 @@
 #   docker run -d -p 8080:80 --name web nginx
 #   dig @127.0.0.1 -p 1053 SRV nginx.cluster.local
 #
+# REGISTRY    the registry that has the image, such as registry.example.com/you (default: the image of `docker load`)
 # ETCD        the host and port of etcd, such as 10.9.17.201:2379
 # HOST_IP     the address at which clients reach this host
 # DOCKER_GID  the group ID of the Docker socket: stat -c %g /var/run/docker.sock
 services:
   registrator:
-    image: quorate-registrator:dev
+    image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
     # The CoreDNS etcd plugin reads this format and prefix for the domain cluster.local.
     command: ["-ip=${HOST_IP:?}", "-format=skydns", "etcd://${ETCD:?}/skydns/local/cluster"]
     # With the host network, the container has the host's name, which is part of every key.
