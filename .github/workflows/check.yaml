@@ -1,8 +1,7 @@
-# Runs `make lint` and `make test` for every change, and `make test-all` every night.
-# The jobs run only if the repository variable CHECK is `enabled`.
+# Runs `make lint`, `make test`, and `make e2e` on kind, for every change and before a release.
 #
-# The end-to-end tests need a Kubernetes node on the same machine, so a hosted runner reports them as skipped. To run them,
-# name a self-hosted runner in the variable NIGHTLY_RUNNER, with the variables of scripts/test in its environment.
+# If the repository variable NIGHTLY_RUNNER names a runner, that runner also runs `make test-all` every night. `ubuntu-24.04`
+# skips the long suites that need Kubernetes. A self-hosted runner runs them if it has the variables of scripts/test.
 name: check
 on:
   pull_request:
@@ -10,33 +9,29 @@ on:
     branches: [main]
   schedule:
     - cron: "17 2 * * *"
+  workflow_call:
 permissions:
   contents: read
 concurrency:
   group: check-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
+env:
+  # Incremental builds would fill the runner's disk.
+  CARGO_INCREMENTAL: 0
 jobs:
-  check:
-    if: vars.CHECK == 'enabled'
+  test:
+    if: github.event_name != 'schedule' || vars.NIGHTLY_RUNNER
     runs-on: ${{ github.event_name == 'schedule' && vars.NIGHTLY_RUNNER || 'ubuntu-24.04' }}
-    timeout-minutes: 240
+    timeout-minutes: 360
     env:
       # Hosts with systemd are built from the machine's Debian mirror, which Ubuntu does not have.
-      QUORATE_TEST_ALLOWED_SKIPS: kubernetes coredns kube-apiserver systemd
+      QUORATE_TEST_ALLOWED_SKIPS: kubernetes nodes coredns kube-apiserver systemd
     steps:
       - uses: actions/checkout@v4
-        # The upgrade tests build a released commit.
+        # The upgrade tests build earlier commits.
         with: { fetch-depth: 0 }
-      - uses: actions/setup-go@v5
-        with: { go-version: stable }
-      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      - uses: ./.github/actions/setup
       - run: scripts/setup promtool:prometheus
-      - uses: actions/cache@v4
-        with:
-          path: |
-            ~/.cache/quorate
-            ~/.cargo/registry
-          key: quorate-${{ hashFiles('Cargo.lock') }}
       - run: make lint
       # Test hosts and mounts need root.
       - run: sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME" make "$TARGET"
@@ -44,3 +39,22 @@ jobs:
           TARGET: ${{ github.event_name == 'schedule' && 'test-all' || 'test' }}
       - run: sudo chown -R "$USER" ~/.cache/quorate ~/.cargo
         if: always()
+
+  e2e:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+      # This version runs Kubernetes 1.36.
+      - run: go install sigs.k8s.io/kind@v0.32.0
+      # No test may be skipped.
+      - run: >-
+          sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME" QUORATE_TEST_ALLOWED_SKIPS= KIND_LOGS=target/kind
+          scripts/kind make e2e
+      - run: sudo chown -R "$USER" ~/.cache ~/.cargo .
+        if: always()
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with: { name: kind-logs, path: target/kind, overwrite: true }

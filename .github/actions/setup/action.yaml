@@ -1,0 +1,17 @@
+name: setup
+description: Installs Rust and the installers that scripts/tool uses, and restores the job's build cache
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v5
+      with: { go-version: stable, cache: false }
+    - uses: mamba-org/setup-micromamba@v2
+      with: { init-shell: none }
+    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      shell: bash
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/quorate
+          ~/.cargo/registry
+        key: quorate-${{ github.job }}-${{ hashFiles('Cargo.lock', 'scripts/tool') }}
