@@ -12,7 +12,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo test e2e test-all robustness lint bench crds deploy docs site image package sbom tour setup
+.PHONY: help demo test e2e test-all robustness lint bench crds deploy docs site image push package sbom rehearse tour setup
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "make %-10s  %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -39,8 +39,9 @@ test-all: setup ## run every test, or one suite of tests/suites.txt with SUITE=N
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
 	@$(if $(SCENARIO),scripts/robustness $(SCENARIO),scripts/test robustness e2e-robustness)
 
-lint: setup ## check formatting, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
+lint: setup ## check formatting, versions, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check
+	scripts/release check "v$$(scripts/version)"
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	# --all-targets leaves out the end-to-end tests.
 	cargo clippy --locked --workspace --test 'e2e*' -- -D warnings
@@ -114,11 +115,17 @@ site: ## build the manual as a website with search, in target/site
 image: setup ## build the container images, target/images/quorate.tar and registrator.tar (Docker is optional)
 	@scripts/image
 
+push: setup ## build the container images and push them to REGISTRY=registry.example.com/you, optionally with TAG=NAME
+	@scripts/push "$${REGISTRY:-}"
+
 package: setup ## build a Debian package, an archive for other Linux distributions and the chart, in target/package
 	@scripts/package
 
 sbom: setup ## generate a CycloneDX SBOM for the binary in each image, in target/sbom
 	@scripts/sbom
+
+rehearse: setup ## publish a release to a registry on loopback, and install it on Kubernetes, Docker and hosts
+	@scripts/rehearse
 
 tour: setup ## demonstrate the operator and the registrator on the Kubernetes of $KUBECONFIG and Docker, then clean up
 	@scripts/tour
