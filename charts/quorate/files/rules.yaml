@@ -167,6 +167,7 @@ groups:
     expr: >-
       max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="Recording"}) == 0
       unless on (etcd_namespace, etcd_cluster) quorate_cluster_condition{condition="Asleep"} == 1
+      unless on (etcd_namespace, etcd_cluster) quorate_cluster_planned_change == 1
     for: 10m
     labels: {severity: warning}
     annotations:
