@@ -1,6 +1,12 @@
 //! Every block of commands is run by a test, is a transcript, or states why it is not run.
 
-use crate::common::pages::{self, Page};
+use crate::{
+    common::{
+        pages::{self, Page},
+        tree,
+    },
+    docs::terminal::sections,
+};
 
 /// The pages whose blocks are run.
 const RUN: [&str; 6] = [
@@ -13,6 +19,19 @@ const RUN: [&str; 6] = [
     "docs/zh-CN/concepts/manual-operation.md",
     "docs/zh-CN/getting-started/local.md",
     "docs/zh-CN/getting-started/kubernetes.md",
+];
+
+/// The directories of the emergency procedures.
+const PROCEDURES: [&str; 2] = ["docs/troubleshooting", "docs/runbooks"];
+
+/// The tests that run the emergency procedures.
+const PROCEDURE_TESTS: [&str; 6] = [
+    "tests/e2e/procedures/alerts.rs",
+    "tests/e2e/procedures/database.rs",
+    "tests/e2e/procedures/disasters.rs",
+    "tests/e2e/procedures/site.rs",
+    "tests/hosts/procedures.rs",
+    "tests/registrator/outages/runbooks.rs",
 ];
 
 /// The other languages that a block may have.
@@ -40,6 +59,7 @@ fn every_block_of_commands_is_run_or_says_why_not() {
             let at = format!("{path}:{}", block.line);
             match (block.info.as_str(), &block.not_run) {
                 ("sh run", None) if RUN.contains(&path.as_str()) => {}
+                ("sh run", None) if PROCEDURES.iter().any(|dir| path.starts_with(dir)) => {}
                 ("sh run", None) => wrong.push(format!("{at}: no test runs the blocks of this page")),
                 ("sh run", Some(_)) => {
                     wrong.push(format!("{at}: the block is run, but has a `not run` comment"))
@@ -59,5 +79,20 @@ fn a_page_that_is_run_has_something_to_run() {
     for path in RUN {
         let blocks = Page::read(path).blocks();
         assert!(blocks.iter().any(|block| block.info == "sh run"), "{path} has no block that is run");
+    }
+}
+
+/// A test that names a section must run all of its blocks, which its terminal checks.
+#[test]
+fn every_emergency_procedure_has_a_test() {
+    let tests = PROCEDURE_TESTS.map(tree::read).concat();
+    for (name, section) in PROCEDURES.into_iter().flat_map(pages::all_under).flat_map(|page| sections(&page))
+    {
+        let alert = name.strip_prefix("runbooks/").and_then(|rest| rest.strip_suffix("#diagnosis"));
+        let is_named = tests.contains(&format!("\"{}\"", alert.unwrap_or(&name)));
+        for block in section.blocks() {
+            assert!(!["sh", "console"].contains(&block.info.as_str()), "{name}: use `sh run`");
+            assert!(block.info != "sh run" || is_named, "{name} is in none of {PROCEDURE_TESTS:?}");
+        }
     }
 }

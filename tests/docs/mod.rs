@@ -7,6 +7,9 @@
 //!   with `…` for text that varies.
 //! * ```` ```console ```` is a transcript of a real run, with `$ ` before each command. It is not run again.
 //! * ```` ```sh ```` is not run, and needs the comment `<!-- not run: REASON -->` above it.
+//!
+//! A tutorial runs from top to bottom. The troubleshooting pages and runbooks run section by section in a
+//! [`terminal::Terminal`], after a test has caused the failure. `convention.rs` lists those tests.
 
 mod chinese;
 mod commands;
@@ -19,3 +22,4 @@ mod monitoring;
 mod reference;
 mod run;
 mod series;
+pub mod terminal;

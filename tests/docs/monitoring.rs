@@ -82,8 +82,12 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
     );
     let expressions =
         alerts().into_iter().map(|alert| (alert.name, alert.expression)).chain(dashboard::expressions());
+    let queries = crate::common::pages::all_under("docs/runbooks").into_iter().flat_map(|page| {
+        let blocks = page.blocks().into_iter().filter(|block| block.info == "promql");
+        blocks.map(move |block| (page.path.display().to_string(), block.text))
+    });
     let mut wrong = Vec::new();
-    for (location, expression) in expressions {
+    for (location, expression) in expressions.chain(queries) {
         let all = selected(&expression);
         assert!(
             !all.is_empty() || expression.contains("label_values"),

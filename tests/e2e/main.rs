@@ -49,6 +49,7 @@ mod operator;
 mod other_site;
 mod passwords;
 mod pressure;
+mod procedures;
 mod recovery;
 mod report;
 mod resources;

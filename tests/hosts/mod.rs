@@ -11,6 +11,7 @@ mod manifests;
 mod network;
 mod own_ca;
 mod power;
+mod procedures;
 mod reboots;
 mod recorder;
 mod scenario;

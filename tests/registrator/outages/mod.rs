@@ -1,6 +1,7 @@
 //! Restarts and outages on a real container engine that each test starts for itself.
 
 mod docker;
+mod runbooks;
 mod seeded;
 
 use quorate_plan::version::Minor;
