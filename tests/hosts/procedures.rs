@@ -54,6 +54,8 @@ fn reinstalled_hosts_are_restored_from_a_data_disk() {
     hosts.switch("on", &others);
     assert_recovered(&hosts);
 
+    let ca = || hosts.sh(1, "cat /var/lib/quorate/tls/ca.crt");
+    let former_ca = ca();
     for host in 1..=3 {
         hosts.sh(host, ": >/etc/rc.local");
         ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[host]));
@@ -64,4 +66,5 @@ fn reinstalled_hosts_are_restored_from_a_data_disk() {
         .set("COPY", "data")
         .step("troubleshooting/disaster-recovery#reinstalled-hosts", "quorate restore");
     assert_recovered(&hosts);
+    assert_ne!(ca(), former_ca);
 }

@@ -118,6 +118,7 @@ fn the_data_of_the_only_correct_member_is_kept() {
     for member in &wrong {
         terminal.set("MEMBER", member).step(KEEP, "quorate replace");
     }
+    site.home.wait_applied();
     terminal.step(KEEP, "quorate backup");
     site.wait_healthy();
     assert!(site.home.names().iter().all(|member| on(member, "snapshot save").contains(WRITTEN)));

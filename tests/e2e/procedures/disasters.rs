@@ -55,13 +55,13 @@ fn a_cluster_survives_the_loss_of_its_quorum_a_bad_write_and_the_loss_of_all_mem
     assert_recovered(&site, "second");
 
     site.put_and_record("good");
-    terminal.set("TIME", &Timestamp::now().to_string()).run(KEY);
+    terminal.set("-10m", &Timestamp::now().to_string()).run(KEY);
     site.put_and_record("bad");
     terminal.run("troubleshooting/disaster-recovery#undo-a-bad-write-or-deletion");
     assert_eq!(site.get(), "good");
 
     site.put_and_record("last");
-    site.home.delete_all_with_data(&site.home.names());
+    terminal.set("MEMBER", &site.home.names().join(" ")).step(RECOVER, "delete pvc,pod");
     site.wait_for_reason("Available", "MajorityDataLost");
     terminal.run(IN_PLACE);
     assert_recovered(&site, "last");

@@ -17,7 +17,7 @@ fn the_runbooks_show_a_conflict_a_lost_lease_and_a_twin() {
         let terminal = Terminal::open(&[]);
         terminal.export("ETCDCTL_ENDPOINTS", &etcd.client_url);
         terminal.export("no_proxy", "*");
-        terminal.set("HOST", "127.0.0.1").set("KEY", "/registrator/web/host1:one:80");
+        terminal.set("HOST", "127.0.0.1").set("KEY", "/registrator/web/shared");
         let wait = |command: &str, text: &str| {
             terminal.sh(&format!("until [[ $({command} 2>&1) = *'{text}'* ]]; do sleep 0.5; done"));
         };
@@ -27,7 +27,7 @@ fn the_runbooks_show_a_conflict_a_lost_lease_and_a_twin() {
             docker.run_registrator("--net=host -v /var/run/docker.sock:/tmp/docker.sock", &arguments);
         };
         terminal.sh("etcdctl put KEY foreign");
-        docker.run_web("one", "-p 80");
+        docker.run_web("one", "-p 80 -e SERVICE_ID=shared");
         start("-listen=127.0.0.1:9100");
         wait("docker logs registrator", "conflict:");
         terminal.diagnose("RegistratorConflict", "foreign");
