@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs, io,
-    net::{Ipv4Addr, TcpListener},
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::Stdio,
     sync::Arc,
@@ -23,7 +23,7 @@ use quorate_util::{
     subprocess::{self, Watchdog},
 };
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::Child;
+use tokio::{net::TcpSocket, process::Child};
 
 use super::{flush, retry::retry_on_timeout};
 
@@ -176,8 +176,9 @@ impl TemporaryEtcd {
         files::write_private(&private_dir.join("server.key"), server.key.reveal())?;
         let root = issue(ROOT, &[])?;
         let config = tls_config(ca.certificate(), Some((&root.certificate, &root.key)))?;
-        let [client_port, peer_port, http_port] =
-            free_ports().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error))?;
+        let reserve = || reserve_port().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error));
+        let reserved = [reserve()?, reserve()?, reserve()?];
+        let [client_port, peer_port, http_port] = reserved.each_ref().map(|(port, _)| *port);
         let client_url = format!("https://127.0.0.1:{client_port}");
         let peer_url = format!("https://127.0.0.1:{peer_port}");
         let file = |name: &str| private_dir.join(name).display().to_string();
@@ -283,9 +284,23 @@ impl TemporaryEtcd {
     }
 }
 
-/// Returns three loopback ports that are currently free.
-fn free_ports() -> io::Result<[u16; 3]> {
-    let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let (first, second, third) = (listen()?, listen()?, listen()?);
-    Ok([first.local_addr()?.port(), second.local_addr()?.port(), third.local_addr()?.port()])
+/// Returns a free port, and a socket that keeps the kernel from assigning the port to another program. etcd can still
+/// listen there, because both sockets allow reuse and this one does not listen.
+fn reserve_port() -> io::Result<(u16, TcpSocket)> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    Ok((socket.local_addr()?.port(), socket))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reserved_port_is_taken_but_etcd_can_listen_on_it() {
+        let (port, _reservation) = reserve_port().unwrap();
+        assert!(TcpSocket::new_v4().unwrap().bind((Ipv4Addr::LOCALHOST, port).into()).is_err());
+        std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+    }
 }
