@@ -309,10 +309,10 @@ Examples:
 pub(super) const OPERATOR: &str = "\
 Examples:
   # Manage the clusters in all namespaces
-  quorate operator --image REGISTRY/quorate:0.1.0
+  quorate operator --image quorate:0.1.0
 
   # Manage the clusters in two namespaces
-  quorate operator --image REGISTRY/quorate:0.1.0 --namespace prod --namespace test";
+  quorate operator --image quorate:0.1.0 --namespace prod --namespace test";
 
 pub(super) const COMPLETIONS: &str = "\
 Examples:

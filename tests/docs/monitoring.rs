@@ -185,7 +185,7 @@ fn every_alert_is_tested_to_fire_and_to_stay_silent() {
             .as_array()
             .unwrap()
             .iter()
-            .flat_map(|test| test["alert_rule_test"].as_array().unwrap())
+            .flat_map(|test| test["alert_rule_test"].as_array().into_iter().flatten())
         {
             let name = check["alertname"].as_str().unwrap().to_owned();
             match check["exp_alerts"].as_array().is_some_and(|all| !all.is_empty()) {

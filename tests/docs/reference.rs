@@ -127,7 +127,13 @@ fn validation_errors(messages: &[String]) -> String {
 
 fn rules(schema: &Value) -> Vec<String> {
     let rules = schema["x-kubernetes-validations"].as_array().into_iter().flatten();
-    rules.filter_map(|rule| rule["message"].as_str()).map(str::to_owned).collect()
+    // Every name in Kubernetes has this limit.
+    let is_obvious = |message: &str| message.starts_with("a name must be 1 to 253");
+    rules
+        .filter_map(|rule| rule["message"].as_str())
+        .filter(|message| !is_obvious(message))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn kind(field: &Value) -> String {
