@@ -202,9 +202,11 @@ groups:
       summary: 'The p99 backend commit latency of etcd member {{ $labels.etcd_member }} in {{ $labels.etcd_namespace }} is {{ $value | humanizeDuration }}'
       description: 'The latency has been above 250 ms for 10 minutes. The disk is slow or overloaded, or the commits are large.'
       runbook_url: docs/runbooks/EtcdSlowCommit.md
+  # etcd takes few samples, so one slow probe of a restarting member would decide the percentile.
   - alert: EtcdSlowPeers
     expr: >-
       histogram_quantile(0.99, sum by (etcd_namespace, etcd_cluster, etcd_member, le) (rate(etcd_network_peer_round_trip_time_seconds_bucket{etcd_cluster!=""}[5m]))) > 0.15
+      unless on (etcd_namespace, etcd_cluster) max_over_time(quorate_cluster_planned_change[5m]) == 1
     for: 10m
     labels: {severity: warning}
     annotations:
@@ -220,9 +222,10 @@ groups:
       summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} had {{ $value | humanize }} failed proposals in 15 minutes'
       description: 'The affected writes returned an error to their clients. Proposals fail during leader elections, without a quorum, and when the leader is overloaded.'
       runbook_url: docs/runbooks/EtcdProposalsFail.md
+  # Unavailable is also the code of a closed lease stream, and of a membership change that etcd defers for a few seconds.
   - alert: EtcdManyFailedRequests
     expr: >-
-      100 * sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!="", grpc_code=~"Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss"}[5m]) unless rate(grpc_server_handled_total{grpc_method="LeaseKeepAlive", grpc_code="Unavailable"}[5m])) / sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!=""}[5m])) > 5
+      100 * sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!="", grpc_code=~"Unknown|DeadlineExceeded|ResourceExhausted|Internal|Unavailable|DataLoss"}[5m]) unless rate(grpc_server_handled_total{grpc_method=~"LeaseKeepAlive|MemberAdd|MemberRemove", grpc_code="Unavailable"}[5m])) / sum by (etcd_namespace, etcd_cluster, grpc_service, grpc_method) (rate(grpc_server_handled_total{etcd_cluster!=""}[5m])) > 5
     for: 10m
     labels: {severity: warning}
     annotations:
