@@ -27,6 +27,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
         serde_json::from_str::<serde_json::Value>(&output).unwrap()["header"]["revision"].to_string()
     };
     let values = || hosts.etcdctl(&["get", "--prefix", "/app/", "--print-value-only"]);
+    write(&["put", "/quorate/note", "before"]);
     write(&["put", "/app/a", "one"]);
     let good = write(&["put", "/app/b", "two"]);
     let store = hosts.temp_dir.path().join("store").display().to_string();
@@ -38,7 +39,8 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
         &["0 created, 0 changed, 2 deleted"],
     );
 
-    // The prefix includes the agents' own keys, which have changed to record the backup.
+    // The prefix includes that of the agents' own keys.
+    write(&["put", "/quorate/note", "after"]);
     let output = hosts.succeed(&["restore", "--prefix=/", "--at", &good, "--yes"]);
     assert_contains_all(&output, &["of Quorate, under /quorate/", "restored  2 keys"]);
     assert_eq!(values(), "one\ntwo\n");
