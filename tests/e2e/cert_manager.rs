@@ -128,7 +128,8 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
     let every_minute = "duration: 1h, renewBefore: 59m";
     let names = "commonNameSuffix: .example.com, omitShortNames: true";
     let client = format!("{ISSUED}, certificate: {{keyType: RSA-2048, {every_minute}, {names}}}");
-    apply(&namespace, &format!("{ISSUED}, certificate: {{keyType: Ed25519, {every_minute}}}"), &client);
+    let peer = format!("{ISSUED}, certificate: {{keyType: Ed25519, {every_minute}}}");
+    apply(&namespace, &peer, &client);
     eventually("the pending Certificate is reported", || {
         reported(&namespace, "kubectl describe certificate demo-peer-issued")
     });
@@ -158,6 +159,15 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
         wait_for_cas(&namespace, &mount, [manager.root().as_str(); 2]);
     }
     assert_no_failed_write(load);
+
+    // A change of the spec updates the existing Certificate.
+    apply(&namespace, &peer, &format!("{client}, extraNames: [etcd.example.com]"));
+    namespace.wait("demo", "the added name reaches the members", SECONDS(120), |_| {
+        sleep(SECONDS(2));
+        member_files(&namespace, "server.crt")
+            .iter()
+            .all(|pem| Certificate::read(pem).unwrap().names.contains(&"etcd.example.com".into()))
+    });
     assert_eq!(namespace.names(), members);
     assert_no_key_is_exposed(&namespace.kubectl, "quorate-system");
     drop(manager);
