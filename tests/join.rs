@@ -74,8 +74,10 @@ fn clients_write_watch_and_hold_leases_all_the_time(minor: Minor) {
     assert_undisturbed(load);
     watcher.finish();
 
+    // The status lists the source members too, which clients must have left by now.
+    let only_new = Vec::from_iter(endpoints(&up.dir()).into_iter().filter(|url| !urls(&old).contains(url)));
     let (load, watcher) =
-        (Load::start(&up.dir(), RATE), Watcher::start(Etcdctl::at(&old.binary, &endpoints(&up.dir()), "")));
+        (Load::start(&up.dir(), RATE), Watcher::start(Etcdctl::at(&old.binary, &only_new, "")));
     finish_migration(&up, "finish");
     up.wait_ready(3);
     assert_undisturbed(load);

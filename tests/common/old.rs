@@ -87,25 +87,30 @@ impl Watcher {
             NamedTempFile::new().unwrap(),
             etcdctl.run("lease grant 10").split(' ').nth(1).unwrap().to_owned(),
         );
-        let spawn = |expected: &str, to: Stdio| {
-            etcdctl.command(expected).stdout(to).stderr(Stdio::null()).spawn().unwrap()
-        };
+        let spawn = |expected: &str, to: Stdio| etcdctl.command(expected).stdout(to).spawn().unwrap();
         let children = [
             spawn(&format!("lease keep-alive {lease}"), Stdio::null()),
             spawn("watch --prefix load/ --rev=1", events.reopen().unwrap().into()),
         ];
         etcdctl.run(&format!("put leased yes --lease={lease}"));
+        // etcdctl exits if it opens its watch while the member has no leader, as during a leadership transfer.
+        etcdctl.run("put load/watched yes");
+        wait_until("the watch is open", || {
+            fs::read_to_string(events.path()).unwrap().contains("load/watched")
+        });
         Self { etcdctl, events, children }
     }
 
     /// Asserts that the lease never expired and that the watch has seen every key.
-    pub fn finish(self) {
+    pub fn finish(mut self) {
         assert_eq!(self.etcdctl.run("get leased --print-value-only"), "yes");
         let keys = self.etcdctl.run("get --prefix load/ --keys-only");
         wait_until("the watch has seen every key", || {
             let seen = fs::read_to_string(self.events.path()).unwrap();
             let seen: std::collections::BTreeSet<_> = seen.lines().collect();
-            keys.split_whitespace().all(|key| seen.contains(key))
+            let is_complete = keys.split_whitespace().all(|key| seen.contains(key));
+            assert!(is_complete || self.children[1].try_wait().unwrap().is_none(), "etcd ended the watch");
+            is_complete
         });
     }
 }
