@@ -81,4 +81,9 @@ fn a_verified_backup_deletes_expired_backups_of_its_cluster() {
         (backups.each_ref().map(present), log.each_ref().map(present)),
         ([false, true, true], [false, true])
     );
+
+    // A backup that is known to be damaged does not take the place of that base.
+    fs::write(Path::new(&backdated_copy(&verified, 4).folder).join("failed-audit"), "").unwrap();
+    back_up();
+    assert!(present(&backups[1]));
 }

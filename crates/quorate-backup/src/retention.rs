@@ -59,7 +59,8 @@ impl fmt::Display for Retained {
 pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Retained {
     let verified =
         || timeline.usable().filter(|(_, manifest)| manifest.verified.is_some()).map(|(one, _)| one);
-    let next = verified().map(|other| other.place.time).find(|time| *time > backup.place.time);
+    let intact = verified().filter(|other| !timeline.details(other).failed_audit);
+    let next = intact.map(|other| other.place.time).find(|time| *time > backup.place.time);
     let last_run = verified().rev().find_map(|other| {
         let period = timeline.details(other).facts.retention?;
         Some((schedule::oldest(&period, other.place.time)?, period))
@@ -92,13 +93,13 @@ pub(super) async fn apply(
     let keys = store.keys(timeline_dir).await?;
     let Contents { mut expired, unfinished, mut log } = Contents::of(&keys, verified, oldest);
     // With a change log, keep the last verified backup before `oldest`. It is the base for a recovery target
-    // just after `oldest`.
+    // just after `oldest`, unless it is known to be damaged.
     let mut begin = 0;
     while !log.is_empty()
         && let Some(location) = expired.pop()
     {
         match store.manifest(&location).await {
-            Ok(manifest) if manifest.verified.is_some() => {
+            Ok(manifest) if manifest.verified.is_some() && !keys.contains(&location.failed_audit()) => {
                 begin = manifest.revision;
                 break;
             }
