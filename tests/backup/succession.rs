@@ -74,6 +74,41 @@ fn a_trial_after_a_total_loss_never_becomes_the_successor() {
 }
 
 #[test]
+fn a_copy_that_backs_up_elsewhere_supersedes_nothing_in_its_source() {
+    let [store, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (production, url) = (recorded(Minor::V3_6, store.path()), store.path().to_str().unwrap());
+    let early = put(&production, "/config").to_string();
+    put(&production, "/order");
+    let orders = with_client(&production, keys::all);
+    production.succeed(&["down", "--wipe"]);
+
+    let mut copy = Up::prepare(&production.binary, 3);
+    with(
+        &copy,
+        &format!("{}, bootstrap: {{from: {{store: {{url: 'file://{url}'}}}}}}", policy(elsewhere.path())),
+    );
+    serve(&mut copy);
+    succeeds(&restore(&copy, url, &["--at", &early, "--yes"]));
+    assert_eq!(restored(&production, url, "latest").0, orders);
+}
+
+#[test]
+fn a_revision_is_ambiguous_before_the_first_backup_of_a_recreated_cluster() {
+    let store = tempfile::tempdir().unwrap();
+    let lost = recorded(Minor::V3_6, store.path());
+    let revision = put(&lost, "/order").to_string();
+    lost.succeed(&["down", "--wipe"]);
+
+    let mut new = Up::prepare(&lost.binary, 3);
+    with(&new, &policy(store.path()).replace(", continuous: true", ""));
+    serve(&mut new);
+    write(&new, "/heartbeat/", 3);
+    let refusal = assert_exit_code(&new.command(&["diff", "--from", &revision]), 3);
+    assert_contains_all(&refusal, &["--timeline", &format!("--cluster-id {}", id(&new))]);
+    new.succeed(&["diff", "--from", &revision, "--cluster-id", &id(&new)]);
+}
+
+#[test]
 fn a_cluster_that_still_writes_is_not_superseded() {
     let store = tempfile::tempdir().unwrap();
     let (production, url) = (recorded(Minor::V3_6, store.path()), store.path().to_str().unwrap());

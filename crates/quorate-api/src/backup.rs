@@ -167,8 +167,8 @@ pub struct BackupIdentity {
 #[x_kube(validation = rules::one_store())]
 #[serde(rename_all = "camelCase")]
 pub struct BackupStore {
-    /// URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local
-    /// mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName
+    /// URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Outside
+    /// Kubernetes, file:///DIRECTORY or an absolute path selects a directory. Exactly one of url and claimName
     /// must be set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::URL_LENGTH))]
@@ -205,6 +205,14 @@ impl BackupStore {
             Some(path) => format!("{}/{}", base.trim_end_matches('/'), path.trim_matches('/')),
             None => base,
         }
+    }
+
+    /// Returns whether the stores are the same, or one lies inside the other.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(|store| {
+            format!("{}/", store.address("").trim_start_matches("file://").trim_end_matches('/'))
+        });
+        self.claim_name == other.claim_name && (own.starts_with(&others) || others.starts_with(&own))
     }
 }
 

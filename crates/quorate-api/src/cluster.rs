@@ -275,6 +275,12 @@ impl EtcdClusterSpec {
         self.bootstrap.as_ref()?.join.as_deref()
     }
 
+    /// Returns whether `spec.backup` writes to the store that `spec.bootstrap.from` restores.
+    pub fn backs_up_to_source(&self) -> bool {
+        let source = self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
+        self.backup.as_ref().zip(source).is_some_and(|(policy, source)| policy.store.overlaps(&source.store))
+    }
+
     /// Returns `spec.bootstrap.token`, if set.
     pub fn token(&self) -> Option<&str> {
         self.bootstrap.as_ref().and_then(|bootstrap| bootstrap.token.as_deref())

@@ -181,12 +181,19 @@ impl<'a, A: KeyAccess> Reader<'a, A> {
             .policy
             .as_ref()
             .is_some_and(|configured| configured.continuous && configured.store == source.store);
+        let is_retained = match past.at {
+            Some(RecoveryTarget::Revision(revision)) if (1..=current).contains(&revision) => {
+                retains(revision).await?
+            }
+            _ => false,
+        };
         let query = Query {
             source,
             own: self.cluster.owner.clone(),
             cluster_id: self.members.id(),
             find_own: recorded && matches!(past.at, Some(RecoveryTarget::Time(_))),
             history: past.history,
+            is_retained,
             prefix: self.prefix.to_vec(),
         };
         let (mut messages, progress) = (self.access.stored(query, past.etcd).await?, Progress::new());

@@ -75,6 +75,9 @@ pub(in crate::commands) struct Query {
     /// Which history a revision in `source` belongs to.
     #[serde(default)]
     pub history: History,
+    /// Whether the running cluster's history has a revision with the number in `source`.
+    #[serde(default)]
+    pub is_retained: bool,
     pub prefix: Vec<u8>,
 }
 
@@ -136,7 +139,9 @@ async fn produce<Guard>(
 
 /// Returns the requested revision, if it belongs to the running cluster. Refuses if two histories could be meant.
 async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandError> {
-    let (source, selection) = request(&query.source, &query.own, None, (Some(query.cluster_id), None))?;
+    let (source, mut selection) = request(&query.source, &query.own, None, (Some(query.cluster_id), None))?;
+    // In a shared store, the history of a cluster with another name is not meant.
+    selection.optional |= query.history == History::Unnamed;
     let Some(RecoveryTarget::Revision(revision)) = source.at else { return Ok(None) };
     let meant = async {
         let store = Store::open_async(&source.url, pod::settings().ok()?).await.ok()?;
@@ -154,6 +159,13 @@ async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandErr
             source.url, query.cluster_id
         )])),
         Some(Ok(timeline)) if timeline.cluster_id == query.cluster_id => Ok(Some(revision)),
+        Some(Ok(other)) if query.history == History::Unnamed && query.is_retained => {
+            Err(CommandError::refused(&[format!(
+                "{}: the store has only the history of another cluster with this name; pass --timeline {other} for that \
+             history, or --cluster-id {} for the running cluster",
+                source.url, query.cluster_id
+            )]))
+        }
         Some(Ok(_)) => Ok((query.history == History::Unnamed).then_some(revision)),
         _ => Ok((query.history != History::OfStore).then_some(revision)),
     }

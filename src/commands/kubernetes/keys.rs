@@ -113,12 +113,15 @@ impl KeyAccess for KubernetesKeys<'_> {
         let clients = self.server.member_clients(&self.cluster, &mut listeners).await?;
         self.listeners.replace(listeners);
         // Asking the store takes a Pod, so the status decides whether that is necessary.
-        let range =
-            self.cluster.status.as_ref().and_then(|status| status.backup.as_ref()?.restorable.as_ref());
+        let policy = backup_policy(&self.cluster);
+        let may_share_store = match self.cluster.status.as_ref().and_then(|status| status.backup.as_ref()) {
+            Some(backup) => backup.restorable.as_ref().is_some_and(|range| !range.other_timelines.is_empty()),
+            None => policy.is_some(),
+        };
         Ok(Cluster {
-            may_share_store: range.is_some_and(|range| !range.other_timelines.is_empty()),
+            may_share_store,
             owner: format!("{}/{}", self.server.namespace, self.cluster.name_any()),
-            policy: backup_policy(&self.cluster),
+            policy,
             quota: quota(&EtcdOptions { quota_backend_bytes, ..EtcdOptions::default() }),
             clients,
             restore_command: self.restore_command()?,

@@ -20,9 +20,9 @@ pub enum Intent {
 }
 
 impl Intent {
-    /// Returns the intent of `spec.bootstrap.from`, for a cluster that has `spec.backup` or not.
-    pub fn of_bootstrap(drill: bool, backs_up: bool) -> Self {
-        match (drill, backs_up) {
+    /// Returns the intent of `spec.bootstrap.from`.
+    pub fn of_bootstrap(drill: bool, backs_up_to_source: bool) -> Self {
+        match (drill, backs_up_to_source) {
             (true, _) => Self::Drill,
             (false, true) => Self::Successor,
             (false, false) => Self::Independent,

@@ -56,7 +56,7 @@ impl Purpose {
             Self::Bootstrap => (
                 Some(Intent::of_bootstrap(
                     record.added.spec.bootstrap.from.drill,
-                    record.spec.backup.is_some(),
+                    record.spec.backs_up_to_source(),
                 )),
                 None,
             ),

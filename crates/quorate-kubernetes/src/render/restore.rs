@@ -60,7 +60,7 @@ pub(crate) struct RequestedIntent {
 /// Returns the intent of the restore that is in progress. `drill` is the field of its source.
 pub(crate) fn intent(cluster: &EtcdCluster, drill: bool) -> Intent {
     let Some(request) = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| !drill) else {
-        return Intent::of_bootstrap(drill, cluster.spec.backup.is_some());
+        return Intent::of_bootstrap(drill, cluster.spec.backs_up_to_source());
     };
     let requested = serde_json::from_str::<RequestedIntent>(request).unwrap_or_default().intent;
     requested
