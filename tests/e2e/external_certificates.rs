@@ -247,3 +247,54 @@ fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore()
     assert!(can_put());
     anonymous.assert_refused();
 }
+
+/// The operator's etcd user is the common name of its certificate, and a backup has the users of its time.
+#[test]
+fn a_backup_is_restored_after_a_change_of_the_source() {
+    let (home, authority) = (TestNamespace::new("quorate-tls-renamed"), authority("ours"));
+    let operator = Request { common_name: "renamed".into(), names: Vec::new() };
+    let operator = authority.issue(&operator, Timestamp::now(), YEAR).unwrap();
+    apply_secret(&home, "my-server", authority.certificate(), &leaf(&home, &authority, "client"));
+    apply_secret(&home, "my-client", authority.certificate(), &operator);
+    let buckets = tempfile::tempdir().unwrap();
+    let (_cloud, settings) = s3(&home, buckets.path());
+    home.kubectl.must(&["apply", "--filename=-"], &settings);
+    let apply = |client: &str| {
+        let store = "store: {url: s3://backups/etcd, secretName: s3}";
+        let backup = format!("backup: {{{store}, schedule: 0 0 29 2 *, continuous: true}}");
+        let tls = format!("tls: {{rotationWindow: 5s, client: {{{client}}}}}");
+        home.apply_spec("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{backup}\n{tls}"));
+    };
+    let wait_recording = || {
+        home.wait("demo", "the cluster is recorded", ROLLOUT_TIMEOUT, |status| {
+            ["Ready", "AuthReady", "BackedUp", "Recording"].iter().all(|condition| status.is(condition))
+        })
+    };
+    apply("mode: Managed");
+    wait_recording();
+
+    // The change does not begin while the managed CA is lost.
+    let (ca, before) = (secret(&home, "demo-client-ca").unwrap(), secret(&home, "demo-client"));
+    let patch_ca = |patch: serde_json::Value| {
+        let command = ["patch", "secret", "demo-client-ca", "--type=merge", "--patch-file=/dev/stdin"];
+        home.kubectl.must(&command, &patch.to_string());
+    };
+    patch_ca(json!({"data": null}));
+    eventually("the loss is reported", || !usable(&home));
+    apply("mode: Secret, secretName: my-server, clientSecretName: my-client");
+    eventually("the change is refused", || reported(&home, "the previous CA is missing"));
+    assert!(secret(&home, "demo-client") == before);
+    patch_ca(json!({"stringData": ca}));
+
+    home.wait("demo", "the managed CA is dropped", ROLLOUT_TIMEOUT, |_| {
+        secret(&home, "demo-client-ca").is_none()
+    });
+    home.wait("demo", "no member trusts the managed CA", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready")
+            && member_files(&home, "client-ca.crt").iter().all(|ca| ca == authority.certificate())
+    });
+    wait_recording();
+    home.quorate(&["restore", "demo", "--yes"]);
+    wait_recording();
+    assert!(home.quorate(&["backup", "demo"]).contains("verified  yes"));
+}

@@ -7,7 +7,7 @@ use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_pki::Password;
 use quorate_plan::{
     MemberName,
-    auth::{ADMIN, AuthChange, ROOT},
+    auth::{ADMIN, AuthChange, CLIENT, ROOT, role_of},
     version::Minor,
 };
 use serde_json::json;
@@ -147,6 +147,8 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
             for change in [
                 AuthChange::UserAdd(ROOT.into()),
                 AuthChange::UserGrant(ROOT.into(), ROOT.into()),
+                AuthChange::UserAdd(CLIENT.into()),
+                AuthChange::RoleAdd(role_of(CLIENT)),
                 AuthChange::Switch(true),
             ] {
                 client.change_auth(change, None).await.unwrap();
@@ -167,6 +169,7 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
                 };
                 let clients = ClientAccess {
                     admin: Some(new.clone()),
+                    administrators: vec!["renamed".into()],
                     raft_index,
                     signs_tokens,
                     ..ClientAccess::default()
@@ -179,6 +182,7 @@ fn a_restore_passes_the_former_raft_index_or_says_that_clients_must_restart() {
                 assert_eq!((report.applied_index > raft_index, report.revision), (passes, restored.revision));
                 assert_eq!(etcd.client().accepts_password(ADMIN, &new).await, Ok(true));
                 assert_eq!(etcd.client().accepts_password(ADMIN, &old).await, Ok(false));
+                assert_eq!(etcd.client().user_and_role_names().await.unwrap().0, [ADMIN, "renamed", ROOT]);
             }
         });
     }

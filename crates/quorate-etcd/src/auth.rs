@@ -133,6 +133,17 @@ impl MemberClient {
         Ok(all.users().iter().any(|name| name == user))
     }
 
+    /// Returns the names of all users and of all roles.
+    ///
+    /// # Errors
+    /// Returns a classified [`Failure`](crate::Failure).
+    pub async fn user_and_role_names(&self) -> Result<(Vec<String>, Vec<String>)> {
+        self.grpc(Call::ReadAuth, async move |mut etcd| {
+            Ok((etcd.auth.user_list().await?.users().to_vec(), etcd.auth.role_list().await?.roles().to_vec()))
+        })
+        .await
+    }
+
     /// Replaces the admin user with one that has this password and the `root` role. The caller must be another user.
     ///
     /// # Errors

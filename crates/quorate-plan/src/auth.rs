@@ -163,7 +163,7 @@ pub enum UserState {
 }
 
 /// Returns the name of the role that Quorate creates for a user.
-pub(super) fn role_of(user: &str) -> String {
+pub fn role_of(user: &str) -> String {
     format!("{ROLE_PREFIX}{user}")
 }
 

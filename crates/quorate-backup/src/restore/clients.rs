@@ -13,7 +13,10 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use quorate_etcd::{ADVANCED_ENTRIES, Failure};
 use quorate_pki::Password;
-use quorate_plan::{Desired, EtcdOptions, Report, auth::ADMIN};
+use quorate_plan::{
+    Desired, EtcdOptions, Report,
+    auth::{ADMIN, AuthChange, CLIENT, ROOT, role_of},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{EtcdBinaries, TemporaryEtcd, ToolError, retry::retry_on_timeout};
@@ -37,6 +40,10 @@ pub struct ClientAccess {
     pub admin: Option<Password>,
     /// Whether the admin user must exist, because no certificate may identify the reconciler.
     pub needs_admin: bool,
+    /// The common names of the certificates that administer the cluster, the operator's first. They depend on the source
+    /// of the certificates, which may have changed since the backup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub administrators: Vec<String>,
     /// Whether clients log in with passwords, even if they did not at the time of the backup.
     pub uses_passwords: bool,
     /// Whether the members issue signed tokens.
@@ -91,6 +98,7 @@ impl ClientAccess {
         let mut notes = Vec::new();
         let is_reset = self.set_admin_password(binaries, etcd, is_enabled).await?;
         if is_enabled {
+            self.replace_administrators(etcd).await?;
             let users = match is_reset {
                 true => {
                     "and the backup had another admin password; managed users get the passwords that the cluster \
@@ -104,6 +112,34 @@ impl ClientAccess {
             notes.push(("tokens", self.reject_old_tokens(etcd).await.to_owned()));
         }
         Ok(notes)
+    }
+
+    /// Adapts data that does not know the operator to the current certificates. No existing user gains a role.
+    async fn replace_administrators(&self, etcd: &TemporaryEtcd) -> Result<(), Failure> {
+        let (Some(operator), client) = (self.administrators.first(), etcd.client()) else { return Ok(()) };
+        let (users, roles) = retry_on_timeout(|| client.user_and_role_names()).await?;
+        if users.contains(operator) {
+            return Ok(());
+        }
+        let (mut changes, mark) = (Vec::new(), role_of(CLIENT));
+        for user in self.administrators.iter().filter(|user| !users.contains(user)) {
+            changes.extend(
+                (user == CLIENT && !roles.contains(&mark)).then(|| AuthChange::RoleAdd(mark.clone())),
+            );
+            changes.extend([
+                AuthChange::UserAdd(user.clone()),
+                AuthChange::UserGrant(user.clone(), ROOT.into()),
+            ]);
+        }
+        // Quorate created this administrator for a managed CA, and the user's CA may issue the name to anyone.
+        let has_client = |names: &[String]| names.iter().any(|name| name == CLIENT);
+        if roles.contains(&mark) && has_client(&users) && !has_client(&self.administrators) {
+            changes.extend([AuthChange::UserDelete(CLIENT.into()), AuthChange::RoleDelete(mark)]);
+        }
+        for change in changes {
+            client.change_auth(change, None).await?;
+        }
+        Ok(())
     }
 
     /// Makes the admin's login work, and returns whether that needed a change.

@@ -40,6 +40,7 @@ pub(super) use users::UserSource;
 
 use quorate_api::{EtcdCluster, Tls, added};
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
+use quorate_member::guard::protocol::ADMINISTRATORS;
 use quorate_pki::Entries;
 use quorate_plan::{
     Desired, Policy, Side, Sides,
@@ -107,6 +108,10 @@ impl ClusterCertificates<'_> {
         self.secrets.writer.stores.members_of(&self.namespace(), &self.cluster.name_any())
     }
 
+    fn enables_authentication(&self) -> bool {
+        self.cluster.spec.auth.as_ref().is_some_and(|auth| auth.mode.as_deref() == Some("Enabled"))
+    }
+
     /// Returns the added fields of `spec.tls`.
     fn added_tls(&self) -> added::Tls {
         let key = Key::new(&self.namespace(), &self.cluster.name_any());
@@ -141,7 +146,12 @@ impl ClusterCertificates<'_> {
             names
         };
         let lifetime = Policy::kubernetes().leaf_life;
-        let entries = leaves::of_member(&member.object, &data, &known, names, Timestamp::now(), lifetime)?;
+        let mut entries =
+            leaves::of_member(&member.object, &data, &known, names, Timestamp::now(), lifetime)?;
+        if found.is_none() && member.object.spec.restores.is_some() && self.enables_authentication() {
+            let names = known.client.administrators(self.cluster.spec.join().is_some());
+            entries.insert(ADMINISTRATORS.to_owned(), Some(serde_json::json!(names).to_string()));
+        }
         let create = |data| render::member_secret(&member.object, name.clone(), data);
         self.write(found.as_ref(), entries, create).await
     }

@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use quorate_etcd::{Identity, OperatorIdentity};
-use quorate_pki::{Authorities, Issued};
+use quorate_pki::{Authorities, Certificate, Issued};
 use quorate_plan::{
-    Side,
+    OPERATOR, Side,
+    auth::CLIENT,
     certificates::{CaChange, LeafFacts},
     transport::{AuthorityId, Listen},
 };
@@ -44,6 +45,21 @@ impl CertificateSource {
             .of(data)
             .is_some_and(|current| current.certificate == issued.certificate);
         !same && self.trust.all_accept(&facts.issuer)
+    }
+
+    /// Returns the common names of the operator's certificate and of the one in the client Secret. A migrated cluster
+    /// may still trust an imported CA, which can issue the latter name to anyone.
+    pub(super) fn administrators(&self, was_migrated: bool) -> Vec<String> {
+        match &self.clients {
+            Some((_, issued)) => {
+                let name = Certificate::read(&issued.certificate).ok().map(|facts| facts.common_name);
+                Vec::from_iter(name.filter(|name| !name.is_empty()))
+            }
+            None if self.authorities.issuer().is_none() => Vec::new(),
+            None if self.is_external => vec![CLIENT.into()],
+            None if was_migrated => vec![OPERATOR.into()],
+            None => vec![OPERATOR.into(), CLIENT.into()],
+        }
     }
 
     /// Returns the identity with which the operator connects to members. Falls back to the stored identity,

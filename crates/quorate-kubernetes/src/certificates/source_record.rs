@@ -1,6 +1,6 @@
 //! Determines the certificate source that is in use, and stores its [`SourceRecord`] in a Secret.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -14,7 +14,7 @@ use quorate_plan::{
 };
 
 use super::{
-    CACHE_TTL, ClusterCertificates, EntryNames, PASS_MAX_AGE, SecretView, is_owned,
+    CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames, PASS_MAX_AGE, SecretView, is_owned, leaves,
     source::{CertificateSource, MemberTrust},
     transition::{Candidate, Cas, SourceRecord},
 };
@@ -115,17 +115,23 @@ impl ClusterCertificates<'_> {
             if self.operator_lacks_role() { current.map(Candidate::without_operator) } else { current };
         let needs_managed_ca =
             location.is_none() && copy.is_some() && managed.observed() == Default::default();
-        let (desired, problem, warning) = match &location {
+        let (mut desired, mut problem, warning) = match &location {
             None => (Candidate::managed(side, &managed), managed.observed().problem, None),
             Some(location) => match self.external(side, location, age).await {
                 Ok((files, warning)) => (Candidate::external(side, &files, now), None, warning),
                 Err(reason) => (None, Some(reason), None),
             },
         };
+        if let (Side::Client, None, None, Some(next)) = (side, copy, &current, &desired)
+            && trust.by_all.is_some()
+            && let Some(reason) = self.lockout(next, now).await?
+        {
+            (desired, problem) = (None, Some(reason));
+        }
         if record.is_none() && location.is_some() && desired.is_some() {
             record = Some(SourceRecord::new(self.members_cas(side, &trust, &managed).await?, now));
         }
-        let change = record.as_mut().zip(desired.as_ref()).and_then(|(record, desired)| {
+        let mut change = record.as_mut().zip(desired.as_ref()).and_then(|(record, desired)| {
             let has_members = trust.by_all.is_some();
             record.cas.retain(|id, _| has_members || desired.cas.contains_key(id));
             record.follow(current.as_ref().filter(|_| has_members), desired, now)
@@ -140,8 +146,50 @@ impl ClusterCertificates<'_> {
         };
         let cas = record.iter().flat_map(|record| record.cas.values());
         let authorities = source.authorities.also_trusting(cas).with_problem(problem);
+        if let Some(record) = record.as_mut() {
+            let issuers = match change {
+                Some(_) => self.members_issuers(side, &authorities).await?,
+                None => BTreeSet::new(),
+            };
+            record.observe_reissue(change.as_mut(), &issuers, now);
+        }
         let source = CertificateSource { authorities, warning, change: change.map(Box::new), ..source };
         Ok(Resolved { record, current, desired, needs_managed_ca, source })
+    }
+
+    /// Returns why `next` must not take the place of a client CA that is lost. Without that CA, the switch would be
+    /// immediate, and would overwrite the only certificate that can grant the new name a role.
+    async fn lockout(&self, next: &Candidate, now: Timestamp) -> Result<Option<String>, KubernetesError> {
+        if !self.enables_authentication() || self.operator_lacks_role() {
+            return Ok(None);
+        }
+        let secret = self.secret(&labels::client_secret(&self.cluster.name_any()), CACHE_TTL).await?;
+        let stored = secret
+            .and_then(|secret| pki::Certificate::read(secret.held.get(CLIENT_ENTRIES.certificate)?).ok());
+        Ok(stored.filter(|stored| stored.until > now && stored.common_name != next.operator).map(|stored| {
+            format!(
+                "the previous CA is missing, so the operator cannot change from the etcd user {:?} to {:?}; restore the CA \
+                 from a copy, or keep the common name",
+                stored.common_name, next.operator
+            )
+        }))
+    }
+
+    /// Returns the CAs of the certificates in the members' Secrets.
+    async fn members_issuers(
+        &self,
+        side: Side,
+        authorities: &Authorities,
+    ) -> Result<BTreeSet<AuthorityId>, KubernetesError> {
+        let mut issuers = BTreeSet::new();
+        for member in self.members().iter().filter(|member| !member.object.spec.discarded) {
+            let name = &member.identity.name;
+            let secret = self.secret(&labels::member_secret(name), CACHE_TTL).await?;
+            let leaf =
+                secret.and_then(|secret| leaves::observe_member_leaf(name, &secret.held, side, authorities));
+            issuers.extend(leaf.map(|leaf| leaf.issuer));
+        }
+        Ok(issuers)
     }
 
     /// Returns whether etcd refuses the operator, so that another client certificate can only help.

@@ -52,7 +52,7 @@ pub(super) struct Candidate {
     /// The CA of the operator's certificate.
     client_issuer: AuthorityId,
     /// The operator's etcd user. Empty for peer certificates.
-    operator: String,
+    pub operator: String,
     issues_user_certificates: bool,
 }
 
@@ -127,12 +127,15 @@ pub(super) struct SourceRecord {
     pub former_managed_ca: Option<AuthorityId>,
     /// When a CA was last added, or certificates last began to come from another CA.
     since: Timestamp,
+    /// Since when no member has had a certificate from a CA that is being dropped.
+    #[serde(default)]
+    reissued: Option<Timestamp>,
 }
 
 impl SourceRecord {
     /// Returns the record of a side whose members trust `cas`.
     pub fn new(cas: Cas, now: Timestamp) -> Self {
-        Self { external: None, cas, former_managed_ca: None, since: now }
+        Self { external: None, cas, former_managed_ca: None, since: now, reissued: None }
     }
 
     /// Takes the steps toward `desired` that need no preparation, and returns what is left for the planner. `current` is
@@ -164,6 +167,21 @@ impl SourceRecord {
             ends_user_certificates: pending.is_some_and(|current| current.ends_user_certificates(desired)),
             retiring,
         })
+    }
+
+    /// Starts the window before a CA is dropped once the members have their new certificates, which can be long after the
+    /// switch. `issuers` are the CAs of the certificates in the members' Secrets.
+    pub fn observe_reissue(
+        &mut self,
+        change: Option<&mut CaChange>,
+        issuers: &BTreeSet<AuthorityId>,
+        now: Timestamp,
+    ) {
+        let earlier = self.reissued.take();
+        if let Some(change) = change.filter(|change| change.is_switched) {
+            self.reissued = change.retiring.is_disjoint(issuers).then(|| earlier.unwrap_or(now));
+            change.since = Some(self.since.max(self.reissued.unwrap_or(now)));
+        }
     }
 
     /// Makes `desired` the source in use.
@@ -238,6 +256,19 @@ mod tests {
         );
         assert_eq!(record.follow(Some(&last), &renewed, at(6)), Some(change));
         assert!(record.external == renewed.files);
+    }
+
+    #[test]
+    fn the_last_window_starts_when_the_members_have_their_new_certificates() {
+        let [first, next] = cas().map(|ca| issued(&ca, &ca, "a"));
+        let mut record = using(&first);
+        record.follow(Some(&first), &next, at(1));
+        record.switch(Some(&first), &next, at(3));
+        for (minute, in_use, start) in [(4, &first, 4), (10, &next, 10), (11, &next, 10)] {
+            let mut change = record.follow(Some(&next), &next, at(minute));
+            record.observe_reissue(change.as_mut(), &[in_use.issuer.clone()].into(), at(minute));
+            assert_eq!(change.unwrap().since, Some(at(start)));
+        }
     }
 
     #[test]

@@ -36,6 +36,9 @@ pub const POD_DIR: &str = "/quorate";
 /// The mount point of the member's certificates. See [`certificate_file`], [`key_file`] and
 /// [`authorities_file`] for the file names.
 pub const CERTIFICATES: &str = "/etc/quorate";
+/// The file in [`CERTIFICATES`] that tells a member that restores a backup which common names administer the cluster. It
+/// holds a JSON array, with the operator's name first.
+pub const ADMINISTRATORS: &str = "administrators.json";
 
 /// Returns the file name of the member's peer or server certificate.
 pub fn certificate_file(side: Side) -> &'static str {

@@ -3,7 +3,7 @@
 //! The volume is marked before the data is moved into place. If the guard crashes in between, the operator
 //! sees a member that lost its data before the cluster formed, and starts over.
 
-use std::{env, error::Error, fs, time::Duration};
+use std::{env, error::Error, fs, path::Path, time::Duration};
 
 use futures::future::join_all;
 use quorate_backup::{
@@ -19,7 +19,7 @@ use quorate_util::files;
 
 use super::{
     names::Host,
-    protocol::{Assignment, METRICS_PORT, Phase, ReasonCode},
+    protocol::{ADMINISTRATORS, Assignment, CERTIFICATES, METRICS_PORT, Phase, ReasonCode},
     run::Guard,
 };
 
@@ -99,9 +99,11 @@ impl Guard {
 }
 
 /// Describes how clients log in. Only a cluster that has used passwords has an admin password.
-fn client_access(assignment: &Assignment) -> Result<ClientAccess, files::FileError> {
+fn client_access(assignment: &Assignment) -> Result<ClientAccess, Box<dyn Error>> {
     let admin = in_pod::password()?;
+    let administrators = files::read(&Path::new(CERTIFICATES).join(ADMINISTRATORS))?;
     Ok(ClientAccess {
+        administrators: administrators.map_or(Ok(Vec::new()), |text| serde_json::from_str(&text))?,
         needs_admin: assignment.transport.client.listen != Listen::Tls,
         uses_passwords: admin.is_some(),
         admin,

@@ -150,10 +150,12 @@ fn retire(view: &View<'_>, side: Side, change: &CaChange) -> Option<Decision> {
     }
     let message = format!("waiting for members and clients to load their new {side} certificates");
     after(step_start(change, certificates), view.world.rotation_window(), view.now, message).or_else(|| {
-        let mut steps = match side {
-            Side::Client if change.replaces_managed_ca => delete_client_user(view.world),
-            _ => Vec::new(),
-        };
+        let deletes_user = side == Side::Client && change.replaces_managed_ca;
+        // Once the CA is dropped, nothing shows that the user is still to be deleted.
+        if deletes_user && view.world.desired.auth == Some(true) && view.world.auth.is_none() {
+            return Some(waiting("waiting to read the etcd users".into(), RECHECK_INTERVAL));
+        }
+        let mut steps = if deletes_user { delete_client_user(view.world) } else { Vec::new() };
         steps.push(Step::DropAuthority { side, id: old.clone() });
         let reason = format!("removing the old {side} CA {old}, whose certificates are no longer in use");
         Some(Decision::act(operation(), steps, reason))
