@@ -16,7 +16,10 @@ fn the_ca_is_replaced_and_renewed_under_load() {
     let apply = |ca: &Path| {
         let manifest =
             hosts.edited_manifest(spec, 3, |text| format!("{text}tls: {{folder: {}}}\n", ca.display()));
-        succeeded(hosts.apply(&manifest, &[]));
+        let output = hosts.apply(&manifest, &[]);
+        let notes = String::from_utf8_lossy(&output.stderr).into_owned();
+        succeeded(output);
+        notes
     };
     let assert_trusts_only = |ca: &Path| {
         let expected = fs::read_to_string(ca.join("ca.crt")).unwrap().repeat(2);
@@ -47,7 +50,8 @@ fn the_ca_is_replaced_and_renewed_under_load() {
 
     apply(second);
     // An outdated manifest does not bring the first CA back.
-    apply(first);
+    assert!(apply(first).contains("it was replaced earlier"));
+    assert!(apply(&first.join("mistyped")).contains("the cluster keeps its CAs"));
     assert_trusts_only(second);
     assert!(can_write(second) && !can_write(first));
 

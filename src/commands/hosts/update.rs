@@ -62,9 +62,17 @@ pub(super) async fn update(
         None => state.added_fields().clone(),
     };
     // The agents have a copy of the CA, so its files may have been locked away.
-    let cas = match desired.and(settings.as_ref()).map(Access::of_hosts) {
-        Some(Ok(access)) => NewCas::of(&access, &state, jiff::Timestamp::now())?,
-        _ => NewCas::default(),
+    let only_tls = desired.and(settings.clone()).map(|mut settings| {
+        settings.login = None;
+        settings
+    });
+    let cas = match only_tls.as_ref().map(Access::of_hosts) {
+        Some(Ok(access)) => NewCas::of(&access, &state, jiff::Timestamp::now(), &exit::note)?,
+        Some(Err(error)) => {
+            exit::note(&format!("the cluster keeps its CAs, because tls.folder cannot be used: {error}"));
+            NewCas::default()
+        }
+        None => NewCas::default(),
     };
     if desired.is_some() {
         let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);

@@ -32,13 +32,19 @@ impl fmt::Debug for NewCas {
 
 impl NewCas {
     /// Returns the CAs in `access` that the cluster neither has nor is changing to. A CA that was replaced never comes
-    /// back, because its key may have leaked, and an outdated directory may still hold it.
+    /// back, because its key may have leaked, and an outdated directory may still hold it. `note` is told of such a CA.
     ///
     /// # Errors
     /// Returns an error if a new CA is invalid, or if the cluster cannot change its CAs now.
-    pub fn of(access: &Access, state: &StoredState, now: Timestamp) -> Result<Self> {
+    pub fn of(access: &Access, state: &StoredState, now: Timestamp, note: &dyn Fn(&str)) -> Result<Self> {
         let mut new = Self::default();
-        for side in Side::ALL.into_iter().filter(|side| access.has_key(*side)) {
+        for side in Side::ALL.into_iter().filter(|side| access.has_ca(*side)) {
+            if !access.has_key(side) {
+                note(&format!(
+                    "the cluster keeps its {side} CA, because tls.folder has no key for a new one"
+                ));
+                continue;
+            }
             let files = access.authorities(side)?;
             let (given, mut target) = (Authorities::of(&files).observed(), state.cas(side));
             if let Some(replacement) = state.extras.ca_replacements.get(side) {
@@ -48,7 +54,9 @@ impl NewCas {
                 state.extras.own_cas.contains(id)
                     && (state.rotate.is_some() || !state.cas(side).trusted().contains(id))
             });
-            if !was_replaced && given.authorities != target.authorities {
+            if was_replaced {
+                note(&format!("the {side} CA in tls.folder is ignored, because it was replaced earlier"));
+            } else if given.authorities != target.authorities {
                 check_validity(side, &given, now)?;
                 check_replaceable(state)?;
                 *new.0.get_mut(side) = Some(files);
