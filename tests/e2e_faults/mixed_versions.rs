@@ -2,6 +2,11 @@
 
 use std::path::Path;
 
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use quorate_pki::{Authority, Request};
+use serde_json::json;
+
 use crate::{
     common::{
         SECONDS,
@@ -44,5 +49,48 @@ fn assert_operators_take_over(old: &Path) {
         scenario.write();
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());
+    scenario.assert_nothing_lost();
+}
+
+/// 08effe3 did not record which source of certificates is in use.
+#[test]
+fn a_cluster_of_08effe3_with_certificates_in_secrets_keeps_its_pods() {
+    let spec = "size: 3\ntls:\n  peer: {mode: Secret, secretName: leaf}\n  \
+                client: {mode: Secret, secretName: ca, plaintext: true}";
+    let scenario = Scenario::of("quorate-mixed-tls", spec);
+    let (home, now, year) = (&scenario.namespace, Timestamp::now(), SECONDS(365 * 24 * 3600));
+    let ca = Authority::generate("ours", now, year).unwrap();
+    let peers = format!("demo-peers.{}.svc.cluster.local", home.kubectl.name());
+    let names = vec![format!("*.{peers}"), peers, "127.0.0.1".into()];
+    let leaf = ca.issue(&Request { common_name: "peer".into(), names }, now, year).unwrap();
+    for (name, certificate, key) in
+        [("leaf", &*leaf.certificate, &leaf.key), ("ca", ca.certificate(), ca.key())]
+    {
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name },
+            "stringData": { "ca.crt": ca.certificate(), "tls.crt": certificate, "tls.key": key.reveal() },
+        });
+        home.kubectl.must(&["create", "--filename=-"], &secret.to_string());
+    }
+    let run = |binary: &Path, size: i64| {
+        let namespaces = [home.kubectl.name()];
+        let _operator = Operator::start_binary(binary, &scenario.proxy, &namespaces, Script::default(), None);
+        home.scale(size);
+        let observed = scenario.until("every member is up to date", SECONDS(150), |observed| {
+            observed.ready(size)
+                && observed.updated() == size
+                && i64::try_from(observed.pods.len()) == Ok(size)
+        });
+        assert!(home.status("demo").is("CertificatesReady"));
+        scenario.write();
+        observed.pods
+    };
+
+    let created = run(&release("08effe3"), 3);
+    let upgraded = run(&quorate_path(), 5);
+    assert!(created.is_subset(&upgraded), "{created:?} became {upgraded:?}");
+    home.wait_for(home.api::<Secret>().get("demo-tls-source")).unwrap();
+    let rolled_back = run(&release("08effe3"), 3);
+    assert!(rolled_back.is_subset(&upgraded), "{upgraded:?} became {rolled_back:?}");
     scenario.assert_nothing_lost();
 }

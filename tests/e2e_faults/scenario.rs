@@ -50,7 +50,8 @@ impl Scenario {
         Self::of(prefix, TLS)
     }
 
-    fn of(prefix: &str, spec: &str) -> Self {
+    /// Like `new`, with another spec.
+    pub fn of(prefix: &str, spec: &str) -> Self {
         let namespace = TestNamespace::new(prefix);
         namespace.apply("demo", spec);
         Self { namespace, proxy: Proxy::start(), seen: Mutex::default(), started_at: Instant::now() }
