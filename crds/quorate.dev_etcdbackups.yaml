@@ -135,7 +135,7 @@ spec:
                     - message: a name must be 1 to 253 characters
                       rule: size(self) > 0
                   url:
-                    description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
+                    description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Outside Kubernetes, file:///DIRECTORY or an absolute path selects a directory. Exactly one of url and claimName must be set."
                     maxLength: 1024
                     nullable: true
                     type: string

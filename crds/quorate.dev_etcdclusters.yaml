@@ -294,7 +294,7 @@ spec:
                         - message: a name must be 1 to 253 characters
                           rule: size(self) > 0
                       url:
-                        description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
+                        description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Outside Kubernetes, file:///DIRECTORY or an absolute path selects a directory. Exactly one of url and claimName must be set."
                         maxLength: 1024
                         nullable: true
                         type: string
@@ -432,7 +432,7 @@ spec:
                             - message: a name must be 1 to 253 characters
                               rule: size(self) > 0
                           url:
-                            description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In local mode, file:///DIRECTORY or an absolute path selects a local directory. Exactly one of url and claimName must be set."
+                            description: "URL of an object store: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Outside Kubernetes, file:///DIRECTORY or an absolute path selects a directory. Exactly one of url and claimName must be set."
                             maxLength: 1024
                             nullable: true
                             type: string
@@ -1201,7 +1201,7 @@ spec:
                         - name
                         type: object
                       mode:
-                        description: "Source of the certificates for client connections. Managed: the operator issues and renews them. Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting. With TLS, clients must present a certificate from a trusted CA, such as the one in the Secret <cluster>-client. Changing the mode starts a rolling update. Secret and CertManager are Kubernetes only."
+                        description: "Source of the certificates for client connections. Managed: the operator issues and renews them. Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting. Unless serverOnly is set, TLS clients must present a certificate from a trusted CA, such as the one in the Secret <cluster>-client. Changing the mode starts a rolling update. Secret and CertManager are Kubernetes only."
                         maxLength: 16
                         nullable: true
                         type: string

@@ -39,8 +39,8 @@ Only the permissions that the operator uses. tests/e2e_rights compares them with
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
-# The operator deletes none of the next four resources. OwnerReferencesPermissionEnforcement requires the permission for
-# adopting an object that has no owner, as after a restore by Velero or `kubectl delete --cascade=orphan`.
+# OwnerReferencesPermissionEnforcement requires `delete` on the next four resources for adopting an object that has no owner,
+# as after a restore by Velero or `kubectl delete --cascade=orphan`. The operator deletes only the Secret of a replaced CA.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]

@@ -68,9 +68,9 @@ pub struct ClientTls {
     /// Source of the certificates for client connections. Managed: the operator issues and renews them.
     /// Secret: you provide them in Secrets. CertManager: a cert-manager issuer issues them. Disabled: clients
     /// use plaintext. If unset, a new cluster uses Managed and an existing cluster keeps its current setting.
-    /// With TLS, clients must present a certificate from a trusted CA, such as the one in the Secret
-    /// <cluster>-client. Changing the mode starts a rolling update. Secret
-    /// and CertManager are Kubernetes only.
+    /// Unless serverOnly is set, TLS clients must present a certificate from a trusted CA, such as the one in
+    /// the Secret <cluster>-client. Changing the mode starts a rolling update. Secret and CertManager are
+    /// Kubernetes only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&rules::TLS_MODES))]

@@ -180,7 +180,7 @@ impl KubernetesPlatform {
             info!(pvc = pvc.identity.name, "set a restored volume aside; restoring spec.bootstrap.from");
         }
         for pod in writer.stores.pods.of_cluster(namespace, name).iter().filter(|pod| is_ownerless(pod)) {
-            // The operator may not delete Secrets, so this one is left to be deleted with the cluster.
+            // The restored Secret has no owner, so it would outlive the cluster.
             let secret = labels::member_secret(&pod.identity.name);
             self.shared.secrets.adopt(cluster, &secret, &render::owner(cluster)).await?;
             writer.delete::<Pod>(&pod.identity).await?;
