@@ -42,6 +42,7 @@ fn assert_reported_and_recovers(
         reported.as_secs_f64(),
         recovered.as_secs_f64()
     );
+    namespace.wait_for_pvcs();
     assert_eq!(namespace.pvcs().len(), 3, "the failed attempt must leave no PVC behind");
 }
 

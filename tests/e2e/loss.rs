@@ -51,6 +51,7 @@ fn a_member_whose_volume_is_lost_is_replaced() {
         unplanned(&format!("Pod and PVC of the {role} deleted"), elapsed, &load.finish());
     }
     assert_one_state(&namespace, "two volumes lost");
+    namespace.wait_for_pvcs();
     assert_eq!(namespace.pvcs().len(), 3);
 }
 

@@ -72,6 +72,7 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
         "{names:?} → {:?}",
         namespace.names()
     );
+    namespace.wait_for_pvcs();
     let sizes = sizes(&namespace);
     assert!(sizes.len() == 3 && sizes.iter().all(|(requested, _)| requested == "2Gi"), "{sizes:?}");
 }
