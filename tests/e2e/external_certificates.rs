@@ -256,6 +256,8 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
     let operator = authority.issue(&operator, Timestamp::now(), YEAR).unwrap();
     apply_secret(&home, "my-server", authority.certificate(), &leaf(&home, &authority, "client"));
     apply_secret(&home, "my-client", authority.certificate(), &operator);
+    home.apply_spec("demo", "size: 3\nauth: {mode: Enabled}");
+    home.wait_ready("demo", 3);
     let buckets = tempfile::tempdir().unwrap();
     let (_cloud, settings) = s3(&home, buckets.path());
     home.kubectl.must(&["apply", "--filename=-"], &settings);

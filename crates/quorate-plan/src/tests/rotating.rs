@@ -216,7 +216,7 @@ fn a_change_of_the_source_locks_nobody_out() {
 
     let left = changing(|change| (change.is_switched, change.replaces_managed_ca) = (true, true));
     assert_eq!(left.decide().steps()[0], Step::Auth(AuthChange::UserDelete("client".into())));
-    left.with(|w| w.auth = None).waits_for("to read the etcd users");
+    left.with(|w| (w.auth, w.desired.auth) = (None, Some(true))).waits_for("to read the etcd users");
 }
 
 #[test]
