@@ -1,47 +1,37 @@
 //! Data divergence: the status names the members, and a diverged member is replaced if a quorum agrees.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
 use crate::common::{
+    HANG_TIMEOUT,
+    corruption::{WRITTEN, corrupt},
     etcd::binary,
     in_process::runtime,
-    load::{connect, endpoints},
+    load::{Load, connect, endpoints},
     up::Up,
 };
 
-const TRUE_VALUE: &[u8] = b"this-is-what-was-written";
-const FALSE_VALUE: &[u8] = b"this-is-what-disks-break";
-
-/// Corrupts a value in the database file of a stopped follower, and returns the follower's name. bbolt has
-/// no page checksums, so the member does not notice.
-pub fn tamper(up: &mut Up) -> String {
+fn write_value(up: &Up) {
     runtime().block_on(async {
         let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
-        client.put("truth", TRUE_VALUE, None).await.unwrap();
+        client.put("truth", WRITTEN, None).await.unwrap();
     });
+}
+
+/// Corrupts a value in the database file of a stopped follower, and returns the follower's name.
+pub fn tamper(up: &mut Up) -> String {
+    write_value(up);
     // Wait for the backend commit (every 100 ms). Otherwise etcd would replay the value from the WAL.
     std::thread::sleep(Duration::from_secs(1));
     let victim = up.follower();
     up.kill();
     up.signal_member(&victim, Signal::TERM);
     std::thread::sleep(Duration::from_secs(2));
-    let path = up.member_dir(&victim).join("data/member/snap/db");
-    let mut bytes = fs::read(&path).unwrap();
-    let offsets: Vec<_> = bytes
-        .windows(TRUE_VALUE.len())
-        .enumerate()
-        .filter(|(_, part)| *part == TRUE_VALUE)
-        .map(|(at, _)| at)
-        .collect();
-    assert!(!offsets.is_empty(), "the value is in the database file");
-    for at in offsets {
-        bytes[at..at + FALSE_VALUE.len()].copy_from_slice(FALSE_VALUE);
-    }
-    fs::write(&path, bytes).unwrap();
+    corrupt(&up.member_dir(&victim).join("data"), "wrong");
     up.run();
     victim
 }
@@ -105,6 +95,28 @@ fn fails_its_corruption_check(minor: Minor) {
     up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
     up.wait_ready(3);
     assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
+}
+
+/// Under load, the new member receives a snapshot and is restarted once.
+#[test]
+fn a_member_is_replaced_while_another_one_has_different_data() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let etcd = "{snapshotCount: 100, extraArgs: {snapshot-catchup-entries: '10'}}";
+    let version = up.binary.version;
+    up.write_manifest(&format!(
+        "{{size: 3, version: {version}, etcd: {etcd}, maintenance: {{replaceCorrupt: Never}}}}"
+    ));
+    up.run();
+    up.wait_ready(3);
+    write_value(&up);
+    up.names().iter().for_each(|name| corrupt(&up.member_dir(name).join("data"), name));
+    let (load, replaced) = (Load::start(&up.dir(), 200), up.follower());
+    up.succeed(&["replace", &replaced]);
+    up.wait("the new member to vote", HANG_TIMEOUT, |status| {
+        status.ready_members == 3
+            && status.members.iter().all(|member| member.name != replaced && member.role != "learner")
+    });
+    assert_eq!(load.finish().lost, 0);
 }
 
 /// With a CORRUPT alarm, all members reject writes, although they are otherwise ready.

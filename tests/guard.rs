@@ -21,10 +21,11 @@ use rustix::process::Signal;
 
 use crate::common::{
     HANG_TIMEOUT, MILLIS,
+    corruption::{WRITTEN, corrupt},
     etcd::{binary, wait_until},
     guard::{Guard, admission, cluster},
     in_process::runtime,
-    load::Load,
+    load::{Load, connect},
     up::Up,
 };
 
@@ -85,12 +86,15 @@ fn forms_a_cluster_and_lets_a_member_join(minor: Minor) {
 }
 
 /// A member that joins a busy cluster may receive a snapshot that already contains its client URL. etcd waits
-/// for that entry in the raft log, and would not serve clients for seven seconds.
+/// for that entry in the raft log, and would not serve clients for seven seconds. The guard restarts etcd, which
+/// must succeed although another member has different data.
 #[test]
 fn a_member_that_joins_a_busy_cluster_serves_clients_immediately() {
     let (binary, dir) = (binary(Minor::V3_6), temp_dir());
     let (mut guards, _) = cluster(&binary, dir.path());
     let urls: Vec<_> = guards.iter().map(|guard| guard.assignment.client_url.clone()).collect();
+    runtime().block_on(async { connect(&urls[0]).await.unwrap().put("truth", WRITTEN, None).await.unwrap() });
+    corrupt(&guards[0].data(), "wrong");
     let load = Load::at(Arc::new(move || urls.clone()), 200);
     let mut joiner = Guard::prepare(&binary, "d", dir.path());
     joiner.start();

@@ -12,6 +12,7 @@
 pub mod cases;
 pub mod clock;
 pub mod cloud;
+pub mod corruption;
 pub mod crd;
 pub mod etcd;
 pub mod gateway;

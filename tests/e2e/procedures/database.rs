@@ -1,11 +1,9 @@
 //! A database that is full, and members with inconsistent data.
 
-use std::{fs, os::unix::fs::FileExt};
-
 use quorate_plan::status::MemberStatus;
 
 use super::site::{ETCDCTL, Site};
-use crate::adoption::until;
+use crate::common::corruption::{WRITTEN, corrupt};
 
 const MAKE_ROOM: &str = "troubleshooting/database-full#make-room";
 
@@ -66,48 +64,34 @@ fn each_method_makes_a_full_database_writable() {
     assert_writable(&site);
 }
 
-const WRITTEN: &str = "this-is-what-was-written";
-
-/// Overwrites the start of the value in a running member's database. bbolt has no page checksums.
-fn corrupt(site: &Site, member: &str) {
-    let path = site.data_dir(member).join("member/snap/db");
-    let file = fs::File::options().read(true).write(true).open(path).unwrap();
-    let overwrite = || {
-        // The rest of the file is preallocated.
-        let mut bytes = vec![0; 1 << 18];
-        let length = file.read_at(&mut bytes, 0).unwrap();
-        let mut windows = bytes[..length].windows(WRITTEN.len());
-        let found = windows.position(|part| part == WRITTEN.as_bytes());
-        found.inspect(|at| file.write_all_at(member.as_bytes(), *at as u64).unwrap())
-    };
-    until("the value is committed", overwrite, Option::is_some);
-    // A commit may copy the page meanwhile.
-    until("no copy is left", overwrite, Option::is_none);
-}
-
 /// This cluster's administrator logs in with a password.
 #[test]
 fn the_data_of_the_only_correct_member_is_kept() {
     const KEEP: &str = "troubleshooting/data-inconsistency#keep-the-correct-data";
     let site = Site::start("quorate-diverged", "tls: {client: {serverOnly: true}}");
-    let (terminal, third) = (&site.terminal, site.home.follower());
+    let (terminal, correct) = (&site.terminal, site.home.follower());
     let on = |member: &str, step: &str| {
         let _forward = site.connect(member);
         terminal.step(KEEP, step)
     };
-    let forward = site.connect(&third);
+    let forward = site.connect(&correct);
     terminal.step(ETCDCTL, "ETCDCTL_USER");
     terminal.sh(&format!("etcdctl put /app/key {WRITTEN}"));
     drop(forward);
-    let wrong = Vec::from_iter(site.home.names().into_iter().filter(|name| *name != third));
-    wrong.iter().for_each(|member| corrupt(&site, member));
-    // A change of the voters starts a comparison at once. The new member gets the correct value from the raft log.
-    site.home.delete_with_data(&third);
-    site.wait("three members differ", |status| {
-        let is_voter = |member: &MemberStatus| member.name != third && member.role != "learner";
+    let others = || Vec::from_iter(site.home.names().into_iter().filter(|name| *name != correct));
+    let (leader, original) = (site.home.leader(), others());
+    original.iter().for_each(|member| corrupt(&site.data_dir(member), member));
+    // A change of the voters starts a comparison at once.
+    let lost = original.iter().find(|name| **name != leader).unwrap();
+    site.home.delete_with_data(lost);
+    site.wait("the members differ", |status| {
+        let is_voter = |member: &MemberStatus| member.name != *lost && member.role != "learner";
         status.data_differ() && status.ready_members == 3 && status.members.iter().all(is_voter)
     });
-    let correct = site.home.names().into_iter().find(|name| !wrong.contains(name)).unwrap();
+    // The new member has the correct value if it received the raft log, and the leader's if it received a snapshot.
+    let wrong = others();
+    let new = wrong.iter().find(|name| !original.contains(name)).unwrap();
+    corrupt(&site.data_dir(new), new);
 
     for member in site.home.names() {
         assert_eq!(on(&member, "snapshot save").contains(WRITTEN), member == correct);

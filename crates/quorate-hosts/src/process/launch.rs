@@ -137,6 +137,7 @@ impl Members {
         // data.
         file.started = true;
         files::write_yaml(&dir.file(), &file)?;
+        let check = check && !self.process_states.lock().get(name).is_some_and(|state| state.skips_check);
         let arguments = arguments(&dir, &file, &site, &admission, first_start, check);
         if let Err(source) = self.spawn(binary, &arguments, &dir, &file, errors) {
             if first_start {
@@ -148,6 +149,7 @@ impl Members {
         }
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.unproven = first_start;
+            process_state.skips_check = false;
             process_state.joins = first_start && admission.state == ClusterState::Existing;
         }
         Ok(())
@@ -215,9 +217,11 @@ impl Members {
             let credentials = self.credentials()?;
             let client_url = site.endpoint(&file.transport).client_url;
             let unresponsive = is_unresponsive(readiness, || Http::with(credentials), &client_url).await;
-            if let (Some(_), Some(process_state)) = (unresponsive, self.process_states.lock().get_mut(&name))
+            if let (Some(restarts), Some(process_state)) =
+                (unresponsive, self.process_states.lock().get_mut(&name))
             {
                 process_state.joins = false;
+                process_state.skips_check = restarts;
             }
             if unresponsive == Some(true) {
                 tracing::info!(member = %name, "restarting etcd, which caught up but accepts no clients");

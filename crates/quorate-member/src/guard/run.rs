@@ -335,7 +335,7 @@ impl Guard {
                     if !self.state.markers.present() {
                         return Ok(None);
                     }
-                    let again = Ready { first: false, ..*ready };
+                    let again = Ready { first: false, initial_check: false, ..*ready };
                     *child = self.spawn(&self.flags(&again, &self.addresses), &monitor)?;
                 }
                 _ = samples.tick() => {
