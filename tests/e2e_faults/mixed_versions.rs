@@ -55,8 +55,8 @@ fn assert_operators_take_over(old: &Path) {
 /// 08effe3 did not record which source of certificates is in use.
 #[test]
 fn a_cluster_of_08effe3_with_certificates_in_secrets_keeps_its_pods() {
-    let spec = "size: 3\ntls:\n  peer: {mode: Secret, secretName: leaf}\n  \
-                client: {mode: Secret, secretName: ca, plaintext: true}";
+    let spec = "size: 3\ntls: {peer: {mode: Secret, secretName: leaf}, \
+                client: {mode: Secret, secretName: ca, plaintext: true}}";
     let scenario = Scenario::of("quorate-mixed-tls", spec);
     let (home, now, year) = (&scenario.namespace, Timestamp::now(), SECONDS(365 * 24 * 3600));
     let ca = Authority::generate("ours", now, year).unwrap();
