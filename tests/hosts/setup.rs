@@ -89,7 +89,11 @@ fn host_problems_are_reported_before_the_cluster_forms() {
     hosts.sh(2, "nft 'add table inet t; add chain inet t c { type filter hook input priority 0; }; add rule inet t c tcp dport 2380 drop'");
     hosts.sh(3, "/usr/sbin/sshd -p 2379 -o PidFile=/run/other.pid");
     refused(1, &["host1 cannot connect to port 2380 on host2", "port 2379 on host3 is already in use"]);
-    hosts.sh(2, "nft flush ruleset");
+    // A port that is closed only briefly, as during a member's restart, is accepted.
+    hosts.sh(
+        2,
+        "nft 'flush chain inet t c; add rule inet t c tcp dport 2380 limit rate 1/day burst 4 packets drop'",
+    );
     hosts.sh(3, "kill $(cat /run/other.pid)");
 
     hosts.sh(3, &format!("mkdir -p {MEMBERS}/demo-gpkfc/data"));

@@ -21,6 +21,8 @@ use crate::{
 
 /// How long to wait for an agent to start or to load a new agent CA.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(8);
+/// The delays before a failed port test is repeated. A member that restarts closes its ports for a moment.
+const PORT_RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 
 /// The features of an EtcdUser that an agent of the first release would ignore.
 pub(super) const LOGINS: &str = "spec.password or spec.secret in an EtcdUser";
@@ -138,6 +140,16 @@ impl Admin {
             self.check_upgraded(&hosts, feature).await?;
         }
         self.check_added_fields(&hosts, state.added_fields()).await?;
+        for delay in PORT_RETRY_DELAYS {
+            if self.test_ports(state, &hosts, new).await.is_ok() {
+                return Ok(());
+            }
+            sleep(delay).await;
+        }
+        self.test_ports(state, &hosts, new).await
+    }
+
+    async fn test_ports(&self, state: &StoredState, hosts: &[&HostEntry], new: &[HostEntry]) -> Result<()> {
         let listen = async |on| {
             let request = Request::Listen(on);
             join_all(hosts.iter().map(|host| self.agents.request::<Vec<u16>>(&host.spec, &request))).await
