@@ -104,11 +104,12 @@ pub(crate) fn first_revision(snapshot: i64, seen: Option<i64>) -> i64 {
 /// Estimates the raft index at the revision `seen`, from the index and the revision of a snapshot.
 pub(super) fn index_at(index: u64, snapshot: i64, seen: Option<i64>) -> u64 {
     let (seen, mut start, mut restores) = (seen.unwrap_or_default().max(snapshot), snapshot, 0);
-    // The revisions that other restores skipped are not writes.
-    while start < seen && first_revision(start, None) <= seen {
+    // The revisions that other restores skipped are not writes. A copy that was restored before the snapshot
+    // was taken falls slightly short of a whole bump.
+    while start.midpoint(first_revision(start, None)) < seen {
         (start, restores) = (first_revision(start, None), restores + 1);
     }
-    clients::index_after_restores(index.saturating_add(seen.abs_diff(start)), restores)
+    clients::index_after_restores(index.saturating_add(seen.max(start).abs_diff(start)), restores)
 }
 
 /// Creates the data directory of the seed member from a snapshot that passed [`check`], disarms any alarms in
@@ -256,5 +257,7 @@ mod tests {
         assert_eq!([None, Some(24), Some(124)].map(|seen| index_at(50, 24, seen)), [50, 50, 150]);
         let after_seven = (0..7).fold(24, |seen, _| first_revision(seen + 100, None));
         assert!((28_000..100_000).contains(&index_at(50, 24, Some(after_seven))));
+        let earlier_drill = first_revision(24, None);
+        assert!((5_000..10_000).contains(&index_at(1000, 820, Some(earlier_drill))));
     }
 }
