@@ -110,7 +110,7 @@ struct LocalDriver<'d> {
     lock: &'d mut Lock,
     health: Arc<Health>,
     serves: watch::Sender<Option<i64>>,
-    /// Whether the last successful pass found the cluster available.
+    /// Whether the last successful pass found the cluster available, with a member that takes clients.
     available: bool,
     /// Whether the manifest stopped the backups in that pass.
     stops_backups: bool,
@@ -147,7 +147,8 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
     fn end(&mut self, platform: &ProcessPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
         if let Ok(Pass { status, .. }) = result {
             self.health.stage(Stage::Synced);
-            let available = status.holds(ConditionType::Available);
+            let available =
+                status.holds(ConditionType::Available) && status.members.iter().any(|member| member.ready);
             if available && !self.available {
                 info!("the cluster is ready: {}", etcdctl(status, platform.dir()));
             }
