@@ -28,7 +28,7 @@ use super::{
     network::Site,
     observe::{member_names, running},
     ports,
-    process_state::{ProcessState, crash},
+    process_state::{ProcessState, crash::Stderr},
     setup,
     state::{MemberFile, Ports},
     tls,
@@ -127,9 +127,7 @@ impl Members {
         let site = Site::of(&dir, &file)?;
         ports::check(&site, &file.transport).map_err(refuse)?;
         self.prepare_certificates(&dir, &file).map_err(|error| refuse(error.to_string()))?;
-        crash::keep_stack(&dir);
-        let errors =
-            File::create(dir.stderr()).map_err(|error| FileError::io("creating", &dir.stderr(), error))?;
+        let errors = Stderr::replace(&dir)?;
         // Without this file, a restore only needs `--etcd`.
         let _ = fs::write(dir.binary(), binary.as_os_str().as_encoded_bytes());
         let first_start = !file.started;
@@ -192,12 +190,12 @@ impl Members {
 
     /// Waits for a child in the background, so that it does not remain a zombie and its exit is noticed.
     fn reap(&self, mut started: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
-        let (exited, dir) = (Arc::clone(&self.exited), self.dir.member(&name));
+        let (exited, errors) = (Arc::clone(&self.exited), Stderr::open(&self.dir.member(&name)));
         tokio::spawn(async move {
             // The status is only logged. It decides nothing, because a removed member exits with 0, 1 or 2.
             let status = started.wait().await.ok();
             if !exit_requested.load(Ordering::Relaxed) {
-                crash::log_exit(&name, &dir, status);
+                errors.log_exit(&name, status);
             }
             exited.notify_one();
         });

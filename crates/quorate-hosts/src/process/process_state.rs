@@ -85,7 +85,7 @@ impl ProcessState {
             return false;
         };
         if self.exit_requested.take().is_none() && !self.stopping {
-            crash::log_exit(name, member_dir, None);
+            crash::Stderr::open(member_dir).log_exit(name, None);
         }
         self.failures = match (self.stopping, elapsed(process.started(now), now) >= STABLE_UPTIME) {
             (true, _) => 0,

@@ -1,61 +1,81 @@
 //! Logs an exit of etcd that nobody asked for, and keeps the stack trace of a crash.
 
-use std::{
-    fs::{self, File},
-    io::Read,
-    path::PathBuf,
-    process::ExitStatus,
-};
+use std::{fs::File, io, os::unix::fs::FileExt, path::PathBuf, process::ExitStatus};
 
 use quorate_plan::MemberName;
+use quorate_util::files::{self, FileError};
 use tracing::{error, field::display, info, warn};
 
 use crate::process::cluster_dir::MemberDir;
 
 /// How many bytes are read from the start of etcd's standard error. Go prints the cause before the stacks.
-const HEAD: u64 = 64 * 1024;
+const HEAD: usize = 64 * 1024;
 /// The beginnings of the line in which Go names the cause of a crash.
 const CAUSES: [&str; 3] = ["panic: ", "fatal error: ", "SIG"];
 
-/// Logs the exit of a member's process. Only the parent of a process learns its status, so an adopted process has none.
-pub(in crate::process) fn log_exit(member: &MemberName, member_dir: &MemberDir, status: Option<ExitStatus>) {
-    // A removed member usually exits with 0.
-    if status.is_some_and(|status| status.success()) {
-        return info!(%member, "etcd exited with status 0");
-    }
-    let (status, errors) = (status.map(|status| status.to_string()), head(member_dir));
-    let (cause, stack) = (cause(&errors), keep_stack(member_dir));
-    let stack = stack.as_ref().map(|path| display(path.display()));
-    error!(%member, status, cause, stack, "etcd exited unexpectedly");
+/// The standard error of one run of etcd. It stays readable after the next start, which may precede the log entry.
+pub(in crate::process) struct Stderr {
+    file: Option<File>,
+    crash_log: PathBuf,
 }
 
-/// Copies etcd's standard error to `crash.log` if it has a stack trace, because the next start truncates it. Returns the
-/// path of the copy.
-pub(in crate::process) fn keep_stack(member_dir: &MemberDir) -> Option<PathBuf> {
-    if !head(member_dir).contains("\ngoroutine ") {
-        return None;
+impl Stderr {
+    /// Opens the file of the latest run. An unreadable file counts as empty.
+    pub fn open(member_dir: &MemberDir) -> Self {
+        Self { file: File::open(member_dir.stderr()).ok(), crash_log: member_dir.root().join("crash.log") }
     }
-    let path = member_dir.root().join("crash.log");
-    let copied = fs::copy(member_dir.stderr(), &path);
-    copied
-        .inspect_err(|error| warn!(path = %path.display(), %error, "failed to keep the stack trace of etcd"))
-        .ok()?;
-    Some(path)
+
+    /// Keeps any stack trace of the latest run, and creates the file for the next run.
+    pub fn replace(member_dir: &MemberDir) -> Result<File, FileError> {
+        Self::open(member_dir).keep_stack();
+        let path = member_dir.stderr();
+        files::remove(&path)?;
+        File::create(&path).map_err(|error| FileError::io("creating", &path, error))
+    }
+
+    /// Logs the exit of the process. Only the parent of a process learns its status, so an adopted process has none.
+    pub fn log_exit(self, member: &MemberName, status: Option<ExitStatus>) {
+        // A removed member usually exits with 0.
+        if status.is_some_and(|status| status.success()) {
+            return info!(%member, "etcd exited with status 0");
+        }
+        let (status, errors) = (status.map(|status| status.to_string()), self.head());
+        let (cause, stack) = (cause(&errors), self.keep_stack());
+        let stack = stack.as_ref().map(|path| display(path.display()));
+        error!(%member, status, cause, stack, "etcd exited unexpectedly");
+    }
+
+    /// Copies the file to `crash.log` if it has a stack trace, and returns the path of the copy.
+    fn keep_stack(self) -> Option<PathBuf> {
+        if !self.head().contains("\ngoroutine ") {
+            return None;
+        }
+        let (mut file, path) = (self.file?, self.crash_log);
+        File::create(&path)
+            .and_then(|mut copy| io::copy(&mut file, &mut copy))
+            .inspect_err(
+                |error| warn!(path = %path.display(), %error, "failed to keep the stack trace of etcd"),
+            )
+            .ok()?;
+        Some(path)
+    }
+
+    fn head(&self) -> String {
+        let mut bytes = vec![0; HEAD];
+        let length = self.file.as_ref().and_then(|file| file.read_at(&mut bytes, 0).ok());
+        bytes.truncate(length.unwrap_or_default());
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
 }
 
 fn cause(errors: &str) -> Option<&str> {
     errors.lines().find(|line| CAUSES.iter().any(|start| line.starts_with(start)))
 }
 
-fn head(member_dir: &MemberDir) -> String {
-    let mut bytes = Vec::new();
-    // The exit is still logged if the file is unreadable.
-    let _ = File::open(member_dir.stderr()).and_then(|file| file.take(HEAD).read_to_end(&mut bytes));
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::process::cluster_dir::ClusterDir;
 
@@ -64,16 +84,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cluster_dir = ClusterDir::new(dir.path()).member(&MemberName("demo-a".into()));
         fs::create_dir_all(cluster_dir.root()).unwrap();
-        assert_eq!(keep_stack(&cluster_dir), None);
+        assert_eq!(Stderr::open(&cluster_dir).keep_stack(), None);
         for (errors, expected) in [
             ("a warning\nSIGABRT: abort\nPC=0x48d m=0\n\ngoroutine 0 [idle]:\n", "SIGABRT: abort"),
             ("panic: out of range\n\ngoroutine 1 [running]:\n", "panic: out of range"),
         ] {
-            assert_eq!(cause(errors), Some(expected));
             fs::write(cluster_dir.stderr(), errors).unwrap();
-            let retained = keep_stack(&cluster_dir).unwrap();
+            let crashed = Stderr::open(&cluster_dir);
+            Stderr::replace(&cluster_dir).unwrap();
+            assert_eq!(cause(&crashed.head()), Some(expected), "the cause outlives the next start");
+            let retained = crashed.keep_stack().unwrap();
             fs::write(cluster_dir.stderr(), "a warning\n").unwrap();
-            assert_eq!(keep_stack(&cluster_dir), None);
+            assert_eq!(Stderr::open(&cluster_dir).keep_stack(), None);
             assert_eq!(fs::read_to_string(retained).unwrap(), errors);
         }
     }
