@@ -36,7 +36,7 @@ fn with_client<T>(up: &Up, work: impl AsyncFnOnce(Client) -> T) -> T {
 
 /// Writes until the quota is exceeded, and returns the last revision. Larger values would leave a tenth of
 /// the file free.
-fn fill(up: &Up, key: fn(usize) -> String) -> i64 {
+fn fill(up: &Up, key: impl Fn(usize) -> String) -> i64 {
     let revision = with_client(up, async |mut client| {
         for n in 0..1000 {
             if client
@@ -84,9 +84,15 @@ fn a_database_full_of_history_recovers_automatically(minor: Minor) {
 #[test]
 fn a_database_full_of_live_keys_reports_its_largest_prefixes() {
     let up = start(Minor::V3_6, &format!("etcd: {{{SMALL}}}"));
-    fill(&up, |n| format!("/{}/secret{n}", if n % 4 == 0 { "some" } else { "most" }));
     let message = || up.status().condition("Degraded").unwrap().message.clone();
-    up.wait("the largest prefixes", LIMIT, |_| message().contains("largest prefixes: \"/most/\" 1"));
+    let has_prefixes = || message().contains("largest prefixes: \"/most/\" 1");
+    // Slow writes leave enough free pages for a defragmentation to end the first alarm.
+    let stays_full = (0..2).any(|round| {
+        fill(&up, |n| format!("/{}/secret{round}-{n}", if n % 4 == 0 { "some" } else { "most" }));
+        up.wait("the largest prefixes, or free space", LIMIT, |status| has_prefixes() || status.is("Ready"));
+        has_prefixes()
+    });
+    assert!(stays_full, "{}", message());
     assert!(!message().contains("secret"), "{}", message());
     let ready = up.status().condition("Ready").unwrap().clone();
     assert_eq!((&*ready.status, &*ready.reason), ("False", "AlarmActive"));
