@@ -5,14 +5,18 @@ use std::{fs, process::Command};
 use quorate_plan::version::Minor;
 
 use super::{AUTHENTICATION, Process, Rotation, credentials, guide::Guide, poll, read, start};
-use crate::common::{etcd::binary, ports::free_port, up::Up};
+use crate::common::{
+    etcd::{binary, cached_programs},
+    ports::free_port,
+    up::Up,
+};
 
 /// The single restart shows that the API server loads a reissued certificate on its own.
 #[test]
 fn kube_apiserver_needs_one_restart_for_a_ca_rotation() {
     let guide = Guide::read("kube-apiserver");
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    let binary = up.binary.path.parent().unwrap().with_file_name("kube-apiserver");
+    let binary = cached_programs().join("kube-apiserver");
     assert!(binary.exists(), "this test needs {}", binary.display());
     start(&mut up, AUTHENTICATION, &guide.users());
 

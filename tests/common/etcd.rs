@@ -46,12 +46,17 @@ pub fn binaries() -> &'static [Binary] {
     })
 }
 
-fn cached() -> Vec<PathBuf> {
+/// Returns the directory of the programs that were built for the tests.
+pub fn cached_programs() -> PathBuf {
     let cache = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .or_else(|| std::env::home_dir().map(|home| home.join(".cache")))
         .unwrap_or_default();
-    let dirs = std::fs::read_dir(cache.join("quorate/bin")).into_iter().flatten().flatten();
+    cache.join("quorate/bin")
+}
+
+fn cached() -> Vec<PathBuf> {
+    let dirs = std::fs::read_dir(cached_programs()).into_iter().flatten().flatten();
     let named = dirs.filter(|dir| dir.file_name().to_string_lossy().starts_with("etcd-"));
     let mut paths: Vec<_> =
         named.map(|item| item.path().join("etcd")).filter(|path| path.is_file()).collect();
