@@ -20,8 +20,9 @@ const SAMPLES_TO_END: u32 = 6;
 const MEMORY: Thresholds = Thresholds { begin: 90, end: 85 };
 /// The percentage of the scheduler's periods in which the CPU limit was reached.
 const THROTTLED: Thresholds = Thresholds { begin: 50, end: 25 };
-/// The milliseconds that a thread waits for a CPU on average. One write needs dozens of turns on a CPU.
-const STARVED: Thresholds = Thresholds { begin: 20, end: 10 };
+/// The milliseconds that a thread waits for a CPU on average. One write needs dozens of turns on a CPU, so
+/// writes time out from about 7 ms. With the default requests, a member on a busy node waits less than 1 ms.
+const STARVED: Thresholds = Thresholds { begin: 5, end: 3 };
 
 struct Thresholds {
     begin: u64,
@@ -117,6 +118,25 @@ mod tests {
         let mut pressure = Pressure::default();
         let sample = Sample { memory: 80, memory_limit: Some(100), heap_is_full: true, ..Sample::default() };
         assert_eq!([(); 3].map(|()| pressure.update(sample).len()), [0, 0, 1]);
+    }
+
+    /// The waits are consecutive samples of one member beside two busy Pods, at 50 puts a second.
+    #[test]
+    fn a_member_is_starved_whenever_its_clients_fail() {
+        for (request, waits_in_microseconds, puts_failed) in [
+            ("default", [300, 400, 400], false),
+            ("30m", [4500, 5200, 4800], false),
+            ("20m", [7500, 8100, 7300], true),
+            ("10m", [13_000, 7100, 6100], true),
+        ] {
+            let (mut pressure, mut sample) = (Pressure::default(), Sample::default());
+            let [.., found] = waits_in_microseconds.map(|wait| {
+                sample.cpu_wait += Duration::from_micros(1000 * wait);
+                sample.time_slices += 1000;
+                pressure.update(sample)
+            });
+            assert_eq!(found.contains(&Shortage::Starved), puts_failed, "{request}");
+        }
     }
 
     #[test]
