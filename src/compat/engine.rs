@@ -3,9 +3,15 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use quorate_engine::{
-    self as engine, Clients, ConnectionLimit, Pass, PassError, Retries, StepError, Turn, compat::Observed,
+    self as engine, Clients, ConnectionLimit, PassError, Retries, StepError, Turn,
+    compat::{Observed, Pass},
 };
-use quorate_plan::{Policy, Step, compat::World, divergence::Divergence, status::ClusterStatus};
+use quorate_plan::{
+    Policy,
+    compat::{Step, World},
+    divergence::Divergence,
+    status::ClusterStatus,
+};
 use quorate_telemetry::metrics::Metrics;
 use tokio::time::Instant;
 
@@ -63,7 +69,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the platform cannot be observed or updated, or the status cannot be published.
     pub async fn pass(&mut self) -> Result<Pass, P::Error> {
-        self.0.pass().await
+        Ok((&self.0.pass().await?).into())
     }
 
     /// Waits for `delay`, or until the cluster changes.
@@ -93,7 +99,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the step was rejected or its response was lost.
     pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        self.0.execute(&world.into(), step).await
+        self.0.execute(&world.into(), &step.into()).await
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure.
@@ -156,7 +162,11 @@ impl<P: Platform, D: Driver<P>> engine::Driver<Adapter<P>> for DriverAdapter<'_,
         self.0.unpublished(&platform.0, error)
     }
 
-    fn end(&mut self, platform: &Adapter<P>, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
-        self.0.end(&platform.0, result)
+    fn end(
+        &mut self,
+        platform: &Adapter<P>,
+        result: Result<&engine::Pass, &ClusterStatus>,
+    ) -> ControlFlow<()> {
+        self.0.end(&platform.0, result.map(Pass::from).as_ref().map_err(|status| *status))
     }
 }

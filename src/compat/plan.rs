@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use quorate_plan::{
-    self as plan, Decision, EtcdOptions, MemberName, Ruling,
+    self as plan, EtcdOptions, MemberName,
     auth::AuthChange,
-    compat::{Incarnation, World},
+    compat::{Decision, Incarnation, World, apply_rules},
     divergence::Comparison,
     restore::{Losses, Next, Refusal},
     status::ClusterStatus,
@@ -12,12 +12,7 @@ use quorate_plan::{
 
 /// Returns the next action for a cluster.
 pub fn decide(world: &World, now: Timestamp) -> Decision {
-    plan::decide(&world.into(), now)
-}
-
-/// Evaluates the rules and returns the decision with the rule that made it.
-pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
-    plan::apply_rules(&world.into(), now)
+    apply_rules(world, now).decision
 }
 
 /// Returns the pending changes to etcd's users and roles.
@@ -82,7 +77,7 @@ pub fn describe(
     previous: Option<&ClusterStatus>,
     now: Timestamp,
 ) -> ClusterStatus {
-    plan::status::describe(&world.into(), decision, generation, previous, now)
+    plan::status::describe(&world.into(), &decision.into(), generation, previous, now)
 }
 
 /// Returns the members that clients should be routed to, if that is known.

@@ -7,8 +7,14 @@ use quorate_hosts::process::ProcessPlatform;
 use quorate_kubernetes::platform::cluster::KubernetesPlatform;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, MemberName, MemberTemplate, Side, Step, Transport, auth::AuthStore, compat::World,
-    join::Join, restore::Refusal, status::ClusterStatus, transport::AuthorityId, version::Minor,
+    Admission, Blocker, ClusterId, MemberName, MemberTemplate, Side, Transport,
+    auth::AuthStore,
+    compat::{self, Step, World},
+    join::Join,
+    restore::{Refusal, Withdrawal},
+    status::ClusterStatus,
+    transport::AuthorityId,
+    version::Minor,
 };
 
 /// Calls the macro `$define` with the operations that are required, and the same in both traits.
@@ -47,8 +53,6 @@ macro_rules! with_operations {
             record_formed(cluster_id: ClusterId) -> ();
             /// Records the progress of a migration.
             record_join(join: &Join) -> ();
-            /// Verifies that the member to be removed or deleted still matches the last observation.
-            confirm(step: &Step) -> ();
             /// Routes clients to the members in `open`, and away from the members in `closed`.
             serve(open: &[MemberName], closed: &[MemberName]) -> ();
             /// Publishes the status of the cluster.
@@ -89,6 +93,8 @@ pub trait Platform {
 
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
+    /// Verifies that the member to be removed or deleted still matches the last observation.
+    fn confirm(&self, step: &Step) -> impl Future<Output = Result<(), Self::Error>>;
     /// Returns `spec.tls.rotationWindow`, which overrides the `spread` of the reconciler's policy.
     fn rotation_window(&self) -> Option<Duration> {
         None
@@ -118,6 +124,10 @@ impl<P: Platform> engine::Platform for Adapter<P> {
     async fn observe(&self) -> Result<engine::Observed, Self::Error> {
         let mut observed = engine::Observed::from(&self.0.observe().await?);
         observed.desired.rotation_window = self.0.rotation_window();
+        // A released platform withdraws such a request itself.
+        if let Some(member) = observed.successor.as_mut().and_then(|successor| successor.member.as_mut()) {
+            member.blocker.take_if(|blocker| matches!(blocker, Blocker::RestoreRefused(_)));
+        }
         Ok(observed)
     }
 
@@ -125,7 +135,13 @@ impl<P: Platform> engine::Platform for Adapter<P> {
         self.0.user_password(user)
     }
 
-    async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), Self::Error> {
+    async fn confirm(&self, step: &quorate_plan::Step) -> Result<(), Self::Error> {
+        let Some(step) = compat::step(step) else { return Ok(()) };
+        self.0.confirm(&step).await
+    }
+
+    async fn withdraw_restore(&self, withdrawal: &Withdrawal) -> Result<(), Self::Error> {
+        let Withdrawal::Recovery(refusal) = withdrawal else { return Ok(()) };
         self.0.refuse_restore(refusal).await
     }
 
@@ -158,7 +174,11 @@ macro_rules! implement_released {
             }
 
             async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), Self::Error> {
-                engine::Platform::refuse_restore(self, refusal).await
+                engine::Platform::withdraw_restore(self, &Withdrawal::Recovery(refusal.clone())).await
+            }
+
+            async fn confirm(&self, step: &Step) -> Result<(), Self::Error> {
+                engine::Platform::confirm(self, &step.into()).await
             }
 
             fn hand_out(&self, store: &Arc<AuthStore>, world: &World) {

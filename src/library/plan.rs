@@ -1,14 +1,14 @@
 //! The planner: `decide` takes a `World`, which is one observation of a cluster, and returns the next
 //! `Decision`.
 
-pub use crate::compat::plan::{apply_rules, auth_changes, decide};
-pub use quorate_plan::compat::{Desired, Incarnation, Successor, World};
+pub use crate::compat::plan::{auth_changes, decide};
+pub use quorate_plan::compat::{Decision, Desired, Incarnation, Ruling, Step, Successor, World, apply_rules};
 pub use quorate_plan::{
-    Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Data, Decision,
-    Draining, EtcdOptions, EtcdVersion, Listed, MemberId, MemberName, MemberTemplate as Recipe, Membership,
+    Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Data, Draining,
+    EtcdOptions, EtcdVersion, Listed, MemberId, MemberName, MemberTemplate as Recipe, Membership,
     MissingRole, OPERATOR, OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence,
-    ProbeError as Silence, Process, RULES, Record, Report, Rule, Ruling, Scheme, Side, Sides, SizeError,
-    Snapshot, SnapshotState, Step, Transport, elapsed, joining, quorum,
+    ProbeError as Silence, Process, RULES, Record, Report, Rule, Scheme, Side, Sides, SizeError, Snapshot,
+    SnapshotState, Transport, elapsed, joining, quorum,
 };
 
 /// etcd users and roles: their current state, their desired state, and the changes between the two.

@@ -66,8 +66,8 @@ pub(super) async fn run_step<P: Platform>(
         platform.confirm(step).await.map_err(refused)?;
     }
     let done_by_platform = match step {
-        Step::Reserve { name, serial, recipe: template, admission } => {
-            match quorate_plan::predecessor(world).filter(|_| admission.is_none()) {
+        Step::Reserve { name, serial, recipe: template, admission, predecessor } => {
+            match world.incarnations.iter().find(|member| Some(&member.name) == predecessor.as_ref()) {
                 Some(predecessor) => platform.reserve_successor(name, *serial, template, predecessor).await,
                 None => platform.reserve(name, *serial, template, admission.as_ref()).await,
             }
@@ -90,6 +90,7 @@ pub(super) async fn run_step<P: Platform>(
             platform.discard(name).await
         }
         Step::RecordFormed { cluster_id } => platform.record_formed(*cluster_id).await,
+        Step::WithdrawRestore(withdrawal) => platform.withdraw_restore(withdrawal).await,
         Step::RecordJoin(join) => platform.record_join(join).await,
         Step::ReleaseClaim => return accept_done(client_for(clients, world, None)?.release_claim().await),
         Step::EnableDowngrade { to } => {

@@ -1,14 +1,18 @@
-//! The released shape of [`crate::Observed`], for the library. See [`quorate_plan::compat`].
+//! The released shapes of [`crate::Observed`] and [`crate::Pass`], for the library. See [`quorate_plan::compat`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_plan::{
     MemberName, PeerDomain, Record, Sides, Snapshot,
     backups::Backups,
     certificates::Certificates,
-    compat::{Desired, Incarnation, Successor, platform, record_with_user_cas},
+    compat::{Decision, Desired, Incarnation, Step, Successor, platform, record_with_user_cas, step},
     hosts::Host,
+    status::ClusterStatus,
 };
 
 quorate_plan::released! {
@@ -44,5 +48,47 @@ quorate_plan::released! {
         user_cas: BTreeSet::new(),
         incarnations: observed.incarnations.iter().map(Into::into).collect(),
         successor: observed.successor.as_ref().map(Into::into),
+    }
+}
+
+/// The result of an attempted step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcome {
+    /// The step that was attempted.
+    pub step: Step,
+    /// The error message, if the step failed.
+    pub error: Option<String>,
+}
+
+impl From<&Outcome> for crate::Outcome {
+    fn from(Outcome { step, error }: &Outcome) -> Self {
+        Self { step: step.into(), error: error.clone() }
+    }
+}
+
+/// The result of a reconcile pass.
+#[derive(Debug)]
+pub struct Pass {
+    /// The computed status.
+    pub status: ClusterStatus,
+    /// The planner's decision, or a `Wait` with the error if a step failed.
+    pub decision: Decision,
+    /// The attempted steps, in order.
+    pub outcomes: Vec<Outcome>,
+    /// How long to wait before the next reconcile pass, unless something changes.
+    pub rest: Duration,
+}
+
+impl From<&crate::Pass> for Pass {
+    fn from(pass: &crate::Pass) -> Self {
+        let outcome = |outcome: &crate::Outcome| {
+            Some(Outcome { step: step(&outcome.step)?, error: outcome.error.clone() })
+        };
+        Self {
+            status: pass.status.clone(),
+            decision: (&crate::shown(&pass.decision, &pass.outcomes, pass.rest)).into(),
+            outcomes: pass.outcomes.iter().filter_map(outcome).collect(),
+            rest: pass.rest,
+        }
     }
 }

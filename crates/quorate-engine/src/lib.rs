@@ -107,12 +107,20 @@ pub struct Outcome {
 pub struct Pass {
     /// The computed status. [`Engine::publish`] may delay publishing a minor change.
     pub status: ClusterStatus,
-    /// The planner's decision, or a `Wait` with the error if a step failed.
+    /// The planner's decision.
     pub decision: Decision,
-    /// The attempted steps, in order.
+    /// The attempted steps, in order. Only the last one can have failed.
     pub outcomes: Vec<Outcome>,
     /// How long to wait before the next reconcile pass, unless something changes.
     pub rest: Duration,
+}
+
+/// Returns the decision as the status shows it: a wait with the error, if a step failed.
+fn shown(decision: &Decision, outcomes: &[Outcome], delay: Duration) -> Decision {
+    match outcomes.iter().find_map(|outcome| outcome.error.as_ref()) {
+        Some(error) => decision.after_failure(error, delay),
+        None => decision.clone(),
+    }
 }
 
 /// The observed state, with the metadata that the planner does not need.
@@ -122,14 +130,6 @@ struct Observation {
     generation: Option<i64>,
     /// The members whose first start is not recorded yet.
     first_starts: Vec<MemberName>,
-}
-
-/// The result of running a decision.
-struct Acted {
-    /// The original decision, or a `Wait` if a step failed.
-    decision: Decision,
-    outcomes: Vec<Outcome>,
-    delay: Duration,
 }
 
 impl<P: Platform> Engine<P> {
@@ -225,13 +225,10 @@ impl<P: Platform> Engine<P> {
         let (observation, now, ruling) = self.observe_and_decide(&unapplied).await?;
         let Observation { world, generation, first_starts } = observation;
         self.record_starts(&first_starts).await;
-        if let Some(refusal) = plan::restore::refusal(&world) {
-            warn!(%refusal, "refused a recovery request");
-            self.platform.refuse_restore(&refusal).await?;
-        }
-        let Acted { decision, outcomes, delay: idle_time } = self.act(&world, ruling.decision.clone()).await;
+        let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
+        let shown = shown(&ruling.decision, &outcomes, idle_time);
         let previous = self.published.as_ref();
-        let mut status = plan::status::describe(&world, &decision, generation, previous, now);
+        let mut status = plan::status::describe(&world, &shown, generation, previous, now);
         plan::status::add_failures(&mut status, &self.platform.optional_failures(), previous, now);
         self.route(&world, &status).await?;
         if let Some(store) = &world.auth {
@@ -242,7 +239,7 @@ impl<P: Platform> Engine<P> {
         self.platform.publish_ruling(&world, &ruling).await;
         self.publish(status.clone()).await?;
         let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));
-        Ok(Pass { status, decision, outcomes, rest: delay })
+        Ok(Pass { status, decision: ruling.decision, outcomes, rest: delay })
     }
 
     /// Runs [`Platform::ensure`], the first stage of a reconcile pass. Returns a message for each part of the
@@ -326,8 +323,8 @@ impl<P: Platform> Engine<P> {
         }
     }
 
-    /// Runs the steps of a decision, and stops at the first failure.
-    async fn act(&mut self, world: &World, decision: Decision) -> Acted {
+    /// Runs the steps of a decision, and stops at the first failure. Returns the delay until the next pass too.
+    async fn act(&mut self, world: &World, decision: &Decision) -> (Vec<Outcome>, Duration) {
         let mut outcomes = Vec::new();
         for step in decision.steps() {
             let Err(error) = self.execute(world, step).await else {
@@ -340,17 +337,12 @@ impl<P: Platform> Engine<P> {
             self.log_failure(step, &error);
             self.metrics.step(step.kind(), error.result());
             outcomes.push(Outcome { step: step.clone(), error: Some(error.to_string()) });
-            // Turn the decision into a wait, so that the status shows the error.
-            let delay = error.pause();
-            let reason = format!("{}; {error}", decision.reason());
-            let operation = decision.operation().cloned();
-            return Acted { decision: Decision::Wait { operation, reason, again: delay }, outcomes, delay };
+            return (outcomes, error.pause());
         }
-        if decision == Decision::Settled {
+        if *decision == Decision::Settled {
             self.maintenance.scan_if_full(world, &self.clients);
         }
-        let delay = self.poll_interval.next(&decision, &self.policy);
-        Acted { decision, outcomes, delay }
+        (outcomes, self.poll_interval.next(decision, &self.policy))
     }
 
     /// Runs one step.

@@ -18,7 +18,7 @@ use quorate_plan::{
     certificates::Certificates,
     hosts::Host,
     join::Join,
-    restore::Refusal,
+    restore::Withdrawal,
     status::{ClusterStatus, OptionalPart},
     transport::AuthorityId,
     version::Minor,
@@ -155,7 +155,7 @@ pub trait Platform {
     fn record_formed(&self, cluster_id: ClusterId) -> impl Future<Output = Result<(), Self::Error>>;
     /// Withdraws the request behind [`Observed::successor`], and keeps the reason for the command that made it.
     /// A platform that never reports a successor needs no implementation.
-    fn refuse_restore(&self, _refusal: &Refusal) -> impl Future<Output = Result<(), Self::Error>> {
+    fn withdraw_restore(&self, _withdrawal: &Withdrawal) -> impl Future<Output = Result<(), Self::Error>> {
         async { Ok(()) }
     }
     /// Records the progress of a migration.

@@ -39,7 +39,7 @@ impl PollInterval {
 
 #[cfg(test)]
 mod tests {
-    use quorate_plan::{Operation, OperationKind};
+    use quorate_plan::{Operation, OperationKind, WaitingOn};
 
     use super::*;
 
@@ -47,7 +47,12 @@ mod tests {
     async fn the_interval_grows_while_nothing_changes() {
         let policy = Policy::kubernetes();
         let mut interval = PollInterval::default();
-        let wait = Decision::Wait { operation: None, reason: String::new(), again: Duration::from_secs(1) };
+        let wait = Decision::Wait {
+            on: WaitingOn::Quorum,
+            operation: None,
+            reason: String::new(),
+            again: Duration::from_secs(1),
+        };
         let operation = Operation { kind: OperationKind::ScaleOut, member: None, since: None };
         let act = Decision::Act { steps: Vec::new(), operation, reason: String::new() };
         let mut intervals = async |decision, passes| {

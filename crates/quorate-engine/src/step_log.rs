@@ -82,6 +82,7 @@ fn describe(step: &Step) -> Description<'_> {
         Step::Stop { .. } => ("stopped member", "stop member"),
         Step::Recreate { .. } => ("recreated member", "recreate member"),
         Step::Discard { .. } => ("deleted member", "delete member"),
+        Step::WithdrawRestore(_) => ("withdrew restore request", "withdraw restore request"),
         Step::Drain { .. } => ("started draining clients from member", "drain clients from member"),
         Step::Undrain { .. } => ("stopped draining clients from member", "stop draining clients from member"),
         Step::RecordFormed { cluster_id } => {

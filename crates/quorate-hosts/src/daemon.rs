@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use quorate_api::Tls;
 use quorate_engine::{Driver, Engine, Pass, PassError, Turn};
 use quorate_plan::{
-    self as plan, Decision, Policy, Scheme,
+    self as plan, Decision, Policy, Scheme, WaitingOn,
     auth::ADMIN,
     status::{ClusterStatus, ConditionType},
 };
@@ -100,8 +100,12 @@ pub async fn run(
 async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
     files::remove(&engine.platform().dir().down_request())?;
     let (world, generation) = engine.observe().await?;
-    let stopped =
-        Decision::Wait { operation: None, reason: "`quorate up` was stopped".into(), again: RETRY_INTERVAL };
+    let stopped = Decision::Wait {
+        on: WaitingOn::Administrator,
+        operation: None,
+        reason: "`quorate up` was stopped".into(),
+        again: RETRY_INTERVAL,
+    };
     let status = plan::status::describe(&world, &stopped, generation, engine.status(), Timestamp::now());
     engine.publish(status).await
 }

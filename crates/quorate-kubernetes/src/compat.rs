@@ -1,5 +1,6 @@
 //! Released methods that only the library still needs.
 
+mod events;
 mod renamed;
 
 use std::{sync::Arc, time::Duration};

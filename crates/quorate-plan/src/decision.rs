@@ -8,6 +8,8 @@ use super::{name::MemberName, named::named_enum, step::Step, world::Incarnation}
 
 /// How soon to observe the cluster again while waiting for something that is expected to change.
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The reason of [`Decision::Settled`].
+pub(super) const SETTLED: &str = "the cluster matches the spec";
 
 named_enum! {
     /// The kind of operation in progress, as shown in the status.
@@ -42,6 +44,40 @@ named_enum! {
         Sleep,
         /// A migration is waiting for source members or removing them.
         Join,
+    }
+}
+
+named_enum! {
+    /// What ends a wait.
+    pub enum WaitingOn {
+        /// An edit of the spec, or another manual action.
+        Administrator,
+        /// Enough healthy voters.
+        Quorum,
+        /// One member, or its machine, becoming healthy.
+        Member,
+        /// A known leader, or a voter that can take over as the leader.
+        Leader,
+        /// A member catching up with the raft log.
+        CatchUp,
+        /// Clients leaving a member or returning to one.
+        Clients,
+        /// A place for a member: a node, a host, a volume or etcd's learner slot.
+        Room,
+        /// An observation that settles an open question, such as a comparison of the members' data.
+        Evidence,
+        /// Certificates being issued or loaded.
+        Certificates,
+        /// The operator getting the `root` role.
+        Role,
+        /// A stage of a minor version change.
+        Version,
+        /// A defragmentation or a snapshot transfer.
+        Maintenance,
+        /// A backup being loaded.
+        Restore,
+        /// The next attempt at something that has failed.
+        Retry,
     }
 }
 
@@ -86,6 +122,8 @@ pub enum Decision {
     },
     /// Take no action yet.
     Wait {
+        /// What ends the wait.
+        on: WaitingOn,
         /// The operation that is waiting, if any.
         operation: Option<Operation>,
         /// A human-readable description of what is being waited for.
@@ -104,8 +142,26 @@ impl Decision {
     }
 
     /// Returns a decision to wait for something that is expected to change soon.
-    pub(super) fn wait(operation: impl Into<Option<Operation>>, reason: impl Into<String>) -> Self {
-        Self::Wait { operation: operation.into(), reason: reason.into(), again: RECHECK_INTERVAL }
+    pub(super) fn wait(
+        on: WaitingOn,
+        operation: impl Into<Option<Operation>>,
+        reason: impl Into<String>,
+    ) -> Self {
+        Self::Wait { on, operation: operation.into(), reason: reason.into(), again: RECHECK_INTERVAL }
+    }
+
+    /// Returns the wait that the status shows after a step of this decision has failed with `error`.
+    pub fn after_failure(&self, error: &str, again: Duration) -> Self {
+        let (operation, reason) = (self.operation().cloned(), format!("{}; {error}", self.reason()));
+        Self::Wait { on: WaitingOn::Retry, operation, reason, again }
+    }
+
+    /// Returns what the decision waits for, if it is a wait.
+    pub fn waiting_on(&self) -> Option<WaitingOn> {
+        match self {
+            Decision::Wait { on, .. } => Some(*on),
+            Decision::Act { .. } | Decision::Settled => None,
+        }
     }
 
     /// Returns the steps to run.
@@ -129,7 +185,7 @@ impl Decision {
     pub fn reason(&self) -> &str {
         match self {
             Decision::Act { reason, .. } | Decision::Wait { reason, .. } => reason,
-            Decision::Settled => "the cluster matches the spec",
+            Decision::Settled => SETTLED,
         }
     }
 }

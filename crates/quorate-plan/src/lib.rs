@@ -60,7 +60,7 @@ mod tests;
 use jiff::Timestamp;
 
 pub use changes::{outgoing::VOLUME_OVERHEAD, timing::joining};
-pub use decision::{Decision, Operation, OperationKind};
+pub use decision::{Decision, Operation, OperationKind, WaitingOn};
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
@@ -81,11 +81,4 @@ pub use world::{
 /// the remaining healthy voters form a quorum.
 pub fn decide(world: &World, now: Timestamp) -> Decision {
     rules::apply_rules(world, now).decision
-}
-
-/// Returns the voter that a newly reserved member is going to replace. A platform places the new member as if that
-/// voter were already gone.
-pub fn predecessor(world: &World) -> Option<&Incarnation> {
-    let view = rules::view_of(world, Timestamp::UNIX_EPOCH)?;
-    changes::outgoing::awaiting_successor(&view).map(|outgoing| outgoing.member)
 }

@@ -48,6 +48,17 @@ pub enum Refusal {
     NoData(String),
 }
 
+/// Why a request is withdrawn.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Withdrawal {
+    /// The cluster must not be recovered.
+    #[error(transparent)]
+    Recovery(Refusal),
+    /// The requested data cannot be restored, for this reason.
+    #[error("{0}")]
+    Source(String),
+}
+
 /// The state of a cluster that has lost the data of a majority of its voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Losses {
@@ -68,8 +79,7 @@ pub fn next(recovered: Option<&World>, usable: bool) -> Result<Next, Refusal> {
     Ok(if usable { Next::Switch } else { Next::Load })
 }
 
-/// Returns why the request in [`World::successor`] is refused. The platform must then withdraw the request, so
-/// that it does not take effect during a later outage.
+/// Returns why the request in [`World::successor`] is refused as a recovery.
 pub fn refusal(world: &World) -> Option<Refusal> {
     let successor = world.successor.as_ref().filter(|_| !world.desired.paused)?;
     next(successor.waits_for_volume.then_some(world), false).err()

@@ -4,6 +4,7 @@ use super::{
     auth::AuthChange,
     join::Join,
     name::{ClusterId, MemberId, MemberName},
+    restore::Withdrawal,
     transport::{AuthorityId, Side, Transport},
     version::Minor,
     world::{Admission, MemberTemplate},
@@ -22,6 +23,8 @@ pub enum Step {
         recipe: Box<MemberTemplate>,
         /// The bootstrap configuration, on platforms where member addresses are known in advance.
         admission: Option<Admission>,
+        /// The voter that the member is going to replace. The platform places the member as if that voter were gone.
+        predecessor: Option<MemberName>,
     },
     /// Create a member on a volume that a previous cluster with this name left behind.
     Adopt {
@@ -125,6 +128,8 @@ pub enum Step {
     /// Delete a member and its data. This is used only after etcd has confirmed that it is not a member,
     /// before the cluster has formed, or during a restore, which keeps the data of the previous members.
     Discard { name: MemberName },
+    /// Withdraw the request for a restore or recovery, so that it cannot take effect later.
+    WithdrawRestore(Withdrawal),
 }
 
 impl Step {
@@ -160,6 +165,7 @@ impl Step {
             Step::ReleaseClaim => "ReleaseClaim",
             Step::Auth(change) => change.name(),
             Step::Discard { .. } => "Discard",
+            Step::WithdrawRestore(_) => "WithdrawRestore",
         }
     }
 
@@ -191,6 +197,7 @@ impl Step {
             | Step::Auth(_)
             | Step::RecordJoin(_)
             | Step::ReleaseClaim
+            | Step::WithdrawRestore(_)
             | Step::AddAuthority { .. }
             | Step::UseAuthority { .. }
             | Step::DropAuthority { .. } => "",

@@ -193,7 +193,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         let before = self.before.take();
         if let Ok(pass) = result {
             self.task.metrics.operator().reconciled(NAME, "done");
-            self.recorder.record(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
+            self.recorder.record_pass(before.as_deref(), &pass.status, &pass.decision, &pass.outcomes);
         }
         ControlFlow::Continue(())
     }

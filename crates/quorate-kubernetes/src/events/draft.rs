@@ -84,7 +84,7 @@ pub struct Reported {
 impl Reported {
     /// Returns the Events for a pass that changed the status from `previous` to `status`. `outcomes` holds
     /// the steps that were attempted.
-    pub fn events(
+    pub(crate) fn drafts(
         &mut self,
         previous: Option<&ClusterStatus>,
         status: &ClusterStatus,
@@ -129,10 +129,7 @@ impl Reported {
         if reported.is_empty() && !first {
             return None;
         }
-        let failed = outcomes.iter().find_map(|outcome| outcome.error.as_deref());
-        // The reconciler appends a failed step's error to the reason. That error gets its own Event.
-        let reason = failed.and_then(|error| decision.reason().strip_suffix(error)?.strip_suffix("; "));
-        let mut note = reason.unwrap_or(decision.reason()).to_owned();
+        let mut note = decision.reason().to_owned();
         if !reported.is_empty() {
             let steps: Vec<_> = reported
                 .iter()
@@ -236,6 +233,7 @@ fn is_reported(operation: OperationKind, step: &Step) -> bool {
         | Step::RecordJoin(_)
         | Step::Retire { .. }
         | Step::Auth(AuthChange::Switch(_))
+        | Step::WithdrawRestore(_)
         | Step::Adopt { .. }
         | Step::Discard { .. } => true,
         Step::Start { .. } => matches!(operation, OperationKind::Recover | OperationKind::Restart),

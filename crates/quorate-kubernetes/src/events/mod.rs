@@ -35,14 +35,14 @@ impl EventRecorder {
 
     /// Records the Events for one pass, from the status before and after it, the decision, and the outcomes
     /// of the steps.
-    pub fn record(
+    pub(crate) fn record_pass(
         &mut self,
         previous: Option<&ClusterStatus>,
         status: &ClusterStatus,
         decision: &Decision,
         outcomes: &[Outcome],
     ) {
-        for event in self.reported.events(previous, status, decision, outcomes) {
+        for event in self.reported.drafts(previous, status, decision, outcomes) {
             self.sender.send(&self.regarding, event);
         }
     }

@@ -45,7 +45,12 @@ fn act(kind: OperationKind, reason: &str, steps: &[Step]) -> Decision {
 }
 
 fn wait(kind: Option<OperationKind>, reason: &str) -> Decision {
-    Decision::Wait { operation: kind.map(work), reason: reason.into(), again: Duration::ZERO }
+    Decision::Wait {
+        on: quorate_plan::WaitingOn::Quorum,
+        operation: kind.map(work),
+        reason: reason.into(),
+        again: Duration::ZERO,
+    }
 }
 
 fn done(steps: &[Step]) -> Vec<Outcome> {
@@ -96,7 +101,7 @@ fn creating_a_cluster_produces_two_events() {
     ];
     let (mut reported, mut before, mut events) = (Reported::default(), None, Vec::new());
     for (decision, after) in passes {
-        events.extend(reported.events(before.as_ref(), &after, &decision, &done(decision.steps())));
+        events.extend(reported.drafts(before.as_ref(), &after, &decision, &done(decision.steps())));
         before = Some(after);
     }
     assert_eq!(reasons(&events), ["Bootstrap", "QuorumServes"], "{events:#?}");
@@ -133,7 +138,7 @@ fn a_condition_change_is_reported_once() {
     ];
     for (before, after, expected) in cases {
         let (before, after) = (status(true, None, before), status(true, None, after));
-        let events = Reported::default().events(Some(&before), &after, &Decision::Settled, &[]);
+        let events = Reported::default().drafts(Some(&before), &after, &Decision::Settled, &[]);
         let events: Vec<_> = events.iter().map(|condition| (condition.kind, &*condition.reason)).collect();
         assert_eq!(events, expected, "{before:#?} -> {after:#?}");
     }
@@ -163,7 +168,7 @@ fn significant_steps_are_reported_and_preparations_are_not() {
         ),
     ] {
         let decision = act(kind, "because", &steps);
-        let events = Reported::default().events(Some(&serving), &serving, &decision, &done(&steps));
+        let events = Reported::default().drafts(Some(&serving), &serving, &decision, &done(&steps));
         let notes: Vec<_> = events.iter().map(|condition| (&*condition.reason, &*condition.note)).collect();
         assert_eq!(notes, note.map(|note| (kind.name(), note)).into_iter().collect::<Vec<_>>());
     }
@@ -174,7 +179,7 @@ fn an_abandoned_bootstrap_is_a_warning() {
     let forming = status(false, Some("Bootstrap"), &[]);
     let steps = [Step::Discard { name: name() }];
     let decision = act(OperationKind::Bootstrap, "it did not form in 60 s", &steps);
-    let events = Reported::default().events(Some(&forming), &forming, &decision, &done(&steps));
+    let events = Reported::default().drafts(Some(&forming), &forming, &decision, &done(&steps));
     assert_eq!(
         (events[0].kind, &*events[0].note),
         (Kind::Warning, "it did not form in 60 s (Discard demo-x)")
@@ -192,13 +197,10 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
             Outcome { step: remove.clone(), error: None },
             Outcome { step: discard.clone(), error: error.map(str::to_owned) },
         ];
-        let decision = match error {
-            Some(error) => wait(Some(OperationKind::ScaleIn), &format!("because; {error}")),
-            None => act(OperationKind::ScaleIn, "because", &[]),
-        };
+        let decision = act(OperationKind::ScaleIn, "because", &[]);
         let outcomes = if error.is_some() { &outcomes[..] } else { &outcomes[1..] };
         reported
-            .events(Some(&serving), &serving, &decision, outcomes)
+            .drafts(Some(&serving), &serving, &decision, outcomes)
             .into_iter()
             .map(|condition| format!("{} {}: {}", condition.kind.name(), condition.reason, condition.note))
             .collect::<Vec<_>>()

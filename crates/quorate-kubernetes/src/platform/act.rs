@@ -10,7 +10,7 @@ use quorate_member::guard::protocol::Phase;
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World,
-    auth::AuthStore, backlog::Backlog, join::Join, restore::Refusal, status::ClusterStatus,
+    auth::AuthStore, backlog::Backlog, join::Join, restore::Withdrawal, status::ClusterStatus,
     transport::AuthorityId, version::Minor,
 };
 use serde_json::json;
@@ -36,7 +36,6 @@ impl Platform for KubernetesPlatform {
         if self.objects.cluster()?.spec.paused {
             return Ok(Vec::new());
         }
-        Box::pin(self.withdraw_refused_restore()).await?;
         self.ensure_objects().await
     }
 
@@ -266,8 +265,12 @@ impl Platform for KubernetesPlatform {
         Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
     }
 
-    async fn refuse_restore(&self, refusal: &Refusal) -> Result<(), KubernetesError> {
-        self.withdraw_request(&refusal.to_string()).await
+    async fn withdraw_restore(&self, withdrawal: &Withdrawal) -> Result<(), KubernetesError> {
+        let cluster = self.objects.cluster()?;
+        let annotations =
+            json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: withdrawal.to_string() });
+        let change = json!({ "metadata": { "annotations": annotations } });
+        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
     }
 
     async fn record_join(&self, join: &Join) -> Result<(), KubernetesError> {
@@ -364,28 +367,6 @@ impl KubernetesPlatform {
         self.objects.resource_defaults().mark(&mut member);
         let member = render::with_added_fields(member, &cluster, &self.objects.added().spec);
         Ok(self.objects.writer.create_member(&member).await?)
-    }
-
-    /// Removes the request to replace the data, and records why.
-    async fn withdraw_request(&self, reason: &str) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
-        let annotations = json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: reason });
-        let change = json!({ "metadata": { "annotations": annotations } });
-        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
-    }
-
-    /// Withdraws a restore that was refused, so that it does not take effect when the store changes later. Its member
-    /// is discarded first. After a crash in between, a new member is refused again.
-    async fn withdraw_refused_restore(&self) -> Result<(), KubernetesError> {
-        let Some((name, reason)) = self.refused.lock().take() else { return Ok(()) };
-        let cluster = self.objects.cluster()?;
-        // The request may have been replaced since the observation.
-        if !self.objects.member(&name).is_some_and(|member| render::succeeds(&member.object, &cluster)) {
-            return Ok(());
-        }
-        warn!(reason, "withdrawing a restore request");
-        self.discard(&name).await?;
-        self.withdraw_request(&reason).await
     }
 
     /// Queues all members, so that their certificates follow a CA change immediately. Does so after an error

@@ -102,8 +102,6 @@ pub struct KubernetesPlatform {
     /// The number of consecutive passes in which a transient error kept one of the cluster's objects from being written.
     pub(super) transient_failures: Mutex<u32>,
     pub(super) requests: CertificateRequests,
-    /// The member whose restore was last observed to be refused, and the reason. The next pass withdraws the request.
-    pub(super) refused: Mutex<Option<(MemberName, String)>>,
 }
 
 impl KubernetesPlatform {
@@ -129,7 +127,6 @@ impl KubernetesPlatform {
             in_place: InPlaceUpdates::default(),
             transient_failures: Mutex::default(),
             requests: CertificateRequests::default(),
-            refused: Mutex::default(),
         }
     }
 

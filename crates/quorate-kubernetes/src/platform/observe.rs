@@ -109,12 +109,6 @@ impl KubernetesPlatform {
             );
         }
         let successor = successor(&cluster, &members, &mut incarnations);
-        // Without previous members there is no cluster to go back to, so the request stays.
-        let refused = successor.as_ref().filter(|_| !incarnations.is_empty()).and_then(refusal);
-        if refused.is_some() && !cluster.spec.paused {
-            self.changed.notify_one();
-        }
-        *self.refused.lock() = refused;
         let key = Key::new(&self.objects.namespace, &self.objects.name);
         let backups = self.shared.backups.lock().get(&key).cloned();
         // The backup controller learns of a new cluster ID only from the status.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{outgoing, recreate, template};
 use crate::{
-    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
+    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     name::MemberName,
     step::Step,
     view::{ListedMember, View},
@@ -37,7 +37,11 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
         (Purpose::Change, Some(member)) => recreate::change(view.world, member),
         (Purpose::Defragment, Some(member)) => Step::Defragment { name: member.name.clone() },
         (Purpose::Defragment, None) => {
-            return Decision::wait(operation, format!("{cause}; the member no longer exists"));
+            return Decision::wait(
+                WaitingOn::Member,
+                operation,
+                format!("{cause}; the member no longer exists"),
+            );
         }
         // A member that no longer exists on the platform cannot be updated, so it is removed.
         (Purpose::Change, None) | (Purpose::ScaleIn | Purpose::Replace | Purpose::Move, _) => {
@@ -51,45 +55,55 @@ pub fn decide(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause
 /// ([`View::may_lose`]) always comes first.
 pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, cause: &str) -> Option<Decision> {
     let operation = || operation(view, entry, purpose);
-    let wait_for = |time: Duration, reason: String| {
-        Some(Decision::Wait { operation: Some(operation()), reason, again: time.min(RECHECK_INTERVAL) })
+    let wait_for = |on, time: Duration, reason: String| {
+        Some(Decision::Wait { on, operation: Some(operation()), reason, again: time.min(RECHECK_INTERVAL) })
     };
-    let wait = |reason: String| wait_for(RECHECK_INTERVAL, reason);
+    let wait = |on, reason: String| wait_for(on, RECHECK_INTERVAL, reason);
 
     let silence = entry.incarnation.and_then(|member| view.world.silence(member));
     // The restart would take effect when the machine returns, possibly together with that of another member.
     if let Some(silence) = silence.filter(|_| purpose == Purpose::Change) {
-        return wait(format!("{cause}; waiting because {silence}"));
+        return wait(WaitingOn::Member, format!("{cause}; waiting because {silence}"));
     }
     if let Err(refusal) = view.may_lose(entry) {
-        return wait(format!("{cause}; waiting to protect quorum: {refusal}"));
+        return wait(WaitingOn::Quorum, format!("{cause}; waiting to protect quorum: {refusal}"));
     }
     let member = entry.incarnation.filter(|member| member.running())?;
     if purpose == Purpose::Change
         && entry.healthy(view.world)
         && outgoing::is_on_drained_node(view.world, member)
     {
-        return wait(format!(
-            "{cause}; waiting because its Pod could not return to {}, which is being drained: make room for its \
+        return wait(
+            WaitingOn::Room,
+            format!(
+                "{cause}; waiting because its Pod could not return to {}, which is being drained: make room for its \
              successor on another node, or run `kubectl uncordon {0}`",
-            member.node
-        ));
+                member.node
+            ),
+        );
     }
     // A member that receives no client traffic can go without disturbing clients, and changing it may be
     // what lets the other members receive traffic again.
     if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {
-        return wait_for(left, reason);
+        return wait_for(WaitingOn::Clients, left, reason);
     }
     let Some(draining) = member.draining else {
         let drain = Step::Drain { name: member.name.clone() };
         return Some(Decision::act(operation(), vec![drain], format!("{cause}; draining its clients first")));
     };
     let Some(propagated) = draining.spread else {
-        return wait(format!("{cause}; waiting until clients are no longer routed to it"));
+        return wait(
+            WaitingOn::Clients,
+            format!("{cause}; waiting until clients are no longer routed to it"),
+        );
     };
     let left = view.world.policy.drain.saturating_sub(waited(propagated, view.now));
     if !left.is_zero() {
-        return wait_for(left, format!("{cause}; waiting for its clients to move to other members"));
+        return wait_for(
+            WaitingOn::Clients,
+            left,
+            format!("{cause}; waiting for its clients to move to other members"),
+        );
     }
     // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
     // because etcd transfers leadership on shutdown.
@@ -100,7 +114,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
         }
         // The member may be the leader, and losing the leader blocks writes for about a second.
         None if entry.serving(view.world) => {
-            wait(format!("{cause}; waiting for a member to report the leader"))
+            wait(WaitingOn::Leader, format!("{cause}; waiting for a member to report the leader"))
         }
         Some(_) | None => None,
     }
@@ -127,7 +141,11 @@ pub fn await_comparison(
     cause: &str,
 ) -> Option<Decision> {
     view.world.divergence.is_none().then(|| {
-        Decision::wait(operation(view, entry, purpose), format!("{cause}; comparing the members' data first"))
+        Decision::wait(
+            WaitingOn::Evidence,
+            operation(view, entry, purpose),
+            format!("{cause}; comparing the members' data first"),
+        )
     })
 }
 
@@ -185,9 +203,11 @@ pub fn transfer_leadership(
             vec![Step::MoveLeader { from: entry.listed.id, to, to_name: name.clone() }],
             format!("{reason}; transferring leadership to {name} first"),
         ),
-        None => {
-            Decision::wait(operation, format!("{reason}; it is the leader, and no other voter can take over"))
-        }
+        None => Decision::wait(
+            WaitingOn::Leader,
+            operation,
+            format!("{reason}; it is the leader, and no other voter can take over"),
+        ),
     }
 }
 

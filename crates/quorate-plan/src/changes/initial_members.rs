@@ -44,7 +44,13 @@ pub fn names(world: &World) -> impl Iterator<Item = (u64, MemberName)> {
 
 /// Returns the step that reserves an initial member.
 pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Option<&Admission>) -> Step {
-    Step::Reserve { name, serial, recipe: member_template(world), admission: admission.cloned() }
+    Step::Reserve {
+        name,
+        serial,
+        recipe: member_template(world),
+        admission: admission.cloned(),
+        predecessor: None,
+    }
 }
 
 /// Returns the template of an initial member. It follows the spec, except that its heartbeat interval and

@@ -13,7 +13,7 @@ use super::{
     reservation, roll, start,
 };
 use crate::{
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     hosts,
     view::View,
     world::{Blocker, Incarnation, Process},
@@ -59,7 +59,8 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
         return None;
     }
     let reason = outgoing.reason(world);
-    let stall = |obstacle| Move::Stalled(Decision::wait(None, format!("{reason}, but {obstacle}")));
+    let stall =
+        |obstacle| Move::Stalled(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {obstacle}")));
     if let Some(obstacle) = obstacle(view, outgoing) {
         return Some(stall(obstacle));
     }
@@ -68,7 +69,7 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
         Room::Pending(successor, delay) => {
             let reason =
                 format!("{reason}; waiting for its successor {} to be provisioned: {delay}", successor.name);
-            let wait = Decision::wait(operation(successor), reason);
+            let wait = Decision::wait(WaitingOn::Room, operation(successor), reason);
             match reservation::is_overdue(view, successor) || outgoing::is_on_drained_node(world, successor) {
                 true => Move::Stalled(wait),
                 false => Move::Advancing(wait),
@@ -153,7 +154,11 @@ fn remove_first(view: &View<'_>, outgoing: Outgoing<'_>, cause: &str) -> Decisio
     let reason = format!("{}; removing it first, because {cause}", outgoing.reason(view.world));
     // An administrator may have requested the replacement because the member lags.
     if let Some(lag) = roll::lagging(view).filter(|_| outgoing.cause != Cause::Request) {
-        return Decision::wait(Operation::on_draining(OperationKind::Replace, Some(outgoing.member)), lag);
+        return Decision::wait(
+            WaitingOn::CatchUp,
+            Operation::on_draining(OperationKind::Replace, Some(outgoing.member)),
+            lag,
+        );
     }
     departure::decide_after_comparison(view, &outgoing.entry, Purpose::Replace, &reason)
 }

@@ -20,6 +20,7 @@ pub fn missing(view: &View<'_>) -> Vec<Step> {
         serial,
         recipe: Box::new(member_template(view.world, None)),
         admission: None,
+        predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
     };
     names(view.world).take(needed(view) - usable(view).len()).map(reserve).collect()
 }

@@ -15,7 +15,7 @@ use super::{
     template::target,
 };
 use crate::{
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     version::{EtcdVersion, Minor},
     view::{ListedMember, View},
@@ -244,6 +244,6 @@ impl Stage<'_, '_> {
     }
 
     fn wait(&self, reason: String) -> Decision {
-        Decision::wait(Operation::on_cluster(self.kind), reason)
+        Decision::wait(WaitingOn::Version, Operation::on_cluster(self.kind), reason)
     }
 }

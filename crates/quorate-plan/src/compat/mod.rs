@@ -1,18 +1,22 @@
 //! What exists only for compatibility with released versions.
 //!
-//! The library exports these copies of the planner's input, in the shape that 08effe3 released, so the planner's own
+//! The library exports these copies of the planner's input and output, in their released shapes, so the planner's own
 //! types are free to change. A conversion derives the facts that a copy lacks as 08effe3 did, partly from messages.
 
+mod decision;
 mod desired;
 mod incarnation;
 mod server_only;
+mod step;
 #[cfg(test)]
 mod tests;
 mod world;
 
 pub use self::{
+    decision::{Decision, Ruling, apply_rules},
     desired::Desired,
     incarnation::{Incarnation, blocker, drift},
+    step::{Step, step},
     world::{Successor, World, platform, record_with_user_cas},
 };
 

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{recreate, start, tls_migration},
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     name::{ClusterId, MemberName},
     quorum::quorum,
     step::Step,
@@ -18,7 +18,11 @@ use crate::{
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     if !world.orphaned_volumes.is_empty() {
         let adopts = world.desired.adopt && world.incarnations.iter().all(Incarnation::is_adopted);
-        return Some(if adopts { adopt(world) } else { Decision::wait(bootstrap(), refusal(world)) });
+        return Some(if adopts {
+            adopt(world)
+        } else {
+            Decision::wait(WaitingOn::Administrator, bootstrap(), refusal(world))
+        });
     }
     let returned: Vec<_> = world.incarnations.iter().filter(|member| member.is_adopted()).collect();
     if returned.is_empty() {
@@ -39,6 +43,7 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     let blocked = returned.iter().find_map(|member| start::obstacle(member));
     let detail = blocked.map(|reason| format!("; {reason}")).unwrap_or_default();
     Some(Decision::wait(
+        WaitingOn::Quorum,
         bootstrap(),
         format!(
             "waiting for quorum on the adopted volumes: {ready} of {} members are ready{detail}",

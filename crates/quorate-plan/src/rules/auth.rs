@@ -16,7 +16,7 @@ use crate::{
         departure::{self, Purpose},
         roll::lagging,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     passwords,
     probe_errors::OPERATOR,
     step::Step,
@@ -72,7 +72,11 @@ pub fn close_watches(view: &View<'_>) -> Option<Decision> {
         ));
     };
     if let Some(reason) = lagging(view) {
-        return Some(Decision::wait(Operation::on_draining(OperationKind::Restart, Some(member)), reason));
+        return Some(Decision::wait(
+            WaitingOn::CatchUp,
+            Operation::on_draining(OperationKind::Restart, Some(member)),
+            reason,
+        ));
     }
     let reason = format!("restarting {} to close the watches of a user who lost access", member.name);
     Some(departure::decide(view, entry, Purpose::Change, &reason))

@@ -16,7 +16,7 @@ use crate::{
     auth::{AuthChange, CLIENT, ROOT, role_of},
     certificates::{Authority, CaChange, Certificates, Source, awaited, renewal},
     changes::trust::{obstacle, trust},
-    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
+    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     step::Step,
     transport::{Listen, Side},
     view::View,
@@ -33,6 +33,7 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
     let operation = Operation::on_cluster(OperationKind::Bootstrap);
     if let Some(reason) = &world.desired.awaited_credentials {
         return Some(Decision::wait(
+            WaitingOn::Restore,
             operation,
             format!("waiting for the credentials in the backup: {reason}"),
         ));
@@ -44,9 +45,13 @@ pub fn first(world: &World, _: Timestamp) -> Option<Decision> {
         return Some(Decision::act(operation, steps, reason));
     }
     let obstacle = Side::ALL.into_iter().find_map(|side| obstacle(world, side));
-    obstacle
-        .filter(|_| world.incarnations.is_empty())
-        .map(|obstacle| Decision::wait(operation, format!("cannot create members yet: {}", obstacle.message)))
+    obstacle.filter(|_| world.incarnations.is_empty()).map(|obstacle| {
+        Decision::wait(
+            WaitingOn::Certificates,
+            operation,
+            format!("cannot create members yet: {}", obstacle.message),
+        )
+    })
 }
 
 /// Returns the next step that changes a CA. Such steps are never disruptive.
@@ -301,5 +306,5 @@ fn step(step: Step, reason: String) -> Decision {
 }
 
 fn waiting(reason: String, again: Duration) -> Decision {
-    Decision::Wait { operation: Some(operation()), reason, again }
+    Decision::Wait { on: WaitingOn::Certificates, operation: Some(operation()), reason, again }
 }

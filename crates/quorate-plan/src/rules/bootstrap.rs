@@ -16,7 +16,7 @@ use crate::{
         initial_members::{found, initial_size, names, reserve, token},
         recreate, start, timing, tls_migration,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     name::{ClusterId, MemberName},
     probe_errors::ProbeError,
     step::Step,
@@ -31,11 +31,14 @@ const UNREACHABLE_INTERVAL: Duration = Duration::from_secs(10);
 /// member is created, so the record must have been lost.
 pub fn wait_for_record(world: &World, _: Timestamp) -> Option<Decision> {
     let member = world.incarnations.first().filter(|_| world.record.serial == 0)?;
-    Some(wait(format!(
-        "the cluster record was lost: member {} exists, but the record lists no member; no changes are made \
+    Some(wait(
+        WaitingOn::Administrator,
+        format!(
+            "the cluster record was lost: member {} exists, but the record lists no member; no changes are made \
          until you restore the record from a copy",
-        member.name
-    )))
+            member.name
+        ),
+    ))
 }
 
 /// Returns the next step of the bootstrap.
@@ -199,11 +202,14 @@ fn admit_rest(world: &World, admission: &Admission) -> Option<Decision> {
 /// Waits for the record to be restored. Without it, a cluster with data is indistinguishable from a failed
 /// attempt, so no member is discarded.
 fn record_lost(member: &Incarnation, action: &str) -> Decision {
-    wait(format!(
-        "the cluster record was lost: {} {action} a cluster that is not recorded; no changes are made until \
+    wait(
+        WaitingOn::Administrator,
+        format!(
+            "the cluster record was lost: {} {action} a cluster that is not recorded; no changes are made until \
          you restore the record from a copy",
-        member.name
-    ))
+            member.name
+        ),
+    )
 }
 
 /// Returns whether the member joined an existing cluster. Initial members never have the state `existing`.
@@ -242,9 +248,12 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
     {
         let seconds = limit.as_secs();
         return match unreachable_reason(world) {
-            Some(reason) => {
-                Decision::Wait { operation: Some(operation()), reason, again: UNREACHABLE_INTERVAL }
-            }
+            Some(reason) => Decision::Wait {
+                on: WaitingOn::Evidence,
+                operation: Some(operation()),
+                reason,
+                again: UNREACHABLE_INTERVAL,
+            },
             None => discard_all(
                 world,
                 format!("the cluster did not form within {seconds} s; starting over with new members"),
@@ -262,7 +271,10 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
         );
     }
     let detail = blocked.map(|reason| format!("; {reason}")).unwrap_or_default();
-    wait(format!("the cluster is forming: {ready} of {} members are ready{detail}", world.incarnations.len()))
+    wait(
+        WaitingOn::Quorum,
+        format!("the cluster is forming: {ready} of {} members are ready{detail}", world.incarnations.len()),
+    )
 }
 
 /// Explains why it is unknown whether the cluster formed, or returns `None` if the attempt is known to have
@@ -303,6 +315,6 @@ fn act(steps: Vec<Step>, reason: String) -> Decision {
     Decision::act(operation(), steps, reason)
 }
 
-fn wait(reason: String) -> Decision {
-    Decision::wait(operation(), reason)
+fn wait(on: WaitingOn, reason: String) -> Decision {
+    Decision::wait(on, operation(), reason)
 }

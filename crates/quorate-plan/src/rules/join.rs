@@ -8,7 +8,7 @@ use crate::{
         departure::{self, Purpose},
         surplus::surplus,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     join::{Join, JoinPhase, JoinRequest},
     step::Step,
     view::View,
@@ -19,6 +19,7 @@ use crate::{
 pub fn wait_to_begin(world: &World, _: Timestamp) -> Option<Decision> {
     let reason = || format!("the migration has not started: {}", world.desired.not_applied.join("; "));
     world.desired.joins.then(|| Decision::Wait {
+        on: WaitingOn::Administrator,
         operation: None,
         reason: reason(),
         again: world.policy.rest,
@@ -36,7 +37,12 @@ pub fn abandoned(world: &World, _: Timestamp) -> Option<Decision> {
         // The operator may have exited after recording the phase and before deleting the user.
         reason += &format!("; also delete the etcd user {ADMIN} if `etcdctl user list` still shows it");
     }
-    Some(Decision::Wait { operation: None, reason, again: world.policy.longest_rest })
+    Some(Decision::Wait {
+        on: WaitingOn::Administrator,
+        operation: None,
+        reason,
+        again: world.policy.longest_rest,
+    })
 }
 
 /// Removes Quorate's members, and then the key and the user that it created in the source cluster.
@@ -62,6 +68,7 @@ pub fn wait_for_old(view: &View<'_>) -> Option<Decision> {
     let entry = view.unmanaged().find(|entry| !entry.healthy(view.world))?;
     let (name, id) = (entry.label(), entry.listed.id);
     Some(Decision::wait(
+        WaitingOn::Member,
         operation(),
         format!(
             "waiting for source member {name} to become healthy; start it, or remove it with `etcdctl \
@@ -95,9 +102,13 @@ pub fn retire(view: &View<'_>) -> Option<Decision> {
     };
     let reason = format!("removing source member {}", entry.label());
     Some(if waited(join.since, view.now) < world.policy.settle {
-        Decision::wait(operation(), "waiting for clients to leave the source members")
+        Decision::wait(WaitingOn::Clients, operation(), "waiting for clients to leave the source members")
     } else if let Err(refusal) = view.may_lose(entry) {
-        Decision::wait(operation(), format!("{reason}; waiting to protect quorum: {refusal}"))
+        Decision::wait(
+            WaitingOn::Quorum,
+            operation(),
+            format!("{reason}; waiting to protect quorum: {refusal}"),
+        )
     } else if leader == Some(entry.listed.id) {
         departure::transfer_leadership(view, entry, Purpose::ScaleIn, &reason)
     } else {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     changes::{admission::admission_due, moves, outgoing, start},
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::{ListedMember, View},
     world::{Incarnation, Process, Report, World, elapsed},
@@ -64,7 +64,7 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         return None;
     }
     if let Some(reason) = promotion_delay(view, entry, member) {
-        return Some(Decision::wait(operation, context + &reason));
+        return Some(Decision::wait(WaitingOn::CatchUp, operation, context + &reason));
     }
     if let Some(outgoing) = outgoing {
         // An additional voter would raise the quorum while a voter is down, so the repair comes first.

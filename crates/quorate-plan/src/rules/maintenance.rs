@@ -9,7 +9,7 @@ use crate::{
         recreate,
         roll::lagging,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     defragmentation::{free, is_fragmented, is_near_quota, may_reclaim_space},
     step::Step,
     view::{ListedMember, View},
@@ -24,7 +24,11 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
     let name = view.world.findings.defragmenting.as_ref()?;
     let member = view.world.incarnations.iter().find(|member| member.name == *name && member.running())?;
     let operation = Operation::on_draining(OperationKind::Defragment, Some(member));
-    Some(Decision::wait(operation, format!("waiting for the defragmentation of {name}")))
+    Some(Decision::wait(
+        WaitingOn::Maintenance,
+        operation,
+        format!("waiting for the defragmentation of {name}"),
+    ))
 }
 
 /// Compacts, defragments and then disarms NOSPACE. In any other order, the next put would raise the alarm
@@ -71,7 +75,11 @@ fn abort_snapshot(view: &View<'_>) -> Option<Decision> {
     if !helps || waited(since, view.now) < SNAPSHOT_GRACE_PERIOD || recreate::loses_data(member) {
         let reason =
             format!("waiting for {} to finish sending a snapshot before it is defragmented", member.name);
-        return Some(Decision::wait(Operation::on_cluster(OperationKind::MakeSpace), reason));
+        return Some(Decision::wait(
+            WaitingOn::Maintenance,
+            Operation::on_cluster(OperationKind::MakeSpace),
+            reason,
+        ));
     }
     let reason = format!(
         "restarting {} to end a snapshot that keeps the NOSPACE alarm from being cleared",
@@ -95,7 +103,11 @@ fn next(view: &View<'_>, due: impl Fn(&Incarnation, &Report) -> bool) -> Option<
             (!entry.is_drained(), leader == Some(entry.listed.id), member.created)
         })?;
     if let Some(reason) = lagging(view) {
-        return Some(Decision::wait(Operation::on_draining(OperationKind::Defragment, Some(member)), reason));
+        return Some(Decision::wait(
+            WaitingOn::CatchUp,
+            Operation::on_draining(OperationKind::Defragment, Some(member)),
+            reason,
+        ));
     }
     let reason = format!(
         "defragmenting {}: {}% of its {} MB database is free",

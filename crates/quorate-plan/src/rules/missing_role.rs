@@ -1,7 +1,7 @@
 //! Holds back operations that etcd would reject because the operator lacks the `root` role.
 
 use crate::{
-    decision::{Decision, OperationKind},
+    decision::{Decision, OperationKind, WaitingOn},
     step::Step,
     view::View,
 };
@@ -42,8 +42,9 @@ pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::AddAuthority { .. }
         | Step::UseAuthority { .. }
         | Step::DropAuthority { .. }
+        | Step::WithdrawRestore(_)
         | Step::Discard { .. } => false,
     };
     let reason = || format!("{}; blocked because {missing}", decision.reason());
-    decision.steps().iter().any(refused).then(|| Decision::wait(None, reason()))
+    decision.steps().iter().any(refused).then(|| Decision::wait(WaitingOn::Role, None, reason()))
 }

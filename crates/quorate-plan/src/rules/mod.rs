@@ -31,7 +31,7 @@ pub use self::phase::Phase;
 use super::{
     advice,
     changes::upgrade,
-    decision::Decision,
+    decision::{Decision, WaitingOn},
     view::View,
     world::{Membership, World},
 };
@@ -138,6 +138,13 @@ pub const RULES: &[Rule] = &[
         phase: Phase::Lifecycle,
         why: "etcd forms a cluster when all initial members start with the same `--initial-cluster`",
         decide: BeforeFormed(bootstrap::decide),
+    },
+    Rule {
+        name: "withdraw-restore",
+        phase: Phase::Lifecycle,
+        why: "a refused restore or recovery must not take effect during a later outage, or when the backup store \
+              changes",
+        decide: AfterFormed(replace_data::withdraw),
     },
     Rule {
         name: "join-abandoned",
@@ -439,9 +446,14 @@ pub struct Ruling {
 
 /// Evaluates [`RULES`] and returns the decision with the rule that made it.
 pub fn apply_rules(world: &World, now: Timestamp) -> Ruling {
+    apply(RULES.iter(), world, now)
+}
+
+/// Evaluates `rules` in order.
+pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Timestamp) -> Ruling {
     let view = view_of(world, now);
     let mut ruling = Ruling { rule: None, decision: Decision::Settled };
-    for rule in RULES {
+    for rule in rules {
         let may_decide = match (ruling.rule.map(|winner| &winner.decide), &rule.decide) {
             (None, _) | (_, Last(_)) => true,
             (Some(Yielding(_, yields)), Urgent(_)) => view.as_ref().is_some_and(yields),
@@ -464,5 +476,5 @@ pub fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
 fn paused(world: &World) -> Option<Decision> {
     let reason =
         "the cluster is paused: no changes are made while spec.paused is true; remove it to continue";
-    world.desired.paused.then(|| Decision::wait(None, reason))
+    world.desired.paused.then(|| Decision::wait(WaitingOn::Administrator, None, reason))
 }

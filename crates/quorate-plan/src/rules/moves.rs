@@ -9,7 +9,7 @@ use crate::{
         outgoing::{self, Cause, Outgoing},
         roll,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     evidence,
     view::{ListedMember, View},
     world::{Incarnation, Process, elapsed},
@@ -37,6 +37,7 @@ pub fn finish(view: &View<'_>) -> Option<Decision> {
     })?;
     view.unhealthy_managed().all(may_recover).then(|| {
         Decision::wait(
+            WaitingOn::Member,
             Operation::on_draining(OperationKind::Replace, Some(drained.member)),
             format!("{}; waiting for {} to serve", drained.reason(world), unhealthy.label()),
         )

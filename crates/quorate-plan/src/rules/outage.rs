@@ -7,7 +7,7 @@ use jiff::Timestamp;
 pub use crate::voters::{Voters, voters};
 use crate::{
     changes::{recreate, start, template},
-    decision::Decision,
+    decision::{Decision, WaitingOn},
     presence::Presence,
     quorum::quorum,
     restore,
@@ -20,13 +20,13 @@ pub fn wait_for_quorum(world: &World, _: Timestamp) -> Option<Decision> {
     let Membership::Unknown { why: reason, hearsay: unconfirmed_members } = &world.membership else {
         return None;
     };
-    Some(Decision::wait(None, explain(world, reason, unconfirmed_members)))
+    Some(Decision::wait(WaitingOn::Quorum, None, explain(world, reason, unconfirmed_members)))
 }
 
 /// Blocks all removals while a majority of the voters has lost its data, even if their processes are still
 /// serving.
 pub fn wait_after_data_loss(view: &View<'_>) -> Option<Decision> {
-    majority_data_lost(view).map(|reason| Decision::wait(None, reason))
+    majority_data_lost(view).map(|reason| Decision::wait(WaitingOn::Administrator, None, reason))
 }
 
 /// The kind of quorum loss.

@@ -5,7 +5,7 @@ use crate::{
         departure::{self, Purpose},
         moves, reservation, start,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     divergence::{self, Outcome},
     quorum::quorum,
     view::{ListedMember, View},
@@ -25,6 +25,7 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
     if since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
         let member = entry.incarnation.map(|member| member.name.clone());
         return Some(Decision::wait(
+            WaitingOn::Evidence,
             Operation { kind: OperationKind::Replace, member, since },
             format!("{reason}; waiting briefly in case other members have lost their data too"),
         ));
@@ -46,6 +47,7 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     let successor = reservation::usable(view).first().copied().filter(|_| moves::has_successor(view));
     let stalled = successor.and_then(start::obstacle).map(|obstacle| format!("; the new member {obstacle}"));
     Some(Decision::wait(
+        WaitingOn::Member,
         Operation { kind: OperationKind::Recover, member: Some(member.name.clone()), since: None },
         format!("waiting for {} to become healthy: {detail}{}", member.name, stalled.unwrap_or_default()),
     ))
@@ -108,5 +110,5 @@ fn outvote<'s>(
 pub fn wait_while_data_differs(view: &View<'_>) -> Option<Decision> {
     let reason = "the members have different data, so planned changes are on hold; compare their data, and \
                   then run `quorate replace` on the member whose data is wrong";
-    view.data_differs().then(|| Decision::wait(None, reason))
+    view.data_differs().then(|| Decision::wait(WaitingOn::Administrator, None, reason))
 }

@@ -8,12 +8,29 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{initial_members::found, start},
-    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL},
-    restore::{self, Next},
+    decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
+    restore::{self, Next, Withdrawal},
     step::Step,
     view::View,
-    world::{Incarnation, Membership, Successor, World},
+    world::{Blocker, Incarnation, Membership, Successor, World},
 };
+
+/// Withdraws a refused request. A member that was refused its data is discarded first: after a crash between the two
+/// steps, a new member is refused again.
+pub fn withdraw(world: &World, _: Timestamp) -> Option<Decision> {
+    let (discard, withdrawal) = match (restore::refusal(world), &world.successor.as_ref()?.member) {
+        (Some(refusal), _) => (None, Withdrawal::Recovery(refusal)),
+        // Without previous members there is no cluster to go back to, so the request stays.
+        (None, Some(Incarnation { name, blocker: Some(Blocker::RestoreRefused(reason)), .. }))
+            if !world.incarnations.is_empty() =>
+        {
+            (Some(Step::Discard { name: name.clone() }), Withdrawal::Source(reason.clone()))
+        }
+        (None, _) => return None,
+    };
+    let reason = format!("withdrawing the request: {withdrawal}");
+    Some(act(discard.into_iter().chain([Step::WithdrawRestore(withdrawal)]).collect(), reason))
+}
 
 /// Returns the next step of the restore. While there is no step and the existing cluster has quorum, or if the
 /// request is refused, returns `None` so that the other rules keep managing the existing members.
@@ -56,7 +73,8 @@ pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     match decision {
         Decision::Settled => Some(restore),
         // The other operation stays, because it decides which members remain drained.
-        Decision::Wait { operation: other, reason, again } => Some(Decision::Wait {
+        Decision::Wait { on, operation: other, reason, again } => Some(Decision::Wait {
+            on: *on,
             operation: other.clone().or_else(|| Some(operation())),
             reason: format!("{reason}; {}", restore.reason()),
             again: RECHECK_INTERVAL.min(*again),
@@ -70,6 +88,7 @@ fn waiting(world: &World, member: &Incarnation) -> Decision {
     let rollback_advice =
         if world.incarnations.is_empty() { restore::rollback_advice(world) } else { String::new() };
     Decision::wait(
+        WaitingOn::Restore,
         operation(),
         format!("waiting for {} to load the restored data{detail}{rollback_advice}", member.name),
     )

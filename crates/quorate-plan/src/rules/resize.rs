@@ -6,7 +6,7 @@ use crate::{
         outgoing, recreate, reservation,
         surplus::surplus,
     },
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     hosts,
     name::MemberName,
     quorum::ClusterSize,
@@ -130,6 +130,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
     let reason = format!("scaling out from {count} to {desired} voters");
     if let Some(learner) = view.learners.iter().find(|entry| entry.unmanaged) {
         return Some(Decision::wait(
+            WaitingOn::Administrator,
             None,
             format!("{reason}, but etcd already has a learner: {}", learner.unmanaged_message()),
         ));
@@ -144,13 +145,14 @@ fn grow(view: &View<'_>) -> Option<Decision> {
         };
         if unreserved.is_empty() {
             return Some(Decision::wait(
+                WaitingOn::Room,
                 operation,
                 format!("{reason}; waiting for {name} to be provisioned: {cause}"),
             ));
         }
     }
     if let Some(cause) = hosts::choose(&world.hosts).err().filter(|_| world.assigns_hosts()) {
-        return Some(Decision::wait(None, format!("{reason}, but {cause}")));
+        return Some(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {cause}")));
     }
     let operation = operation(MemberName(unreserved.first()?.member().to_owned()), None);
     Some(Decision::act(operation, unreserved, reason))

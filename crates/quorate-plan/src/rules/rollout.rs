@@ -13,7 +13,7 @@ use crate::{
         template::{self, difference},
         upgrade,
     },
-    decision::{Decision, Operation},
+    decision::{Decision, Operation, WaitingOn},
     view::{ListedMember, View},
     world::Incarnation,
 };
@@ -52,7 +52,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
         member: Some(member.name.clone()),
         since: member.draining_since(),
     };
-    Some(Decision::wait(operation, reason))
+    Some(Decision::wait(WaitingOn::Member, operation, reason))
 }
 
 /// Updates or restarts the next healthy voter, the leader last.
@@ -72,7 +72,7 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
         )
     })?;
     if let Some(reason) = lagging(view) {
-        return Some(Decision::wait(operation(view, entry), reason));
+        return Some(Decision::wait(WaitingOn::CatchUp, operation(view, entry), reason));
     }
     change(view, entry)
 }

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    decision::{Decision, Operation, OperationKind},
+    decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::View,
     world::{Membership, World},
@@ -28,7 +28,12 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
     }
     if world.sleeps() {
         let reason = "the cluster is asleep: all members stay stopped while spec.asleep is true".into();
-        return Some(Decision::Wait { operation: None, reason, again: world.policy.longest_rest });
+        return Some(Decision::Wait {
+            on: WaitingOn::Administrator,
+            operation: None,
+            reason,
+            again: world.policy.longest_rest,
+        });
     }
     let mut running: Vec<_> = world.incarnations.iter().filter(|member| member.running()).collect();
     // Stop the leader last. Otherwise it would wait for a leadership transfer during shutdown.

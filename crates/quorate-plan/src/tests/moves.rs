@@ -1,7 +1,7 @@
 //! Planned moves: the successor joins before the old voter is removed, unless it needs that voter's room.
 
 use super::{builder::*, hosts::on_hosts};
-use crate::{Blocker, Draining, Incarnation, PlatformKind, Process, Step, World, hosts::Host, predecessor};
+use crate::{Blocker, Draining, Incarnation, PlatformKind, Process, Step, World, hosts::Host};
 
 /// Returns `count` voters of a cluster of three, with a request to replace one.
 fn requested(count: u64, serial: u64) -> World {
@@ -147,8 +147,12 @@ fn a_member_moves_off_a_drained_node() {
         ("and no longer", evicted(cluster(3, 3).successor(None)), "Remove 2"),
         ("the node may only be rebooting", off(evicted(cluster(3, 3))), "wait"),
     ]);
-    assert_eq!(predecessor(&drained(cluster(3, 3))).map(|member| &member.name), Some(&name(2)));
-    assert!(predecessor(&drained(cluster(3, 5))).is_none());
+    for (size, expected) in [(3, Some(name(2))), (5, None)] {
+        let decision = drained(cluster(3, size)).decide();
+        assert!(
+            matches!(&decision.steps()[0], crate::Step::Reserve { predecessor, .. } if *predecessor == expected)
+        );
+    }
 }
 
 #[test]

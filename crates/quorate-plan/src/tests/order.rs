@@ -31,6 +31,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("first-authority", |w, _| unformed(without_authority(w))),
     ("adopt", |w, _| unformed(w).with(|w| (w.orphaned_volumes, w.desired.adopt) = (vec![name(11)], true))),
     ("bootstrap", |w, _| unformed(w)),
+    ("withdraw-restore", |w, _| w.with(|w| w.successor.get_or_insert_default().waits_for_volume = true)),
     ("join-abandoned", |w, _| migrating(w, JoinPhase::Abandoned, JoinRequest::Abandon)),
     ("sleep", |w, _| w.with(|w| w.desired.asleep = true)),
     ("replace-data", |w, _| replacing::with_data_request(w, None)),
@@ -116,7 +117,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
 /// The neighbors in [`PRECEDENCE`] that never compete, because they need opposite states.
 const EXCLUSIVE: &[(&str, &str)] = &[
     // The cluster has formed or it has not.
-    ("bootstrap", "join-abandoned"),
+    ("bootstrap", "withdraw-restore"),
     // The cluster has quorum or it does not.
     ("wait-for-quorum", "recreate-stopped"),
     // If both apply, they remove the same voter.

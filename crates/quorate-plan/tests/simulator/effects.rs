@@ -24,7 +24,9 @@ impl Model {
         }
         let now = self.now;
         match step {
-            Step::Reserve { name, serial, recipe: template, .. } => {
+            Step::Reserve { name, serial, recipe: template, predecessor, .. } => {
+                let predecessor = predecessor.as_ref().and_then(|name| self.index(name));
+                self.predecessor_node = predecessor.map(|index| self.members[index].node.clone());
                 self.record.serial = *serial;
                 if self.faulty && self.rng.per_mille(20) {
                     self.coverage.hit("serial given out, place not made");
@@ -49,6 +51,7 @@ impl Model {
                 Ok(Ok(()))
             }
             Step::Adopt { name, .. } => panic!("cannot adopt {name}: the model has no leftover volumes"),
+            Step::WithdrawRestore(_) => panic!("{step:?}: only restore.rs makes requests"),
             Step::Admit { name, admission } => {
                 self.coverage.hit("admit");
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };

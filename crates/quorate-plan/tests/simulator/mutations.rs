@@ -348,7 +348,13 @@ impl Mutation {
                     let name = quorate_plan::MemberName::nth(&world.cluster, &world.uid, serial);
                     let others = world.incarnations.first().map(|member| &member.transport);
                     let template = template(world, others.unwrap_or(&Transport::default()));
-                    *step = Step::Reserve { name, serial, recipe: Box::new(template), admission: None };
+                    *step = Step::Reserve {
+                        name,
+                        serial,
+                        predecessor: None,
+                        recipe: Box::new(template),
+                        admission: None,
+                    };
                 }
             }
             Mutation::RemoveBeforePromote if operation.kind == OperationKind::Replace => {

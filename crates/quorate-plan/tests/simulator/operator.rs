@@ -54,9 +54,6 @@ impl Model {
             invariants::decision(&world, &decision)?;
         }
         for step in decision.steps() {
-            if matches!(step, Step::Reserve { .. }) {
-                self.predecessor_node = plan::predecessor(&world).map(|member| member.node.clone());
-            }
             if self.faulty && self.rng.per_mille(10) {
                 self.coverage.hit("operator crashed before an effect");
                 self.trace_event(|| format!("fault: the operator crashes before {}", step.kind()));

@@ -4,9 +4,9 @@
 //! hosts. A run ends when the new member has taken over, since the cluster then grows by an ordinary scale-out.
 
 use quorate_plan::{
-    self as plan, Admission, ClusterId, Data, Incarnation, MemberId, MemberName, MemberTemplate, Membership,
-    PeerDomain, PlatformKind, Process, Report, Step, Successor, World,
-    restore::{self, Next},
+    self as plan, Admission, Blocker, ClusterId, Data, Incarnation, MemberId, MemberName, MemberTemplate,
+    Membership, PeerDomain, PlatformKind, Process, Report, Step, Successor, World,
+    restore::{self, Next, Withdrawal},
 };
 
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
 const USABLE_FIRST: &str = "nothing that serves is stopped before the new data is usable";
 const NO_NEEDLESS_RECOVERY: &str = "no recovery while a quorum has its data";
 const REVERSIBLE: &str = "a canceled or failed request changes nothing, or the status names the way back";
+const WITHDRAWN: &str = "a refused restore is withdrawn, and leaves no member behind";
 const COMPLETES: &str = "a request with usable data completes when faults stop";
 
 /// The passes with faults, and the further passes within which a request must end.
@@ -119,11 +120,17 @@ impl Run {
         let new = self.request.new.as_ref()?;
         let ready = new.loaded || (new.started && self.flaw == Some(Flaw::ReadyEarly));
         let now = at(self.model.now);
-        let process = if new.started { Process::Running { since: now } } else { Process::NotStarted };
+        let refusal = (new.started && self.is_refused()).then(|| "the store has no backup".to_owned());
+        let process = match refusal.clone() {
+            Some(why) => Process::Blocked { why, at: now },
+            None if new.started => Process::Running { since: now },
+            None => Process::NotStarted,
+        };
         let data = Data { started: ready, present: ready };
         Some(Incarnation {
             admission: new.admission.clone(),
             supervised: true,
+            blocker: refusal.map(Blocker::RestoreRefused),
             report: ready.then(leader_of_new_cluster),
             ..Incarnation::new(new.name.clone(), new.template.clone(), now, process, data)
         })
@@ -171,14 +178,14 @@ impl Run {
                 return self.check_reversible(true).map(|()| "reconciler: canceled");
             }
             let world = self.observe_request()?;
-            if restore::refusal(&world).is_some() {
-                return self.check_reversible(true).map(|()| "reconciler: refused");
-            }
-            if self.reconcile(&world)? {
-                return Ok("reconciler: done");
+            if let Some(end) = self.reconcile(&world)? {
+                return Ok(end);
             }
         }
         require(!self.can_load(), COMPLETES, || format!("recovery from {:?}", self.request.survivor))?;
+        require(!self.is_refused() || self.model.members.is_empty(), WITHDRAWN, || {
+            "the request stays".into()
+        })?;
         self.check_reversible(false).map(|()| "reconciler: failed")
     }
 
@@ -203,6 +210,10 @@ impl Run {
         *usable && survivor.as_ref().is_none_or(|name| set_aside.contains(name))
     }
 
+    fn is_refused(&self) -> bool {
+        !self.request.usable && self.request.survivor.is_none()
+    }
+
     fn load(&mut self) {
         let finishes = self.can_load() && self.model.rng.per_mille(400);
         if let Some(new) = &mut self.request.new {
@@ -210,13 +221,14 @@ impl Run {
         }
     }
 
-    /// Runs one pass, which may crash before any step. Returns whether the new member has taken over.
-    fn reconcile(&mut self, world: &World) -> Result<bool, Violation> {
+    /// Runs one pass, which may crash before any step. Returns how the request ended, if it did.
+    fn reconcile(&mut self, world: &World) -> Result<Option<&'static str>, Violation> {
         if self.model.checks_messages {
             messages::check(world, at(self.model.now))?;
         }
         let (ruling, serving) = (plan::apply_rules(world, at(self.model.now)), self.is_serving());
-        let is_own = ruling.rule.is_some_and(|rule| rule.name == "replace-data");
+        let is_own =
+            ruling.rule.is_some_and(|rule| ["replace-data", "withdraw-restore"].contains(&rule.name));
         let loaded = self.request.new.as_ref().is_some_and(|new| new.loaded);
         for step in ruling.decision.steps() {
             if self.model.faulty && self.model.rng.per_mille(150) {
@@ -228,13 +240,24 @@ impl Run {
                         break;
                     }
                 }
-                Step::Reserve { name, serial, recipe: template, admission } => {
+                Step::Reserve { name, serial, recipe: template, admission, .. } => {
                     self.model.record.serial = *serial;
                     let (name, template, admission) = (name.clone(), (**template).clone(), admission.clone());
                     self.request.new =
                         Some(NewMember { name, template, admission, started: false, loaded: false });
                 }
                 Step::Start { .. } => self.request.new.as_mut().unwrap().started = true,
+                Step::Discard { name } if self.request.new.as_ref().is_some_and(|new| new.name == *name) => {
+                    self.request.new = None;
+                }
+                Step::WithdrawRestore(Withdrawal::Recovery(_)) => {
+                    return self.check_reversible(true).map(|()| Some("reconciler: refused"));
+                }
+                Step::WithdrawRestore(Withdrawal::Source(_)) => {
+                    let is_unchanged = self.request.new.is_none() && self.request.set_aside.is_empty();
+                    require(is_unchanged, WITHDRAWN, || "the request has changed the members".into())?;
+                    return Ok(Some("reconciler: withdrawn"));
+                }
                 Step::Discard { name } => {
                     if self.request.set_aside.is_empty() {
                         self.check_removal(loaded, serving)?;
@@ -244,12 +267,13 @@ impl Run {
                 }
                 Step::RecordFormed { .. } => {
                     let alone = loaded && self.model.members.is_empty();
-                    return require(alone, USABLE_FIRST, || "the switch is incomplete".into()).map(|()| true);
+                    return require(alone, USABLE_FIRST, || "the switch is incomplete".into())
+                        .map(|()| Some("reconciler: done"));
                 }
                 other => panic!("a restore does not need {other:?}"),
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Checks the status after a request has stopped making progress. Once it is `withdrawn`, its new member is
@@ -317,9 +341,10 @@ fn restores_and_recoveries_are_safe_for_every_seed() {
     let ends = ["done", "refused", "failed"]
         .into_iter()
         .flat_map(|end| ["command", "reconciler"].map(|by| format!("{by}: {end}")));
-    for situation in
-        ends.chain(["reconciler: canceled", "recovered", "the way back was needed"].map(String::from))
-    {
+    for situation in ends.chain(
+        ["reconciler: canceled", "reconciler: withdrawn", "recovered", "the way back was needed"]
+            .map(String::from),
+    ) {
         assert!(!all || cover.count(&situation) > 0, "never happened: {situation}");
     }
 }

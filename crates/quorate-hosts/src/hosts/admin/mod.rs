@@ -29,7 +29,7 @@ use quorate_engine::{Clients, Observed, observe_world};
 use quorate_etcd::OperatorCredentials;
 use quorate_pki::SecretKey;
 use quorate_plan::{
-    self as plan, Decision, MemberName, Policy, Side, World,
+    self as plan, Decision, MemberName, Policy, Side, WaitingOn, World,
     auth::UserState,
     status::{ClusterStatus, ConditionType, Reason},
 };
@@ -244,8 +244,12 @@ impl Admin {
         match &survey.engine {
             Ok((_, status)) => Ok(status.clone()),
             Err(error) => {
-                let decision =
-                    Decision::Wait { operation: None, reason: error.clone(), again: POLL_INTERVAL };
+                let decision = Decision::Wait {
+                    on: WaitingOn::Evidence,
+                    operation: None,
+                    reason: error.clone(),
+                    again: POLL_INTERVAL,
+                };
                 let world = self.observe(&survey.replica).await?;
                 Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), error))
             }
