@@ -1,6 +1,6 @@
 //! The cluster states that are measured.
 
-use quorate_plan::{ClusterState, Incarnation, Membership, Process, Record, World};
+use quorate_plan::{ClusterState, Contents, Incarnation, Membership, Process, Record, World};
 
 use super::worlds::{admission, ago, cluster, learner, listed, member, none, reserved_member};
 
@@ -51,7 +51,7 @@ fn replacing(size: u64) -> World {
     let mut world = formed(size, size);
     let last = world.incarnations.last_mut().unwrap();
     last.process = Process::Exited { at: ago(100), failures: 1, last_words: "signal: killed".into() };
-    last.data.present = false;
+    last.data.contents = Contents::Absent;
     last.report = None;
     world
 }

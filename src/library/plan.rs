@@ -2,9 +2,11 @@
 //! `Decision`.
 
 pub use crate::compat::plan::{auth_changes, decide};
-pub use quorate_plan::compat::{Decision, Desired, Incarnation, Ruling, Step, Successor, World, apply_rules};
+pub use quorate_plan::compat::{
+    Data, Decision, Desired, Incarnation, Ruling, Step, Successor, World, apply_rules,
+};
 pub use quorate_plan::{
-    Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Data, Draining,
+    Admission, CLOCKS_DIFFER, CLUSTER_NAME_LIMIT, ClusterId, ClusterSize, ClusterState, Draining,
     EtcdOptions, EtcdVersion, Listed, MemberId, MemberName, MemberTemplate as Recipe, Membership,
     MissingRole, OPERATOR, OldMember, Operation, OperationKind, Peer, PeerDomain, Phase, Policy, Presence,
     ProbeError as Silence, Process, RULES, Record, Report, Rule, Scheme, Side, Sides, SizeError, Snapshot,

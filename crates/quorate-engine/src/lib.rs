@@ -47,6 +47,7 @@ mod source_members;
 mod step_log;
 #[cfg(test)]
 mod tests;
+mod trials;
 
 use std::{sync::Arc, time::Duration};
 
@@ -62,14 +63,14 @@ pub use self::{
     run::{Driver, PassError, Retries, Turn},
 };
 use quorate_plan::{
-    self as plan, Decision, MemberName, Policy, Ruling, Step, World, auth::MAX_PASSWORD_BYTES,
+    self as plan, Attempts, Decision, MemberName, Policy, Ruling, Step, World, auth::MAX_PASSWORD_BYTES,
     divergence::Divergence, status::ClusterStatus,
 };
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
     auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
-    server_only::ServerOnlyGate,
+    server_only::ServerOnlyGate, trials::Trials,
 };
 
 /// The reconciler of one cluster.
@@ -84,6 +85,10 @@ pub struct Engine<P> {
     auth: AuthCache,
     server_only: ServerOnlyGate,
     maintenance: Maintenance,
+    /// The generation of the spec that `trials` and `attempts` belong to.
+    generation: Option<i64>,
+    trials: Trials,
+    attempts: Option<Attempts>,
     published: Option<ClusterStatus>,
     settled: bool,
     /// Whether authentication was last known to be required but not enabled.
@@ -147,6 +152,9 @@ impl<P: Platform> Engine<P> {
             auth: AuthCache::default(),
             server_only: ServerOnlyGate::default(),
             maintenance: Maintenance::default(),
+            generation: None,
+            trials: Trials::default(),
+            attempts: None,
             published,
             settled: false,
             awaits_authentication: false,
@@ -225,6 +233,7 @@ impl<P: Platform> Engine<P> {
         let (observation, now, ruling) = self.observe_and_decide(&unapplied).await?;
         let Observation { world, generation, first_starts } = observation;
         self.record_starts(&first_starts).await;
+        self.attempts = plan::retries::after(&world, &ruling.decision, now);
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
         let shown = shown(&ruling.decision, &outcomes, idle_time);
         let previous = self.published.as_ref();
@@ -310,6 +319,11 @@ impl<P: Platform> Engine<P> {
         self.auth.observe(&mut world, &self.clients).await;
         Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
         self.server_only.apply(&mut world, &self.clients, &self.platform).await;
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            (self.trials, self.attempts) = Default::default();
+        }
+        world.attempts.clone_from(&self.attempts);
+        Box::pin(self.trials.observe(&mut world, &self.platform)).await;
         self.compare(&world);
         Ok(Observation { world, generation, first_starts })
     }

@@ -222,6 +222,7 @@ pub async fn observe_world(
         hosts: observed.hosts,
         auth: None,
         rejected_logins: [].into(),
+        attempts: None,
         findings: Findings::default(),
         policy,
     }

@@ -18,6 +18,7 @@ use quorate_plan::{
     certificates::Certificates,
     hosts::Host,
     join::Join,
+    preparation::Change,
     restore::Withdrawal,
     status::{ClusterStatus, OptionalPart},
     transport::AuthorityId,
@@ -129,6 +130,16 @@ pub trait Platform {
     /// Starts a member's process. `check` enables etcd's initial corruption check. Must fail if the member
     /// has lost its data.
     fn start(&self, name: &MemberName, check: bool) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Puts in place what `change` needs, and tries the change as far as possible without disturbing the running
+    /// `member`. After an error, the member keeps serving and the status quotes the error. The change may never
+    /// happen, so the member must stay able to restart as it is.
+    fn prepare(
+        &self,
+        _member: &Incarnation,
+        _change: &Change,
+    ) -> impl Future<Output = Result<(), Self::Error>> {
+        async { Ok(()) }
+    }
     /// Stops a member's process and keeps its data.
     fn stop(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
     /// Recreates a member from another member template and keeps its data. A running process is stopped.

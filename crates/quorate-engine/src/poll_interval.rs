@@ -54,7 +54,7 @@ mod tests {
             again: Duration::from_secs(1),
         };
         let operation = Operation { kind: OperationKind::ScaleOut, member: None, since: None };
-        let act = Decision::Act { steps: Vec::new(), operation, reason: String::new() };
+        let act = Decision::Act { steps: Vec::new(), operation, reason: String::new(), gives_up: None };
         let mut intervals = async |decision, passes| {
             let mut intervals = Vec::new();
             for _ in 0..passes {

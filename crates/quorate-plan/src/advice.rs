@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     changes::{stall, start},
-    decision::Decision,
+    decision::{Decision, WaitingOn},
     view::View,
     world::{Blocker, Incarnation, PlatformKind, Process, World, elapsed},
 };
@@ -25,9 +25,10 @@ enum Remedy<'a> {
 /// Adds the remedy to the reason of a wait. Whatever a rule is waiting for, a silent machine or a member that stays
 /// out of service holds it up.
 pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
-    let Decision::Wait { reason, .. } = decision else { return };
+    let Decision::Wait { on, reason, .. } = decision else { return };
     let advice = match remedy(world, view) {
         Some(Remedy::Machine(message)) => Some(message.to_owned()),
+        Some(Remedy::Replace(_)) if *on == WaitingOn::Backoff => None,
         Some(Remedy::Replace(Incarnation { name, .. })) => {
             Some(format!("if {name} does not recover, fix the cause or run `quorate replace {name}`"))
         }

@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::{name::MemberName, named::named_enum, step::Step, world::Incarnation};
+use super::{
+    name::MemberName,
+    named::named_enum,
+    step::Step,
+    world::{FailedMember, Failure, Incarnation},
+};
 
 /// How soon to observe the cluster again while waiting for something that is expected to change.
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,7 +81,11 @@ named_enum! {
         Maintenance,
         /// A backup being loaded.
         Restore,
-        /// The next attempt at something that has failed.
+        /// Whatever a member or its successor lacks to start, before that member is taken down.
+        Preparation,
+        /// The cause of a repair that does not help going away, or the next attempt at that repair.
+        Backoff,
+        /// The next attempt at a step that has failed.
         Retry,
     }
 }
@@ -119,6 +128,8 @@ pub enum Decision {
         operation: Operation,
         /// A human-readable explanation.
         reason: String,
+        /// The failed member that the steps give up, which counts as an [attempt](crate::retries).
+        gives_up: Option<FailedMember>,
     },
     /// Take no action yet.
     Wait {
@@ -138,7 +149,15 @@ pub enum Decision {
 impl Decision {
     /// Returns a decision to run `steps`.
     pub(super) fn act(operation: Operation, steps: Vec<Step>, reason: impl Into<String>) -> Self {
-        Self::Act { steps, operation, reason: reason.into() }
+        Self::Act { steps, operation, reason: reason.into(), gives_up: None }
+    }
+
+    /// Marks the steps of this decision as giving up a member that has failed.
+    pub(super) fn giving_up(mut self, member: &Incarnation, failure: Failure) -> Self {
+        if let Self::Act { gives_up, .. } = &mut self {
+            *gives_up = Some(FailedMember { name: member.name.clone(), failure });
+        }
+        self
     }
 
     /// Returns a decision to wait for something that is expected to change soon.

@@ -31,6 +31,7 @@ mod decision;
 pub mod defragmentation;
 pub mod divergence;
 pub mod evidence;
+mod gate;
 pub mod hosts;
 pub mod join;
 pub mod maintenance;
@@ -39,11 +40,13 @@ mod named;
 pub mod options;
 pub mod passwords;
 mod policy;
+pub mod preparation;
 mod presence;
 mod probe_errors;
 mod quorum;
 mod reason;
 pub mod restore;
+pub mod retries;
 mod rules;
 pub mod server_only;
 pub mod status;
@@ -61,6 +64,7 @@ use jiff::Timestamp;
 
 pub use changes::{outgoing::VOLUME_OVERHEAD, timing::joining};
 pub use decision::{Decision, Operation, OperationKind, WaitingOn};
+pub use gate::may_take_down;
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
 pub use options::EtcdOptions;
 pub use policy::Policy;
@@ -72,9 +76,10 @@ pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, Blocker, CLOCKS_DIFFER, ClusterState, Data, Desired, Draining, Drift, DriftCause, Eviction,
-    Incarnation, Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report,
-    Resources, Shortage, Snapshot, SnapshotState, Successor, World, elapsed,
+    Admission, Attempts, Blocker, CLOCKS_DIFFER, ClusterState, Contents, Data, Desired, Draining, Drift,
+    DriftCause, Eviction, FailedMember, Failure, Incarnation, Listed, MemberTemplate, Membership, OldMember,
+    Peer, PlatformKind, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Successor,
+    Unprepared, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -18,7 +18,7 @@ use crate::{
 
 /// Returns whether a member accepts TLS clients without a certificate.
 pub fn has_server_only_member(world: &World) -> bool {
-    world.incarnations.iter().any(|member| member.data.present && member.server_only)
+    world.incarnations.iter().any(|member| !member.data.is_absent() && member.server_only)
 }
 
 /// Returns whether the admin user can take over from the operator's certificate, provided that its password works.

@@ -107,7 +107,7 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
         lost.iter().map(|(member, evidence)| format!("{} ({evidence})", member.name)).collect();
     let mut survivors = Vec::new();
     for member in intact {
-        match unreachable_host(world, member).or_else(|| (!member.data.present).then(|| "no data".into())) {
+        match unreachable_host(world, member).or_else(|| member.data.is_absent().then(|| "no data".into())) {
             Some(reason) => lost.push(format!("{} ({reason})", member.name)),
             None => survivors.push(member.name.clone()),
         }

@@ -93,7 +93,7 @@ fn verdict(world: &World) -> Verdict {
 }
 
 fn members(world: &World) -> impl Iterator<Item = &Incarnation> {
-    world.incarnations.iter().filter(|member| member.data.present)
+    world.incarnations.iter().filter(|member| !member.data.is_absent())
 }
 
 fn reported(member: &Incarnation) -> Option<EtcdVersion> {

@@ -82,24 +82,31 @@ impl<'a> View<'a> {
         self.managed_voters().filter(|entry| !entry.healthy(self.world))
     }
 
-    /// The quorum check that guards every disruption. Succeeds if the other healthy voters form a quorum of
-    /// both the current and the resulting membership. The error names the unhealthy voters.
+    /// The quorum check for a step that takes one voter down.
     pub(super) fn may_lose(&self, leaving: &ListedMember<'_>) -> Result<(), String> {
-        let stays =
-            |entry: &&ListedMember<'_>| entry.listed.id != leaving.listed.id && entry.dependable(self.world);
-        let left = self.voters.iter().filter(stays).count();
-        // The smaller membership never has a larger quorum, so checking the current membership is enough.
-        let needed = quorum(self.voters.len());
-        // Abandoning a migration can leave a single source member. Both voters then vote for the last
-        // removal.
-        let last = self.voters.len() == 2 && self.healthy().count() == 2 && self.world.desired_size() == 0;
-        if left >= needed || last {
+        // Abandoning a migration can leave a single source member. Both voters then vote for the last removal.
+        if self.voters.len() == 2 && self.healthy().count() == 2 && self.world.desired_size() == 0 {
             return Ok(());
         }
+        self.may_lose_all(|entry| entry.listed.id == leaving.listed.id)
+    }
+
+    /// The quorum check that guards every disruption. Succeeds if the healthy voters that stay form a quorum of
+    /// both the current and the resulting membership. The error names the unhealthy voters.
+    pub(super) fn may_lose_all(&self, leaves: impl Fn(&ListedMember<'_>) -> bool) -> Result<(), String> {
+        let staying = self.voters.iter().filter(|entry| !leaves(entry));
+        let (healthy, unhealthy): (Vec<_>, Vec<_>) = staying.partition(|entry| entry.dependable(self.world));
+        let left = healthy.len();
+        // The smaller membership never has a larger quorum, so checking the current membership is enough.
+        let needed = quorum(self.voters.len());
+        if left >= needed {
+            return Ok(());
+        }
+        let names: Vec<_> = unhealthy.into_iter().map(ListedMember::label).collect();
         Err(format!(
             "only {left} of {} voters would remain healthy, and quorum needs {needed}{}",
             self.voters.len(),
-            self.unhealthy_names(leaving.listed.id)
+            if names.is_empty() { String::new() } else { format!("; unhealthy: {}", names.join(", ")) }
         ))
     }
 
@@ -112,16 +119,6 @@ impl<'a> View<'a> {
     /// Returns whether the members were found to have different data.
     pub(super) fn data_differs(&self) -> bool {
         matches!(self.world.divergence, Some(Divergence { outcome: Outcome::Differ(_), .. }))
-    }
-
-    fn unhealthy_names(&self, except: MemberId) -> String {
-        let names: Vec<_> = self
-            .voters
-            .iter()
-            .filter(|entry| entry.listed.id != except && !entry.dependable(self.world))
-            .map(|entry| entry.label())
-            .collect();
-        if names.is_empty() { String::new() } else { format!("; unhealthy: {}", names.join(", ")) }
     }
 
     /// Returns the leader from the report with the highest term. Reports without a leader are skipped,

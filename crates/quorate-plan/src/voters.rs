@@ -30,7 +30,7 @@ pub fn voters<'a>(world: &'a World, unconfirmed_members: &[Listed]) -> Voters<'a
             .find(|listed| listed.name == member.name.0 || member.is_at(&listed.peer_urls));
         // A member that is only reserved is not a voter either. A member with data counts even if its
         // admission cannot be read.
-        (member.admission.is_some() || member.data.present)
+        (member.admission.is_some() || !member.data.is_absent())
             && unconfirmed.map_or(unconfirmed_members.is_empty(), |listed| !listed.learner)
     };
     let here: Vec<_> = world.incarnations.iter().filter(voting).collect();

@@ -254,16 +254,14 @@ fn incarnation(
     let is_unusable = reported.is_none() && !member.started && problem.is_some();
     let (process, data) = match reported {
         Some(reported) => {
-            (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), reported.data)
+            (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), reported.data.into())
         }
         // Assume the last known state, so that the reconciler still queries this member's etcd.
-        None if member.started => {
-            (Process::Running { since: member.created }, Data { started: true, present: true })
-        }
+        None if member.started => (Process::Running { since: member.created }, Data::known(true, true)),
         None => {
             let reason =
                 problem.unwrap_or_else(|| format!("{name} is still creating the member's directory"));
-            (Process::Blocked { why: reason, at: member.created }, Data { started: false, present: false })
+            (Process::Blocked { why: reason, at: member.created }, Data::known(false, false))
         }
     };
     let created = reported.and_then(|reported| reported.made.clone());

@@ -5,8 +5,9 @@ use std::{ops::Deref, time::Duration};
 use jiff::Timestamp;
 use quorate_api::added;
 use quorate_plan::{
-    Data, EtcdVersion, MemberName, MemberTemplate, Process, Sides, Snapshot,
+    EtcdVersion, MemberName, MemberTemplate, Process, Sides, Snapshot,
     certificates::Leaf,
+    compat::Data,
     status::{ClusterStatus, OptionalPart},
     version::Minor,
 };

@@ -5,7 +5,7 @@ use quorate_api::{EtcdClusterSpec, PinnedDefaults, manifest::Manifest};
 use quorate_backup::timeline::Lineage;
 use quorate_pki::Authorities;
 use quorate_plan::{
-    Admission, ClusterId, Data, MemberName, MemberTemplate, Process, Side, version::DEFAULT_VERSION,
+    Admission, ClusterId, MemberName, MemberTemplate, Process, Side, compat::Data, version::DEFAULT_VERSION,
 };
 use quorate_util::yaml;
 use serde_json::json;
@@ -198,7 +198,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
     assert!(
         seen.incarnations
             .iter()
-            .all(|member| member.running() && member.data == data && member.misplaced.is_none())
+            .all(|member| member.running() && member.data == data.into() && member.misplaced.is_none())
     );
     assert_eq!(seen.incarnations[2].peer_url, "http://[fd00::3]:2380");
     assert!(seen.desired.unfit[0].starts_with(&format!("etcd {DEFAULT_VERSION} is not installed on a:")));

@@ -91,7 +91,7 @@ impl Members {
         // data.
         Ok((
             process_state.state(&member_dir, file, now),
-            Data { started: file.started && !process_state.unproven, present },
+            Data::known(file.started && !process_state.unproven, present),
         ))
     }
 
@@ -169,7 +169,7 @@ fn unknown(
     // Blocked as of `now`, so that a start is never due.
     let reason = format!("{problem}, or replace the member with `quorate replace {name}`");
     let process = Process::Blocked { why: reason, at: now };
-    let data = Data { started: false, present: member_dir.data_present() };
+    let data = Data::known(false, member_dir.data_present());
     // The template is unknown. Assume that it matches the spec, so that no difference is reported.
     let template = desired.template(Transport::default());
     Incarnation {

@@ -41,7 +41,7 @@ fn work(kind: OperationKind) -> Operation {
 }
 
 fn act(kind: OperationKind, reason: &str, steps: &[Step]) -> Decision {
-    Decision::Act { steps: steps.to_vec(), operation: work(kind), reason: reason.into() }
+    Decision::Act { steps: steps.to_vec(), operation: work(kind), reason: reason.into(), gives_up: None }
 }
 
 fn wait(kind: Option<OperationKind>, reason: &str) -> Decision {

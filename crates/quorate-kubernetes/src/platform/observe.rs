@@ -167,7 +167,7 @@ fn successor(
     let volume = request.from.store.claim_name;
     // A volume without data is not worth removing any member for.
     let waits_for_volume =
-        incarnations.iter().any(|member| Some(&member.name.0) == volume.as_ref() && member.data.present);
+        incarnations.iter().any(|member| Some(&member.name.0) == volume.as_ref() && member.data.is_present());
     Some(Successor { member, waits_for_volume })
 }
 

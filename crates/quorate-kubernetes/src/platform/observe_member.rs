@@ -10,8 +10,8 @@ use quorate_member::guard::protocol::{
     ResourceReport,
 };
 use quorate_plan::{
-    Admission, ClusterState, Data, Desired, Drift, DriftCause, Incarnation, MemberName, MemberTemplate,
-    PeerDomain, Process, Scheme, Snapshot, elapsed, hosts::Host, transport::Listen,
+    Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Incarnation, MemberName,
+    MemberTemplate, PeerDomain, Process, Scheme, Snapshot, elapsed, hosts::Host, transport::Listen,
 };
 
 use super::{
@@ -163,7 +163,9 @@ impl KubernetesPlatform {
             ..incarnation::incarnation(&facts)
         };
         // The data goes with the Pod, whose deletion cannot be canceled.
-        incarnation.data.present &= !(lingers && incarnation.ephemeral);
+        if lingers && incarnation.ephemeral {
+            incarnation.data.contents = Contents::Absent;
+        }
         let first_start = is_first_start(member, guard.as_ref());
         let transport = &member.object.spec.transport;
         let ready = pod.as_ref().is_some_and(|pod| !pod.identity.deleting && pod.ready.is);
@@ -237,7 +239,7 @@ impl KubernetesPlatform {
             "its EtcdMember was deleted and is being recreated from its PVC in namespace {namespace}"
         );
         let process = Process::Blocked { why: reason, at: Timestamp::UNIX_EPOCH };
-        let data = Data { started: true, present: true };
+        let data = Data::known(true, true);
         Incarnation {
             peer_url,
             second_peer_url,
@@ -268,7 +270,7 @@ impl KubernetesPlatform {
     pub(crate) fn record_data_loss(&self, incarnations: &mut [Incarnation]) {
         let mut lost = self.lost.lock();
         for member in incarnations.iter_mut() {
-            if member.data.started && !member.data.present {
+            if member.data.started && member.data.is_absent() {
                 member.lost_since = Some(*lost.entry(member.name.clone()).or_insert_with(Timestamp::now));
             } else {
                 lost.remove(&member.name);

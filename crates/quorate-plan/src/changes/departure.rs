@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{outgoing, recreate, template};
+use super::{obstacles, outgoing, recreate, template};
 use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     name::MemberName,
@@ -81,6 +81,16 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
                 member.node
             ),
         );
+    }
+    if purpose == Purpose::Change
+        && let Some(obstacle) = obstacles::to_restart(view, entry)
+    {
+        // Without an operation, a member that is already drained gets its clients back.
+        return Some(Decision::wait(
+            WaitingOn::Preparation,
+            None,
+            format!("{cause}; waiting because {obstacle}"),
+        ));
     }
     // A member that receives no client traffic can go without disturbing clients, and changing it may be
     // what lets the other members receive traffic again.

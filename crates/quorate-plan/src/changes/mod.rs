@@ -3,7 +3,9 @@
 pub mod admission;
 pub mod departure;
 pub mod initial_members;
+pub mod learners;
 pub mod moves;
+pub mod obstacles;
 pub mod outgoing;
 pub mod recreate;
 pub mod reservation;

@@ -9,6 +9,7 @@
 
 use super::{
     departure::{self, Purpose},
+    learners, obstacles,
     outgoing::{self, Cause, Outgoing},
     reservation, roll, start,
 };
@@ -61,6 +62,13 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
     let reason = outgoing.reason(world);
     let stall =
         |obstacle| Move::Stalled(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {obstacle}")));
+    if let Some(held) = view.learners.iter().find_map(|entry| learners::held(view, entry.incarnation?)) {
+        return Some(Move::Stalled(Decision::wait(
+            WaitingOn::Backoff,
+            None,
+            format!("{reason}, but {held}"),
+        )));
+    }
     if let Some(obstacle) = obstacle(view, outgoing) {
         return Some(stall(obstacle));
     }
@@ -80,9 +88,25 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
             vec![reservation::add_learner(world, successor)],
             format!("{reason}; adding its successor {} first", successor.name),
         )),
-        Room::TakenBy(outgoing, cause) => Move::Advancing(remove_first(view, outgoing, &cause)),
+        Room::TakenBy(outgoing, cause) => match obstacles::to_removal(view, outgoing.member) {
+            Some(obstacle) => {
+                let reason = format!("{}, but {obstacle}", outgoing.reason(world));
+                Move::Stalled(Decision::wait(WaitingOn::Preparation, None, reason))
+            }
+            None => Move::Advancing(remove_first(view, outgoing, &cause)),
+        },
         Room::Missing(obstacle) => stall(obstacle),
     })
+}
+
+/// Returns the voter that has to be removed before there is room for its successor.
+pub fn removed_first<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+    match room(view, outgoing::awaiting_successor(view)?) {
+        Room::TakenBy(voter, _) if view.learners.is_empty() && voter.entry.healthy(view.world) => {
+            Some(voter.member)
+        }
+        _ => None,
+    }
 }
 
 /// Returns what keeps etcd from accepting a learner, or the outgoing voter from being removed afterward.

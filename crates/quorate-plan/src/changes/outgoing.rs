@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use crate::{
     view::{ListedMember, View},
-    world::{Incarnation, World},
+    world::{Contents, Incarnation, World},
 };
 
 /// The space that etcd needs besides its database, in bytes: six WAL files of 64 MB, and small snapshots.
@@ -13,6 +13,8 @@ pub const VOLUME_OVERHEAD: u64 = 400 << 20;
 /// Why a member is due for a move, in order of urgency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
+    /// The member still serves from a PVC that is being deleted.
+    Rescue,
     /// An administrator requested the replacement.
     Request,
     /// The member's Kubernetes node is being drained.
@@ -40,6 +42,7 @@ impl<'a> Outgoing<'a> {
     pub fn reason(&self, world: &World) -> String {
         let Incarnation { name, node, misplaced, .. } = self.member;
         match self.cause {
+            Cause::Rescue => format!("replacing {name} because its PVC is being deleted"),
             Cause::Request => format!("replacing {name} on request"),
             Cause::Drain => format!("replacing {name} because its node {node} is being drained"),
             Cause::Misplaced => {
@@ -52,7 +55,9 @@ impl<'a> Outgoing<'a> {
 
 /// Returns why a member is due for a move, if it is.
 pub fn cause(world: &World, member: &Incarnation) -> Option<Cause> {
-    if member.replace_requested {
+    if member.data.contents == Contents::Terminating {
+        Some(Cause::Rescue)
+    } else if member.replace_requested {
         Some(Cause::Request)
     } else if is_on_drained_node(world, member) {
         Some(Cause::Drain)

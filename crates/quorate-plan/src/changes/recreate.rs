@@ -8,7 +8,7 @@ use super::template::{self, changes, difference};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
-    world::{Incarnation, MemberTemplate, Process, World, waited},
+    world::{Blocker, Contents, Incarnation, MemberTemplate, Process, World, waited},
 };
 
 /// How long to wait before recreating a stopped member that the platform restarts on its own. Its image may
@@ -45,7 +45,7 @@ pub fn step(member: &Incarnation, template: MemberTemplate) -> Step {
 /// Returns whether recreating the member would destroy its data. If so, the other voters must form a quorum
 /// without it even if it is failing, because it may hold one of the last copies.
 pub fn loses_data(member: &Incarnation) -> bool {
-    member.ephemeral && member.data.present
+    (member.ephemeral && !member.data.is_absent()) || member.data.contents == Contents::Terminating
 }
 
 /// Returns whether the member is crash looping or cannot start with its current template.
@@ -63,6 +63,7 @@ pub fn touched(world: &World, member: &Incarnation) -> bool {
 pub fn stays_down(member: &Incarnation, now: Timestamp) -> bool {
     match member.process {
         Process::Running { .. } => false,
+        Process::Blocked { .. } if member.blocker == Some(Blocker::Stopping) => false,
         Process::NotStarted => !member.supervised,
         Process::Exited { at, .. } | Process::Blocked { at, .. } => {
             !member.supervised || waited(at, now) >= SUPERVISED_TIMEOUT

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::{initial_members::names, outgoing, timing, tls_migration};
 use crate::{
+    retries,
     step::Step,
     view::View,
-    world::{Blocker, Incarnation, MemberTemplate, PlatformKind, Process, World, elapsed},
+    world::{Blocker, Failure, Incarnation, MemberTemplate, PlatformKind, Process, World, elapsed},
 };
 
 /// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
@@ -56,8 +57,8 @@ fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
     let up_to_date = member.drift.is_none() && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
     let desired = !member.replace_requested && world.silence(member).is_none();
-    // The delay avoids a tight loop if new Pods tolerate the drain and land on the same node.
-    let stranded = outgoing::is_on_drained_node(world, member) && is_overdue(view, member);
+    let stranded =
+        is_stranded(view, member) && retries::hold(world, member, Failure::Timeout, view.now).is_none();
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
     let fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner / 2;
@@ -67,6 +68,12 @@ fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
         None => member.transport == tls_migration::joining(world),
     };
     up_to_date && desired && !stranded && fresh && compatible
+}
+
+/// Returns whether a reserved member has been on a drained node for too long. Its Pod may tolerate the drain, so the
+/// next member may land on the same node.
+pub fn is_stranded(view: &View<'_>, member: &Incarnation) -> bool {
+    outgoing::is_on_drained_node(view.world, member) && is_overdue(view, member)
 }
 
 /// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.
@@ -105,7 +112,7 @@ pub fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
 /// The member gets the version that the cluster runs, because versions change only through a rolling upgrade.
 /// If the desired options are for another version or would keep etcd from starting, it copies the options of
 /// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
-fn member_template(world: &World, reserved: Option<&Incarnation>) -> MemberTemplate {
+pub fn member_template(world: &World, reserved: Option<&Incarnation>) -> MemberTemplate {
     let others =
         || world.incarnations.iter().filter(|member| reserved.is_none_or(|own| own.name != member.name));
     let oldest = others().min_by_key(|member| (member.version, member.created));

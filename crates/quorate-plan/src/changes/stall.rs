@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
-use super::{roll::progress, start, template::difference, timing};
+use super::{
+    obstacles,
+    roll::progress,
+    start,
+    template::{self, difference},
+    timing,
+};
 use crate::{
     evidence,
     view::{ListedMember, View},
@@ -15,10 +21,12 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns why the rolling update has stopped, or `None` if it is still progressing.
 pub fn stopped(view: &View<'_>) -> Option<String> {
-    let member = blocking_voter(view)?.incarnation?;
+    let Some(entry) = blocking_voter(view) else { return unprepared(view) };
+    let member = entry.incarnation?;
     let limit =
         READY_TIMEOUT.max(timing::elections(view.world.incarnations.iter().map(|member| &member.options)));
     let abandons = match &member.process {
+        _ if member.data.is_unreadable() => true,
         Process::Exited { failures, .. } => *failures > 0,
         Process::Blocked { at, .. } => !member.supervised || elapsed(*at, view.now) >= limit,
         Process::Running { since } => elapsed(*since, view.now) >= limit,
@@ -33,6 +41,17 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
             progress(view)
         )
     })
+}
+
+/// Returns why the update cannot take down the next member.
+fn unprepared(view: &View<'_>) -> Option<String> {
+    let is_due = |member| template::next(view.world, member).is_some();
+    let mut due = view.healthy().filter(|entry| entry.incarnation.is_some_and(is_due));
+    let obstacle = due.find_map(|entry| obstacles::to_restart(view, entry))?;
+    Some(format!(
+        "the rolling update stopped without taking a member down, because {obstacle}; {}; fix that or revert the spec",
+        progress(view)
+    ))
 }
 
 /// Returns the log lines before the last log line of the member that stopped the update, if it exited.

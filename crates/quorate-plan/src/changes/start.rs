@@ -27,7 +27,7 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         _ => None,
     });
     let first = due.first()?;
-    let are_new = due.iter().all(|member| member.process == Process::NotStarted);
+    let are_new = due.iter().all(|member| member.process == Process::NotStarted && !member.data.started);
     let reason = match &first.process {
         _ if are_new => {
             format!("starting {} for the first time", names(&due))
@@ -48,7 +48,7 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         Process::Blocked { why: reason, .. } => {
             format!("retrying the start of {}, which failed: {reason}", first.name)
         }
-        _ => format!("starting {}", first.name),
+        _ => format!("starting {} with its existing data", first.name),
     };
     let kind = if are_new { OperationKind::ScaleOut } else { OperationKind::Recover };
     Some(Decision::Act {
@@ -58,6 +58,7 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
             .collect(),
         operation: Operation { kind, member: Some(first.name.clone()), since: None },
         reason,
+        gives_up: None,
     })
 }
 
@@ -66,7 +67,7 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
 /// data has nothing to compare and does not wait.
 fn can_check(world: &World, member: &Incarnation) -> bool {
     let responding = world.incarnations.iter().filter(|other| other.report.is_some()).count();
-    !member.data.present || responding >= quorum(world.incarnations.len())
+    member.data.is_absent() || responding >= quorum(world.incarnations.len())
 }
 
 fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
@@ -86,10 +87,12 @@ fn is_due(world: &World, member: &Incarnation, now: Timestamp) -> bool {
 }
 
 /// Describes why a member is not running, starting with its name. Returns `None` if it is running or was
-/// never started.
+/// never started, and its data is readable.
 pub fn obstacle(member: &Incarnation) -> Option<String> {
     match &member.process {
-        Process::Blocked { why: reason, .. } => Some(format!("{} {}", member.name, blocked(member, reason))),
+        Process::Blocked { why: reason, .. } if !member.data.is_unreadable() => {
+            Some(format!("{} {}", member.name, blocked(member, reason)))
+        }
         _ => cause(member).map(|cause| format!("{}: {cause}", member.name)),
     }
 }
@@ -97,6 +100,7 @@ pub fn obstacle(member: &Incarnation) -> Option<String> {
 /// Like [`obstacle`], for messages that already name the member.
 pub fn cause(member: &Incarnation) -> Option<String> {
     match &member.process {
+        _ if member.data.is_unreadable() => member.data.risk(),
         Process::Running { .. } | Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
         Process::Exited { failures, last_words: log_tail, .. } => Some(exited(member, *failures, log_tail)),
@@ -108,6 +112,7 @@ fn blocked(member: &Incarnation, reason: &str) -> String {
     match member.blocker {
         Some(Blocker::Restoring) => format!("is {reason}"),
         Some(Blocker::Starting) => format!("is starting: {reason}"),
+        Some(Blocker::Stopping) => format!("is stopping: {reason}"),
         _ => format!("cannot start: {reason}"),
     }
 }

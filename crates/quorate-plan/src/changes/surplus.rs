@@ -17,14 +17,15 @@ pub fn surplus<'v, 'a>(view: &'v View<'a>) -> Vec<&'v ListedMember<'a>> {
     departing
 }
 
-/// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, already
-/// drained, closed to clients, due for replacement, in the most crowded zone, on the most crowded node, or the youngest.
+/// Selects the next voter to remove. In order of preference, that is a voter that is unhealthy, unable to restart on its data,
+/// already drained, closed to clients, due for replacement, in the most crowded zone, on the most crowded node, or the youngest.
 fn victim<'v, 'a>(view: &View<'a>, voters: &[&'v ListedMember<'a>]) -> Option<&'v ListedMember<'a>> {
     let members = || voters.iter().filter_map(|entry| entry.incarnation);
     let next = voters.iter().min_by_key(|entry| {
         let member = entry.incarnation;
         (
             entry.healthy(view.world),
+            member.is_none_or(|member| member.data.risk().is_none()),
             // Drained comes before closed. A drained member no longer counts as closed, and would otherwise
             // be kept after all.
             !entry.is_drained(),

@@ -1,10 +1,11 @@
 //! The released shape of [`crate::Incarnation`], and the facts in the messages of 08effe3.
 
 use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    Admission, Blocker, Data, Draining, Drift, DriftCause, EtcdOptions, EtcdVersion, MemberName,
-    MemberTemplate, Process, Report, Scheme, Transport,
+    Admission, Blocker, Draining, Drift, DriftCause, EtcdOptions, EtcdVersion, MemberName, MemberTemplate,
+    Process, Report, Scheme, Transport,
 };
 
 crate::released! {
@@ -21,7 +22,6 @@ crate::released! {
         transport: Transport,
         admission: Option<Admission>,
         process: Process,
-        data: Data,
         supervised: bool,
         ephemeral: bool,
         closed: Option<String>,
@@ -35,11 +35,14 @@ crate::released! {
         report: Option<Report>,
     }
     to_released(member) {
+        data: Data = (&member.data).into(),
         options: EtcdOptions = member.options.clone().with_server_only(member.server_only),
         behind: Option<String> = member.drift.clone().map(|drift| drift.message),
         ahead: Option<SignedDuration> = member.supervisor_responded.then(|| member.clock_offset.unwrap_or_default()),
     }
     to_current(member) {
+        data: member.data.into(),
+        unprepared: crate::Unprepared::default(),
         options: member.options.clone().with_server_only(false),
         server_only: member.options.is_server_only(),
         drift: member.behind.as_deref().map(drift),
@@ -53,6 +56,31 @@ crate::released! {
             Process::Blocked { why, .. } => blocker(why),
             _ => None,
         },
+    }
+}
+
+/// The state of a member's data directory, and whether it is expected to hold data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Data {
+    /// Whether etcd was ever started on the directory.
+    pub started: bool,
+    /// Whether the directory contains both a write-ahead log and a database. Unreadable data counts as present.
+    pub present: bool,
+}
+
+impl From<&crate::Data> for Data {
+    fn from(data: &crate::Data) -> Self {
+        // A released reader would restart a member on a terminating PVC, if that data counted as present.
+        Self {
+            started: data.started,
+            present: data.contents == crate::Contents::Present || data.is_unreadable(),
+        }
+    }
+}
+
+impl From<Data> for crate::Data {
+    fn from(data: Data) -> Self {
+        Self::known(data.started, data.present)
     }
 }
 
@@ -91,7 +119,7 @@ impl Incarnation {
         process: Process,
         data: Data,
     ) -> Self {
-        Self::from(&crate::Incarnation::new(name, template, created, process, data))
+        Self::from(&crate::Incarnation::new(name, template, created, process, data.into()))
     }
 
     /// Returns the member's template.

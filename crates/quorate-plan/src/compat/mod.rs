@@ -15,7 +15,7 @@ mod world;
 pub use self::{
     decision::{Decision, Ruling, apply_rules},
     desired::Desired,
-    incarnation::{Incarnation, blocker, drift},
+    incarnation::{Data, Incarnation, blocker, drift},
     step::{Step, step},
     world::{Successor, World, platform, record_with_user_cas},
 };

@@ -55,6 +55,7 @@ crate::released! {
         desired: (&world.desired).into(),
         record: world.record.clone(),
         user_cas: BTreeSet::new(),
+        attempts: None,
         rejected_logins: BTreeSet::new(),
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),

@@ -19,9 +19,10 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     name::{ClusterId, MemberName},
     probe_errors::ProbeError,
+    retries,
     step::Step,
     transport::Side,
-    world::{Admission, ClusterState, Incarnation, Peer, Process, World, elapsed},
+    world::{Admission, ClusterState, Failure, Incarnation, Peer, Process, World, elapsed},
 };
 
 /// The retry interval while the members are unreachable, which an administrator has to fix.
@@ -67,6 +68,12 @@ fn next(world: &World, now: Timestamp) -> Decision {
     }
     if let Some(reason) = broken(world, admission) {
         return discard_all(world, format!("the bootstrap failed: {reason}; starting over with new members"));
+    }
+    for member in &world.incarnations {
+        if let Some(evidence) = member.misplaced.clone().or_else(|| member.data_loss_evidence()) {
+            let cause = format!("the bootstrap failed: {}: {evidence}", member.name);
+            return start_over(world, member, Failure::Data, &cause, now);
+        }
     }
     if let Some(decision) = admit_rest(world, admission) {
         return decision;
@@ -124,7 +131,7 @@ fn prepare(world: &World) -> Decision {
 /// run.
 fn complete(world: &World, admission: &Admission) -> Option<Decision> {
     let usable = |member: &Incarnation| {
-        !member.data.started && !member.data.present && outdated(world, member).is_none()
+        !member.data.started && member.data.is_absent() && outdated(world, member).is_none()
     };
     let missing = |name: &MemberName| {
         find(world, &name.0).is_none() && admission.initial_cluster.iter().any(|peer| peer.name == name.0)
@@ -175,10 +182,23 @@ fn broken(world: &World, admission: &Admission) -> Option<String> {
     if let Some(missing) = admission.initial_cluster.iter().find(|peer| find(world, &peer.name).is_none()) {
         return Some(format!("{} no longer exists", missing.name));
     }
-    world.incarnations.iter().find_map(|member| {
-        let evidence = || member.misplaced.clone().or_else(|| member.data_loss_evidence());
-        outdated(world, member).or_else(|| evidence().map(|reason| format!("{}: {reason}", member.name)))
-    })
+    world.incarnations.iter().find_map(|member| outdated(world, member))
+}
+
+/// Gives up an attempt that `member` has made fail, unless the previous attempt has failed too.
+fn start_over(
+    world: &World,
+    member: &Incarnation,
+    failure: Failure,
+    cause: &str,
+    now: Timestamp,
+) -> Decision {
+    match retries::hold(world, member, failure, now) {
+        Some(hold) => wait(WaitingOn::Backoff, format!("{cause}; {hold}")),
+        None => {
+            discard_all(world, format!("{cause}; starting over with new members")).giving_up(member, failure)
+        }
+    }
 }
 
 fn find<'a>(world: &'a World, name: &str) -> Option<&'a Incarnation> {
@@ -221,7 +241,7 @@ fn joined(member: &Incarnation) -> bool {
 fn formed(world: &World) -> Option<ClusterId> {
     // The data must be present too, because from here on an empty data directory always means data loss.
     let id = |member: &Incarnation| {
-        member.report.as_ref().filter(|r| r.ready && member.data.present).map(|r| r.cluster_id)
+        member.report.as_ref().filter(|r| r.ready && member.data.is_present()).map(|r| r.cluster_id)
     };
     let mut ids = world.incarnations.iter().map(id);
     let first = ids.next()??;
@@ -245,6 +265,8 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
         && elapsed(*last, now) >= limit
         // A restored member needs no election, and may take arbitrarily long to read its database.
         && !world.desired.restores
+        && !world.incarnations.iter().any(|member| member.data.is_unreadable())
+        && let Some(first) = world.incarnations.first()
     {
         let seconds = limit.as_secs();
         return match unreachable_reason(world) {
@@ -254,10 +276,13 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
                 reason,
                 again: UNREACHABLE_INTERVAL,
             },
-            None => discard_all(
-                world,
-                format!("the cluster did not form within {seconds} s; starting over with new members"),
-            ),
+            None => {
+                let cause = format!(
+                    "the cluster did not form within {seconds} s: the members must reach each other's peer URLs, such as {}",
+                    first.peer_url
+                );
+                start_over(world, first, Failure::Timeout, &cause, now)
+            }
         };
     }
     let ready =

@@ -1,17 +1,12 @@
 //! Promotes a learner once it has caught up, or removes it if it fails to catch up.
 
-use std::time::Duration;
-
 use crate::{
-    changes::{admission::admission_due, moves, outgoing, start},
+    changes::{admission::admission_due, learners, moves, outgoing, start},
     decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::{ListedMember, View},
-    world::{Incarnation, Process, Report, World, elapsed},
+    world::{Failure, Incarnation, Process, Report, World},
 };
-
-/// The minimum expected transfer rate to a learner, in bytes per second, assuming a slow network and disk.
-const MIN_TRANSFER_RATE: u64 = 5_000_000;
 
 /// Admits, promotes or removes the learner. etcd allows at most one learner.
 pub fn decide(view: &View<'_>) -> Option<Decision> {
@@ -44,26 +39,32 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
         None => Operation { kind: OperationKind::ScaleOut, ..moves::operation(member) },
     };
     let context = outgoing.map(|voter| format!("{}; ", voter.reason(view.world))).unwrap_or_default();
+    let failure = learners::failure(view, member);
+    let is_lost = matches!(failure, Some((Failure::Data, _)));
     // Admit before checking the timeout, because on Kubernetes the timeout counts from admission.
-    if let Some(admission) = admission_due(view, entry, member) {
+    if !is_lost && let Some(admission) = admission_due(view, entry, member) {
         let steps = vec![Step::Admit { name: member.name.clone(), admission }];
         let reason = format!("{context}configuring learner {} to join the cluster", member.name);
         return Some(Decision::act(operation, steps, reason));
     }
-    let limit = limit(view);
-    if elapsed(member.created, view.now) >= limit {
-        let seconds = limit.as_secs();
-        return Some(remove_learner(
-            entry,
-            Some(member),
-            format!("replacing learner {}: it did not catch up within {seconds} s", member.name),
-        ));
+    let delay = promotion_delay(view, entry, member);
+    match (failure, learners::held(view, member)) {
+        (Some((failure, cause)), None) => {
+            let verb = if is_lost { "removing" } else { "replacing" };
+            let reason = format!("{verb} learner {}: {cause}", member.name);
+            return Some(remove_learner(entry, Some(member), reason).giving_up(member, failure));
+        }
+        // The rule `wait-for-successor` reports the learner of a move.
+        (_, Some(held)) if is_lost || delay.is_some() => {
+            return outgoing.is_none().then(|| Decision::wait(WaitingOn::Backoff, operation, held));
+        }
+        _ => {}
     }
     // A move is not urgent, so it gives way to other changes while its successor cannot start.
     if outgoing.is_some() && moves::is_failing(view, member) {
         return None;
     }
-    if let Some(reason) = promotion_delay(view, entry, member) {
+    if let Some(reason) = delay {
         return Some(Decision::wait(WaitingOn::CatchUp, operation, context + &reason));
     }
     if let Some(outgoing) = outgoing {
@@ -87,17 +88,10 @@ pub fn decide(view: &View<'_>) -> Option<Decision> {
 fn fault(world: &World, member: &Incarnation) -> Option<String> {
     let cannot_start = !member.data.started && matches!(member.process, Process::Blocked { .. });
     member
-        .data_loss_evidence()
-        .or_else(|| member.replace_requested.then(|| "its replacement was requested".into()))
+        .replace_requested
+        .then(|| "its replacement was requested".into())
         .or_else(|| world.lost_node(member).map(|_| format!("its node {} is not ready", member.node)))
         .or_else(|| member.misplaced.clone().filter(|_| cannot_start))
-}
-
-/// Returns how long a learner may take to catch up. The limit grows with the database size.
-fn limit(view: &View<'_>) -> Duration {
-    let sizes = view.voters.iter().filter_map(ListedMember::report).map(|r| r.db_size);
-    let bytes = sizes.max().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
-    view.world.policy.learner + Duration::from_secs(bytes / MIN_TRANSFER_RATE)
 }
 
 /// Returns why the learner cannot be promoted yet. Only its own report from this pass shows that it has caught up:
@@ -109,7 +103,7 @@ fn promotion_delay(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnati
     let newest = serving.filter_map(ListedMember::report).map(|r| r.raft_index).max();
     match (&member.report, newest) {
         (Some(Report { applied_index, id, .. }), Some(newest))
-            if *id == entry.listed.id && member.data.present =>
+            if *id == entry.listed.id && member.data.is_present() =>
         {
             // A learner receives entries over its own connections, but snapshots only over connections that
             // the leader opens.

@@ -319,8 +319,8 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "replace-healthy",
         phase: Phase::Membership,
-        why: "a replacement was requested or a node is being drained, and the successor joins before the voter \
-              is removed",
+        why: "a replacement was requested, a node is being drained or a PVC is being deleted, and the successor \
+              joins before the voter is removed",
         decide: WithQuorum(moves::replace_healthy),
     },
     Rule {
@@ -412,6 +412,12 @@ pub const RULES: &[Rule] = &[
         phase: Phase::Update,
         why: "a successor that has no room or cannot start may wait indefinitely, and delays no other change",
         decide: WithQuorum(moves::wait),
+    },
+    Rule {
+        name: "wait-for-preparation",
+        phase: Phase::Update,
+        why: "a member keeps serving while it could not start again, which delays no other change",
+        decide: WithQuorum(rollout::wait_for_preparation),
     },
     Rule {
         name: "wait-for-data",

@@ -54,30 +54,33 @@ pub fn replace_unhealthy(view: &View<'_>) -> Option<Decision> {
     }
 }
 
-/// Replaces a voter that cannot run where it is: it is crash looping on a volume that is due for replacement, or its
-/// Pod cannot return to a drained node.
+/// Replaces a voter that cannot run where it is: it is crash looping on a volume that is due for replacement, its
+/// Pod cannot return to a drained node, or it has stopped serving from a PVC that is being deleted.
 ///
 /// Does nothing while the members' data diverges, because this voter may hold the correct copy. Also does
 /// nothing if the spec may be the cause of the crash, because the replacement would fail too.
 pub fn replace_stranded(view: &View<'_>) -> Option<Decision> {
     let world = view.world;
-    let is_stranded = |Outgoing { member, .. }: &Outgoing<'_>| {
+    let is_stranded = |Outgoing { entry, member, cause }: &Outgoing<'_>| {
         let for_its_place = |log: &str| evidence::reports_full_disk(log) || !roll::is_unproven(view, member);
         let is_evicted = matches!(member.process, Process::Blocked { .. }) && world.silence(member).is_none();
         (outgoing::is_misplaced(world, member) && member.crash_loop_log().is_some_and(for_its_place))
             || (outgoing::is_on_drained_node(world, member) && is_evicted)
+            || (*cause == Cause::Rescue && !entry.healthy(world))
     };
     let mut due = view.voters.iter().filter_map(|entry| Outgoing::of(view, entry));
     moves::replace_down(view, due.find(is_stranded).filter(|_| !view.data_differs())?)
 }
 
-/// Moves a healthy voter on request or off a drained node. While the members' data differs, a request names the
+/// Moves a healthy voter on request, or off a drained node or a terminating PVC.
+///
+/// While the members' data differs, a request names the
 /// voter with the wrong data. That voter is removed first, so that no successor copies from it.
 pub fn replace_healthy(view: &View<'_>) -> Option<Decision> {
     if view.data_differs() {
         return requested(view, view.healthy()).map(|outgoing| remove(view, outgoing));
     }
-    moves::begin(view, &[Cause::Request, Cause::Drain])?.advancing()
+    moves::begin(view, &[Cause::Rescue, Cause::Request, Cause::Drain])?.advancing()
 }
 
 /// Moves the next misplaced voter.
@@ -87,7 +90,7 @@ pub fn replace_misplaced(view: &View<'_>) -> Option<Decision> {
 
 /// Reports a move that has stalled.
 pub fn wait(view: &View<'_>) -> Option<Decision> {
-    match moves::begin(view, &[Cause::Request, Cause::Drain, Cause::Misplaced])? {
+    match moves::begin(view, &[Cause::Rescue, Cause::Request, Cause::Drain, Cause::Misplaced])? {
         Move::Stalled(decision) => Some(decision),
         Move::Advancing(_) => None,
     }
@@ -98,7 +101,7 @@ fn requested<'v, 'a: 'v>(
     voters: impl Iterator<Item = &'v ListedMember<'a>>,
 ) -> Option<Outgoing<'a>> {
     let due = voters.filter_map(|entry| Outgoing::of(view, entry));
-    due.filter(|voter| voter.cause == Cause::Request).min_by_key(|voter| !voter.entry.is_drained())
+    due.filter(|voter| voter.member.replace_requested).min_by_key(|voter| !voter.entry.is_drained())
 }
 
 fn remove(view: &View<'_>, outgoing: Outgoing<'_>) -> Decision {

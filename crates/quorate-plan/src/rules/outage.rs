@@ -77,7 +77,7 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
         member
             .report
             .as_ref()
-            .map_or(!member.data.present, |report| Some(report.cluster_id) != world.record.cluster_id)
+            .map_or(member.data.is_absent(), |report| Some(report.cluster_id) != world.record.cluster_id)
     };
     let needs_data = kind == Outage::DataLost || world.incarnations.iter().any(is_new);
     let rollback_advice = if needs_data { restore::rollback_advice(world) } else { String::new() };

@@ -8,8 +8,9 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     divergence::{self, Outcome},
     quorum::quorum,
+    retries,
     view::{ListedMember, View},
-    world::{ClusterState, Incarnation, waited},
+    world::{ClusterState, Failure, Incarnation, waited},
 };
 
 /// Replaces a voter whose data is lost or corrupt. The voter is removed first, and its replacement is added
@@ -30,7 +31,22 @@ pub fn replace_lost(view: &View<'_>) -> Option<Decision> {
             format!("{reason}; waiting briefly in case other members have lost their data too"),
         ));
     }
-    Some(departure::decide(view, entry, Purpose::Replace, &reason))
+    Some(replace(view, entry, &reason))
+}
+
+/// Removes a voter with lost or wrong data, unless replacing its predecessor has not helped.
+fn replace(view: &View<'_>, entry: &ListedMember<'_>, reason: &str) -> Decision {
+    let decision = departure::decide(view, entry, Purpose::Replace, reason);
+    let Some(member) = entry.incarnation else { return decision };
+    let is_in_the_way = view.unhealthy_managed().any(|other| !other.is(&member.name))
+        || view.managed_voters().count() > view.world.desired_size();
+    match retries::hold(view.world, member, Failure::Data, view.now) {
+        Some(hold) if !is_in_the_way => {
+            let operation = Operation::on_draining(OperationKind::Replace, Some(member));
+            Decision::wait(WaitingOn::Backoff, operation, format!("{reason}; {hold}"))
+        }
+        _ => decision.giving_up(member, Failure::Data),
+    }
 }
 
 /// Waits while a voter is unhealthy for a reason that is transient or needs an administrator. Scaling in does
@@ -72,7 +88,7 @@ pub fn replace_corrupt(view: &View<'_>) -> Option<Decision> {
     let entry =
         divergent.min_by_key(|entry| (!entry.is_drained(), view.leader() != Some(entry.listed.id)))?;
     let reason = format!("replacing {}: {}", entry.label(), divergence::describe(hashes));
-    Some(departure::decide(view, entry, Purpose::Replace, &reason))
+    Some(replace(view, entry, &reason))
 }
 
 /// Replaces a voter that fails etcd's initial corruption check, once the hashes of all other voters match.
@@ -85,7 +101,7 @@ pub fn replace_outvoted(view: &View<'_>) -> Option<Decision> {
         && outvote(view, others.into_iter(), entry);
     let reason =
         format!("replacing {}: its data differs from that of all other voters, which agree", entry.label());
-    agree.then(|| departure::decide(view, entry, Purpose::Replace, &reason))
+    agree.then(|| replace(view, entry, &reason))
 }
 
 /// Returns whether the `agreeing` voters form a quorum of independent copies against `divergent`. A joining member

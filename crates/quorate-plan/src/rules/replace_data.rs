@@ -10,9 +10,10 @@ use crate::{
     changes::{initial_members::found, start},
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     restore::{self, Next, Withdrawal},
+    retries,
     step::Step,
     view::View,
-    world::{Blocker, Incarnation, Membership, Successor, World},
+    world::{Blocker, Failure, Incarnation, Membership, Successor, World},
 };
 
 /// Withdraws a refused request. A member that was refused its data is discarded first: after a crash between the two
@@ -42,9 +43,15 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         let steps = found(world, world.domain.as_ref()?);
         return Some(act(steps, "creating a member for the restored data"));
     };
-    if let Some(reason) = member.misplaced.clone().or_else(|| member.data_loss_evidence()) {
+    let wait = || matches!(world.membership, Membership::Unknown { .. }).then(|| waiting(world, member, now));
+    if let Some(reason) = failure(member) {
+        if retries::hold(world, member, Failure::Data, now).is_some() {
+            return wait();
+        }
         let steps = vec![Step::Discard { name: member.name.clone() }];
-        return Some(act(steps, format!("recreating {}: {reason}", member.name)));
+        return Some(
+            act(steps, format!("recreating {}: {reason}", member.name)).giving_up(member, Failure::Data),
+        );
     }
     let former = &world.incarnations;
     match next {
@@ -60,16 +67,14 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         Next::Load if *waits_for_volume => {
             Some(discard_previous(former, format!("{} needs the volume of a previous member", member.name)))
         }
-        Next::Load => start::decide(world, &[member], now).or_else(|| {
-            matches!(world.membership, Membership::Unknown { .. }).then(|| waiting(world, member))
-        }),
+        Next::Load => start::decide(world, &[member], now).or_else(wait),
     }
 }
 
 /// Reports the progress of the restore if no other rule acts. `quorate restore` reads the guard's message from
 /// the reason, so another wait must not hide it.
 pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
-    let restore = waiting(view.world, view.world.successor.as_ref()?.member.as_ref()?);
+    let restore = waiting(view.world, view.world.successor.as_ref()?.member.as_ref()?, view.now);
     match decision {
         Decision::Settled => Some(restore),
         // The other operation stays, because it decides which members remain drained.
@@ -83,8 +88,15 @@ pub fn wait(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     }
 }
 
-fn waiting(world: &World, member: &Incarnation) -> Decision {
-    let detail = start::cause(member).map(|reason| format!(": {reason}")).unwrap_or_default();
+/// Returns why the new member has to be recreated.
+fn failure(member: &Incarnation) -> Option<String> {
+    member.misplaced.clone().or_else(|| member.data_loss_evidence())
+}
+
+fn waiting(world: &World, member: &Incarnation, now: Timestamp) -> Decision {
+    let held = failure(member).zip(retries::hold(world, member, Failure::Data, now));
+    let cause = held.map(|(failure, hold)| format!("{failure}; {hold}")).or_else(|| start::cause(member));
+    let detail = cause.map(|reason| format!(": {reason}")).unwrap_or_default();
     let rollback_advice =
         if world.incarnations.is_empty() { restore::rollback_advice(world) } else { String::new() };
     Decision::wait(

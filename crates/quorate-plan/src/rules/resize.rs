@@ -3,7 +3,7 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
-        outgoing, recreate, reservation,
+        obstacles, outgoing, recreate, reservation,
         surplus::surplus,
     },
     decision::{Decision, Operation, OperationKind, WaitingOn},
@@ -13,7 +13,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
-    world::MemberTemplate,
+    world::{Failure, MemberTemplate},
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -62,7 +62,11 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     let [voter] = view.voters.as_slice() else { return None };
     let member = voter.incarnation.filter(|member| view.world.desired.server_only && !member.server_only)?;
     // The member holds the only copy of the data, so it must be able to return, and nothing else may change.
-    if member.ephemeral || member.drift.is_some() || outgoing::is_on_drained_node(view.world, member) {
+    if member.ephemeral
+        || obstacles::to_restart(view, voter).is_some()
+        || member.drift.is_some()
+        || outgoing::is_on_drained_node(view.world, member)
+    {
         return None;
     }
     let template =
@@ -179,5 +183,7 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
         }
     };
     let steps = gone.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
-    Some(Decision::act(Operation::on_draining(OperationKind::ScaleIn, Some(first)), steps, reason))
+    let decision = Decision::act(Operation::on_draining(OperationKind::ScaleIn, Some(first)), steps, reason);
+    let has_failed = first.admission.is_none() && reservation::is_stranded(view, first);
+    Some(if has_failed { decision.giving_up(first, Failure::Timeout) } else { decision })
 }

@@ -7,7 +7,7 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
-        outgoing,
+        obstacles, outgoing,
         roll::{lagging, may_update_next, operation, progress, recreate_reason},
         stall::{blocking_voter, stopped, unready_reason},
         template::{self, difference},
@@ -27,7 +27,7 @@ pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
         .voters
         .iter()
         .filter(unhealthy)
-        .find(|entry| due(view, entry) && may_update_next(view, entry))?;
+        .find(|entry| can_change(view, entry) && may_update_next(view, entry))?;
     change(view, entry)
 }
 
@@ -58,7 +58,7 @@ pub fn wait(view: &View<'_>) -> Option<Decision> {
 /// Updates or restarts the next healthy voter, the leader last.
 pub fn next(view: &View<'_>) -> Option<Decision> {
     let leader = view.leader();
-    let entry = view.voters.iter().filter(|entry| due(view, entry)).min_by_key(|entry| {
+    let entry = view.voters.iter().filter(|entry| can_change(view, entry)).min_by_key(|entry| {
         let member = entry.incarnation;
         let open = member.is_none_or(|member| member.closed.is_none());
         // A member on a drained node cannot restart, and must not hold up the others.
@@ -75,6 +75,18 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
         return Some(Decision::wait(WaitingOn::CatchUp, operation(view, entry), reason));
     }
     change(view, entry)
+}
+
+/// Reports an update or restart that does not begin, because a member could not start again.
+pub fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
+    let mut due = view.voters.iter().filter(|entry| due(view, entry));
+    let obstacle = due.find_map(|entry| obstacles::to_restart(view, entry))?;
+    let reason = stopped(view).unwrap_or_else(|| format!("the requested restart waits, because {obstacle}"));
+    Some(Decision::wait(WaitingOn::Preparation, None, reason))
+}
+
+fn can_change(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+    due(view, entry) && obstacles::to_restart(view, entry).is_none()
 }
 
 /// Returns whether a voter has a pending restart, or an update that it can receive.

@@ -16,10 +16,10 @@ use super::{
     resources,
 };
 use crate::{
-    Decision, Incarnation, Membership, OperationKind, Process, Side, World,
+    Decision, Incarnation, Membership, OperationKind, Process, Side, WaitingOn, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{
-        outgoing, roll, stall, template,
+        learners, outgoing, roll, stall, template,
         trust::{self, Obstacle},
         upgrade,
     },
@@ -141,6 +141,18 @@ fn ready(
     }
     match decision.operation() {
         Some(operation) => Fact::new(Ready, false, Reason::Operation(operation.kind), decision.reason()),
+        None if view
+            .voters
+            .iter()
+            .filter_map(|entry| entry.incarnation)
+            .any(|member| member.data.risk().is_some())
+            || view.majority_data_lost() =>
+        {
+            Fact::new(Ready, false, degraded.reason, degraded.message.clone())
+        }
+        None if decision.waiting_on() == Some(WaitingOn::Preparation) => {
+            Fact::new(Ready, false, Reason::Waiting, decision.reason())
+        }
         None if complete
             && view.world.desired.auth == Some(true)
             && !view.world.auth.as_ref().is_some_and(|store| store.enabled) =>
@@ -265,11 +277,10 @@ fn problem_of(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
         None if entry.unmanaged || entry.listed.learner => None,
         None => Some(format!("{}: the member no longer exists", entry.label())),
         Some(member) if view.world.findings.defragmenting.as_ref() == Some(&member.name) => None,
-        // A learner may be slow to start, and counts as unhealthy only if it is crash looping.
-        Some(member) if entry.listed.learner => {
-            member.crash_loop_log().and_then(|_| problem(view.world, member))
-        }
-        Some(member) if entry.healthy(view.world) => member
+        // A learner may be slow to start, and counts as unhealthy only if it keeps failing.
+        Some(member) if entry.listed.learner => learners::held(view, member)
+            .or_else(|| member.crash_loop_log().and_then(|_| problem(view.world, member))),
+        Some(member) if entry.healthy(view.world) && member.data.risk().is_none() => member
             .closed
             .as_ref()
             .map(|reason| format!("clients are not routed to {}: {reason}", member.name)),

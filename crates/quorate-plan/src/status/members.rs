@@ -107,7 +107,9 @@ fn reported(report: Option<&Report>) -> MemberStatus {
 
 /// Describes why a member is not serving, if the cause is known.
 pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
-    if let Some(reason) = member.data_loss_evidence().or_else(|| world.unobserved(member)) {
+    if let Some(reason) =
+        member.data_loss_evidence().or_else(|| world.unobserved(member)).or_else(|| member.data.risk())
+    {
         return Some(format!("{}: {reason}", member.name));
     }
     match &member.process {

@@ -19,7 +19,7 @@ fn running(ready: &[u64], seconds: i64) -> World {
     reserved_members(3, 3).with(|world| {
         for (member, serial) in world.incarnations.iter_mut().zip(1..) {
             member.process = Process::Running { since: ago(seconds) };
-            member.data = Data { started: true, present: true };
+            member.data = Data::known(true, true);
             member.report = ready.contains(&serial).then(|| report(serial, Some(1)));
         }
     })

@@ -2,7 +2,7 @@
 
 pub use super::worlds::*;
 use crate::{
-    Decision, Draining, Drift, DriftCause, Incarnation, Listed, MemberId, Membership, PeerDomain,
+    Contents, Decision, Draining, Drift, DriftCause, Incarnation, Listed, MemberId, Membership, PeerDomain,
     PlatformKind, Process, Step, World, decide,
     divergence::Outcome,
     status::{ClusterStatus, Condition, describe},
@@ -60,7 +60,7 @@ impl World {
     }
 
     pub fn emptied(self, serial: u64) -> Self {
-        self.change(serial, |member| member.data.present = false)
+        self.change(serial, |member| member.data.contents = Contents::Absent)
     }
 
     /// Drains a member long enough ago that its clients have left.

@@ -53,7 +53,7 @@ fn ahead(member: &mut Incarnation) {
 
 fn stopped(member: &mut Incarnation) {
     member.process = Process::NotStarted;
-    member.data = Data { started: false, present: false };
+    member.data = Data::known(false, false);
     member.report = None;
 }
 

@@ -112,6 +112,11 @@ const PRECEDENCE: &[(&str, Situation)] = &[
             w.incarnations.push(successor);
         })
     }),
+    ("wait-for-preparation", |w, n| {
+        w.change(n, |member| {
+            (member.restart_requested, member.unprepared.restart) = (Some(ago(1)), Some("no room".into()))
+        })
+    }),
 ];
 
 /// The neighbors in [`PRECEDENCE`] that never compete, because they need opposite states.

@@ -92,7 +92,7 @@ fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
     let [Step::Reserve { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
     assert_eq!(*admission, world.incarnations[0].admission);
     let newer = |w: &mut World| w.desired.version = "3.6.17".parse().unwrap();
-    let ran = |w: &mut World| w.incarnations[0].data = Data { started: true, present: true };
+    let ran = |w: &mut World| w.incarnations[0].data = Data::known(true, true);
     check([
         ("one ran before", partial_initial_members(2).with(ran), "Discard 1, Discard 2"),
         ("the version was edited", partial_initial_members(2).with(newer), "Discard 1, Discard 2"),
@@ -219,7 +219,7 @@ fn adopted(serials: &[u64], ready: &[u64]) -> World {
             .iter()
             .map(|serial| Incarnation {
                 admission: Some(Admission { token: String::new(), ..admission(ClusterState::Existing, []) }),
-                data: Data { started: true, present: true },
+                data: Data::known(true, true),
                 process: Process::Running { since: ago(5) },
                 report: ready.contains(serial).then(|| report(*serial, Some(11))),
                 supervised: true,

@@ -106,7 +106,7 @@ fn bare_incarnation(serial: u64) -> impl Strategy<Value = Incarnation> {
                 draining: draining.map(ago).map(Draining::seen),
                 restart_requested: restart.map(ago),
                 replace_requested,
-                data: Data { started, present },
+                data: Data::known(started, present),
                 created: ago(age),
                 ..reserved_member(serial)
             }

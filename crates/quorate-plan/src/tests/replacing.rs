@@ -2,8 +2,8 @@
 
 use super::builder::*;
 use crate::{
-    Admission, Blocker, ClusterId, ClusterState, Data, Incarnation, MemberName, Process, Report, Step,
-    Successor, World, restore,
+    Admission, Blocker, ClusterId, ClusterState, Contents, Data, Incarnation, MemberName, Process, Report,
+    Step, Successor, World, restore,
 };
 
 /// Returns the member that receives the restored data.
@@ -11,7 +11,7 @@ fn next(serves: bool) -> Option<Incarnation> {
     Some(Incarnation {
         admission: Some(Admission { token: "new".into(), ..admission(ClusterState::New, [4]) }),
         process: Process::Running { since: ago(5) },
-        data: Data { started: serves, present: serves },
+        data: Data::known(serves, serves),
         report: serves.then(|| Report { cluster_id: ClusterId(9), ..report(4, Some(4)) }),
         supervised: true,
         ..reserved_member(4)
@@ -35,7 +35,7 @@ fn volume(world: &mut World) {
 }
 
 fn wiped(member: &mut Incarnation) {
-    member.data.present = false;
+    member.data.contents = Contents::Absent;
     member.process = Process::NotStarted;
     member.report = None;
 }
@@ -101,7 +101,7 @@ fn the_status_explains_the_rollback_once_the_previous_members_are_gone() {
 #[test]
 fn a_new_member_gets_the_data_and_replaces_all_others() {
     let misplaced = next(true).map(|one| Incarnation { misplaced: Some("other storage".into()), ..one });
-    let emptied = next(true).map(|item| Incarnation { data: Data { started: true, present: false }, ..item });
+    let emptied = next(true).map(|item| Incarnation { data: Data::known(true, false), ..item });
     check([
         ("it is made first", with_data_request(cluster(3, 3), None), "Reserve 4"),
         ("the others serve meanwhile", with_data_request(cluster(3, 3), next(false)), "wait"),

@@ -65,7 +65,7 @@ pub fn reserved_member(serial: u64) -> Incarnation {
         transport: Transport::default(),
     };
     let created = ago(1000 - serial.cast_signed());
-    let data = Data { started: false, present: false };
+    let data = Data::known(false, false);
     Incarnation {
         peer_url: url(serial),
         node: format!("node{serial}"),
@@ -83,7 +83,7 @@ pub fn member(serial: u64, leader: u64) -> Incarnation {
     Incarnation {
         admission: Some(admission(ClusterState::New, 1..=3)),
         process: Process::Running { since: ago(500) },
-        data: Data { started: true, present: true },
+        data: Data::known(true, true),
         report: Some(report(serial, Some(leader))),
         ..reserved_member(serial)
     }
@@ -145,6 +145,7 @@ pub fn none(size: i64) -> World {
         silent: Default::default(),
         missing_role: None,
         rejected_logins: [].into(),
+        attempts: None,
         membership: Membership::Unknown { why: "nobody answers".into(), hearsay: Vec::new() },
         certificates: Sides::default(),
         snapshots: Vec::new(),

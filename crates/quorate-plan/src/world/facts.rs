@@ -55,6 +55,8 @@ pub enum Blocker {
     Volume,
     /// The member is in a stage that every start goes through.
     Starting,
+    /// The member's Pod is terminating, and a new Pod follows.
+    Stopping,
     /// A backup is being loaded, and the message shows the progress.
     Restoring,
     /// The restore cannot succeed until the request or the backup store is changed, for this reason.
@@ -63,4 +65,13 @@ pub enum Blocker {
     Manual,
     /// The member is the successor of this member, whose removal would free the node or quota that it lacks.
     RoomTakenBy(MemberName),
+}
+
+/// What the platform found missing when it [tried a change](crate::preparation) of a running member.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Unprepared {
+    /// Why the member would not start again.
+    pub restart: Option<String>,
+    /// Why a successor would not start in the member's place.
+    pub replacement: Option<String>,
 }

@@ -4,7 +4,8 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    facts::{Blocker, Drift},
+    data::Data,
+    facts::{Blocker, Drift, Unprepared},
     report::Report,
     resources::Resources,
 };
@@ -52,6 +53,8 @@ pub struct Incarnation {
     pub unready_since: Option<Timestamp>,
     /// The state of the data directory.
     pub data: Data,
+    /// What keeps a pending change from taking the member down.
+    pub unprepared: Unprepared,
     /// Whether the platform restarts the member on its own when it exits. If so, the planner requests only
     /// the first start, and recreates the member when the spec changes.
     pub supervised: bool,
@@ -174,16 +177,6 @@ impl Process {
     }
 }
 
-/// The state of a member's data directory, and whether it is expected to hold data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Data {
-    /// Whether etcd was ever started on the directory. This is recorded before the first start, and is
-    /// uncertain only while that first process is running and has not been seen to write anything.
-    pub started: bool,
-    /// Whether the directory contains both a write-ahead log and a database.
-    pub present: bool,
-}
-
 /// A member template: the settings that etcd is started with. A member keeps its template until a rolling
 /// update replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -240,6 +233,7 @@ impl Incarnation {
             supervised: false,
             supervisor_responded: false,
             blocker: None,
+            unprepared: Unprepared::default(),
             resources: Resources::default(),
             unready_since: None,
             drift: None,
@@ -277,13 +271,16 @@ impl Incarnation {
 
     /// Returns the evidence that the member's data is lost or corrupt, if there is any.
     pub fn data_loss_evidence(&self) -> Option<String> {
-        let Data { started, present } = self.data;
+        // An I/O error can crash etcd in the same way as a damaged file.
+        if self.data.is_unreadable() {
+            return None;
+        }
         let settled = match self.process {
             // A process that is not responding yet may not have created its files yet.
             Process::Running { .. } => self.report.is_some(),
             Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => true,
         };
-        if started && !present && settled {
+        if self.data.started && self.data.is_absent() && settled {
             return Some(match &self.process {
                 // Without a volume, there is no directory that could be empty.
                 Process::Blocked { why: reason, .. } if self.blocker == Some(Blocker::Volume) => {

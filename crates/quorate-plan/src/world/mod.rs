@@ -3,6 +3,8 @@
 //! The platform and the etcd clients build a new [`World`] for every reconcile pass. Only the [`Record`] is
 //! persisted, because it holds facts that cannot be observed again.
 
+mod attempts;
+mod data;
 mod desired;
 mod facts;
 mod incarnation;
@@ -22,9 +24,11 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::time::waited;
 pub use self::{
+    attempts::{Attempts, FailedMember, Failure},
+    data::{Contents, Data},
     desired::Desired,
-    facts::{Blocker, Drift, DriftCause, PlatformKind},
-    incarnation::{Admission, ClusterState, Data, Draining, Incarnation, MemberTemplate, Peer, Process},
+    facts::{Blocker, Drift, DriftCause, PlatformKind, Unprepared},
+    incarnation::{Admission, ClusterState, Draining, Incarnation, MemberTemplate, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
     resources::{Eviction, Resources, Shortage},
@@ -97,6 +101,8 @@ pub struct World {
     pub auth: Option<Arc<AuthStore>>,
     /// The measurements for database maintenance.
     pub findings: Findings,
+    /// The members that were given up in a row since the spec last changed.
+    pub attempts: Option<Attempts>,
     /// The timeouts and thresholds.
     pub policy: Policy,
 }

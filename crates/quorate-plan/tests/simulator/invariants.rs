@@ -111,7 +111,7 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             let emptied = world
                 .incarnations
                 .iter()
-                .any(|member| member.name == *name && member.data == Data { started: true, present: false });
+                .any(|member| member.name == *name && member.data == Data::known(true, false));
             require(!emptied, "no start on an emptied folder", all)
         }
         Step::AddLearner { .. } => {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    Blocker, Data, Incarnation, Process,
+    Blocker, Contents, Data, Incarnation, Process,
     hosts::{self, Host},
 };
 
@@ -159,12 +159,12 @@ impl Model {
         }
         let Some(machine) = machine.filter(|_| !responds) else { return member };
         let blocked = |reason: &str| Process::Blocked { why: reason.into(), at: at(sim_member.created) };
-        let nothing = (blocked("it is being created"), Data { started: false, present: false });
+        let nothing = (blocked("it is being created"), Data::known(false, false));
         (member.process, member.data) = self.machines.stale.get(&sim_member.uid).cloned().unwrap_or(nothing);
         if machine.declared_lost && self.machines.nodes {
             let reason = "its volume is on a node that no longer exists";
-            (member.process, member.blocker, member.data.present) =
-                (blocked(reason), Some(Blocker::Volume), false);
+            (member.process, member.blocker, member.data.contents) =
+                (blocked(reason), Some(Blocker::Volume), Contents::Absent);
             member.misplaced = (!member.data.started).then(|| reason.into());
         } else if machine.declared_lost {
             (member.replace_requested, member.misplaced) = (true, Some("its host is being removed".into()));

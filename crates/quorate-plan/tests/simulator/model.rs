@@ -4,8 +4,8 @@ use std::{collections::HashSet, fmt::Write as _};
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Admission, ClusterId, ClusterSize, Data, Desired, Draining, EtcdOptions, EtcdVersion, Incarnation,
-    MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
+    Admission, Attempts, ClusterId, ClusterSize, Data, Desired, Draining, EtcdOptions, EtcdVersion,
+    Incarnation, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
     certificates::{Certificates, LeafFacts, Source},
 };
 
@@ -139,6 +139,7 @@ pub struct Model {
     /// Whether faults may destroy the data of a majority.
     pub may_lose_majority: bool,
     pub comparisons: Comparisons,
+    pub attempts: Option<Attempts>,
     /// Whether each decision is repeated with random messages. Doing so for every seed would double the run time.
     pub checks_messages: bool,
     pub next_uid: u32,
@@ -223,6 +224,7 @@ impl Model {
             cut_off_until: 0,
             may_lose_majority,
             comparisons: Comparisons::default(),
+            attempts: None,
             next_uid: 1,
             coverage: Coverage::default(),
             trace: traced.then(String::new),
@@ -279,8 +281,8 @@ impl Model {
             },
             data: match self.is_cut_off() {
                 // While the members are unreachable, only what has been recorded is known.
-                true => Data { started: member.started && self.formed.is_some(), present: member.started },
-                false => Data { started: member.started, present: member.has_data },
+                true => Data::known(member.started && self.formed.is_some(), member.started),
+                false => Data::known(member.started, member.has_data),
             },
             supervised: self.supervised,
             supervisor_responded: false,
@@ -298,6 +300,7 @@ impl Model {
             misplaced: (member.storage != self.storage).then(|| "its volume is another one".into()),
             shrinks_to: None,
             keeps_address: false,
+            unprepared: Default::default(),
             lost_since: None,
             draining: member.draining.map(at).map(Draining::seen),
             returned: member.returned.max(member.pod.returned(self.now)).map(at),

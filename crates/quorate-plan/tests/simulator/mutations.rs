@@ -5,7 +5,7 @@ mod versions;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    ClusterState, Decision, Incarnation, Listed, MemberTemplate, Membership, OperationKind, ProbeError,
+    ClusterState, Data, Decision, Incarnation, Listed, MemberTemplate, Membership, OperationKind, ProbeError,
     Process, Report, Scheme, Side, Sides, Step, Transport, World, certificates::Source, divergence::Outcome,
     transport::Listen,
 };
@@ -165,7 +165,10 @@ impl Mutation {
         match self {
             Mutation::GateOff => pretend_healthy(world),
             Mutation::GuardOff | Mutation::GuardOffUnseen => {
-                world.incarnations.iter_mut().for_each(|member| member.data.present |= member.data.started);
+                world
+                    .incarnations
+                    .iter_mut()
+                    .for_each(|member| member.data = Data::known(member.data.started, member.data.started));
             }
             Mutation::NotFormed => world.record.cluster_id = None,
             Mutation::DrainNotWaitedFor => world.policy.drain = std::time::Duration::ZERO,
@@ -204,7 +207,7 @@ impl Mutation {
             Mutation::PausedIgnored => world.desired.paused = false,
             Mutation::LossOfMajorityUnseen => {
                 for member in world.incarnations.iter_mut().filter(|member| member.running()) {
-                    member.data.present |= member.data.started;
+                    member.data = Data::known(member.data.started, member.data.started);
                 }
             }
             Mutation::ChangeWhileLearning
@@ -452,7 +455,7 @@ fn pretend_healthy(world: &mut World) {
         let report = fake_report(listed, world);
         let entry = world.incarnations.iter_mut().find(|member| member.is_at(&listed.peer_urls));
         if let (Some(member), Some(report)) = (entry, report)
-            && member.data.present
+            && member.data.is_present()
         {
             let leader = member.report.as_ref().map_or(report.leader, |own| own.leader);
             member.report = Some(Report { leader, ..report });

@@ -36,6 +36,7 @@ impl Model {
         if let Some(mutation) = mutation {
             mutation.after(&mut decision, &world);
         }
+        self.attempts = plan::retries::after(&world, &decision, at(self.now));
         // Computing the status costs more than the rest of a pass.
         if self.rng.per_mille(20) || !self.machines.all.is_empty() {
             let described = status::describe(observed, &decision, None, None, at(self.now));
@@ -171,6 +172,7 @@ impl Model {
             silent,
             missing_role: None,
             rejected_logins: [].into(),
+            attempts: self.attempts.clone(),
             membership,
             certificates: self.observed_certificates(),
             divergence: self.comparisons.known.clone(),

@@ -4,8 +4,8 @@
 //! hosts. A run ends when the new member has taken over, since the cluster then grows by an ordinary scale-out.
 
 use quorate_plan::{
-    self as plan, Admission, Blocker, ClusterId, Data, Incarnation, MemberId, MemberName, MemberTemplate,
-    Membership, PeerDomain, PlatformKind, Process, Report, Step, Successor, World,
+    self as plan, Admission, Blocker, ClusterId, Contents, Data, Incarnation, MemberId, MemberName,
+    MemberTemplate, Membership, PeerDomain, PlatformKind, Process, Report, Step, Successor, World,
     restore::{self, Next, Withdrawal},
 };
 
@@ -108,7 +108,7 @@ impl Run {
         let (mut world, _) = self.model.observe()?;
         if self.flaw == Some(Flaw::SilenceIsLoss) {
             let silent = world.incarnations.iter_mut().filter(|member| member.report.is_none());
-            silent.for_each(|member| member.data.present = false);
+            silent.for_each(|member| member.data.contents = Contents::Absent);
         }
         if self.flaw != Some(Flaw::ForgetsVolumes) {
             world.orphaned_volumes.clone_from(&self.request.set_aside);
@@ -126,7 +126,7 @@ impl Run {
             None if new.started => Process::Running { since: now },
             None => Process::NotStarted,
         };
-        let data = Data { started: ready, present: ready };
+        let data = Data::known(ready, ready);
         Some(Incarnation {
             admission: new.admission.clone(),
             supervised: true,
@@ -193,7 +193,7 @@ impl Run {
         let mut world = self.observe()?;
         let is_source = |member: &Incarnation| Some(&member.name) == self.request.survivor.as_ref();
         let waits_for_volume =
-            world.incarnations.iter().any(|member| is_source(member) && member.data.present);
+            world.incarnations.iter().any(|member| is_source(member) && member.data.is_present());
         world.successor = Some(Successor { member: self.new_member(), waits_for_volume });
         // The model assigns addresses when it creates a member, so only the new member gets them in advance.
         if self.request.new.is_none() {

@@ -54,7 +54,7 @@ pub fn losses(world: &World) -> std::result::Result<Losses, Refusal> {
             if members.iter().filter(|member| !has_moved(member)).count() < quorum(members.len()) =>
         {
             let (intact, lost): (Vec<_>, Vec<_>) =
-                members.iter().partition(|member| member.supervisor_responded && member.data.present);
+                members.iter().partition(|member| member.supervisor_responded && member.data.is_present());
             Ok(Losses {
                 survivors: intact.into_iter().map(|member| member.name.clone()).collect(),
                 lost: lost.into_iter().map(|member| member.name.to_string()).collect(),

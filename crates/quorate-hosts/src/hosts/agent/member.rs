@@ -7,7 +7,7 @@
 use std::{convert::Infallible, fs, time::Duration};
 
 use jiff::Timestamp;
-use quorate_plan::{Data, MemberName, MemberTemplate, Policy, Process, elapsed};
+use quorate_plan::{MemberName, MemberTemplate, Policy, Process, compat::Data, elapsed};
 use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
@@ -299,6 +299,11 @@ impl Agent {
             exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
             other => other,
         };
-        Some(MemberReport { name, made: Some((file.template(), file.ports.host())), process, data })
+        Some(MemberReport {
+            name,
+            made: Some((file.template(), file.ports.host())),
+            process,
+            data: (&data).into(),
+        })
     }
 }

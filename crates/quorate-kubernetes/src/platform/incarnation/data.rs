@@ -40,7 +40,7 @@ pub fn data(facts: &Facts<'_>) -> Data {
         // Without the guard, assume that the data exists as long as the volume does.
         (None, None) => started && volume_exists(facts),
     };
-    Data { started, present }
+    Data::known(started, present)
 }
 
 /// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.

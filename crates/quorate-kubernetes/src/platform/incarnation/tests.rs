@@ -94,8 +94,8 @@ fn blocked(incarnation: &Incarnation) -> &str {
     }
 }
 
-const INTACT: Data = Data { started: true, present: true };
-const LOST: Data = Data { started: true, present: false };
+const INTACT: Data = Data::known(true, true);
+const LOST: Data = Data::known(true, false);
 
 #[test]
 fn a_running_member_is_observed_as_running() {
@@ -317,7 +317,7 @@ fn a_waiting_guard_counts_as_not_started_once_its_peers_are_scheduled() {
         fixture.member.object.status = None;
     };
     let member = observed(waiting);
-    assert_eq!((member.process, member.data), (Process::NotStarted, Data { started: false, present: false }));
+    assert_eq!((member.process, member.data), (Process::NotStarted, Data::known(false, false)));
 }
 
 #[test]
