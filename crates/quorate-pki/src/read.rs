@@ -45,7 +45,7 @@ pub struct Certificate {
     issuer: Vec<u8>,
     pub(super) key_id: Option<Vec<u8>>,
     issuer_key_id: Option<Vec<u8>>,
-    der: Vec<u8>,
+    pub(super) der: Vec<u8>,
 }
 
 impl Certificate {
