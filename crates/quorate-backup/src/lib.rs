@@ -68,7 +68,7 @@ pub use self::{
     protection::{ClusterCredentials, Protection},
     restore::{
         ClientAccess, Restored, Seed, SourceError, check,
-        database::{cluster_version, raft_index},
+        database::{cluster_version, is_truncated, raft_index},
         restore_for,
     },
     retention::{Retained, retained},

@@ -1,29 +1,80 @@
 //! Checks on a member's data directory.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{File, TryLockError},
     path::Path,
 };
 
-use quorate_plan::version::Minor;
+use quorate_plan::{Contents, version::Minor};
+use quorate_util::files::{self, FileError};
+use rustix::fs::{Access, access};
 
-/// Returns whether the data directory has both a write-ahead log and a database. If either is missing, the
-/// member has lost state that it acknowledged to its peers.
-pub fn data_present(data: &Path) -> bool {
-    has_log(data) && data.join("member/snap/db").is_file()
+const DATABASE: &str = "member/snap/db";
+
+/// Observes a data directory. Without a write-ahead log or without a database, a member has lost state that it
+/// acknowledged to its peers.
+pub fn contents(data: &Path) -> Contents {
+    inspect(data).unwrap_or_else(|error| Contents::Unreadable(error.to_string()))
+}
+
+fn inspect(data: &Path) -> Result<Contents, FileError> {
+    let database = data.join(DATABASE);
+    if !files::is_file(&database)? || !log_exists(data)? {
+        return Ok(Contents::Absent);
+    }
+    // Reading the header also reveals an I/O error, which etcd would report as an invalid database.
+    match quorate_backup::is_truncated(&database) {
+        Ok(true) => Ok(Contents::Truncated),
+        Ok(false) => Ok(Contents::Present),
+        Err(error) => Err(FileError::io("reading", &database, error)),
+    }
 }
 
 /// Returns whether the data directory has a write-ahead log. etcd creates the log after the database and
 /// before it contacts its peers.
+///
+/// # Errors
+/// Fails if the directory cannot be read.
+pub fn log_exists(data: &Path) -> Result<bool, FileError> {
+    let log = data.join("member/wal");
+    Ok(files::is_dir(&log)? && files::names(&log)?.iter().any(|name| name.ends_with(".wal")))
+}
+
+/// Checks that this user may read and write all that etcd opens in a data directory. etcd may be running.
+///
+/// # Errors
+/// Names the first file or directory that etcd could not open.
+pub fn check_access(data: &Path) -> Result<(), FileError> {
+    let check = |path: &Path| match access(path, Access::READ_OK | Access::WRITE_OK) {
+        Ok(()) | Err(rustix::io::Errno::NOENT) => Ok(()),
+        Err(error) => Err(FileError::io("opening", path, error.into())),
+    };
+    check(data)?;
+    check(&data.join("member"))?;
+    for dir in [data.join("member/snap"), data.join("member/wal")] {
+        check(&dir)?;
+        for name in files::names(&dir)? {
+            if name == "db" || name.ends_with(".wal") || name.ends_with(".snap") {
+                check(&dir.join(name))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns `false` only if the write-ahead log or the database is proven not to exist.
+pub fn data_present(data: &Path) -> bool {
+    contents(data) != Contents::Absent
+}
+
+/// Returns `false` only if the data directory is proven to have no write-ahead log.
 pub fn has_log(data: &Path) -> bool {
-    fs::read_dir(data.join("member/wal")).is_ok_and(|mut entries| {
-        entries.any(|entry| entry.is_ok_and(|entry| entry.path().extension().is_some_and(|ext| ext == "wal")))
-    })
+    !matches!(log_exists(data), Ok(false))
 }
 
 /// Returns the cluster version that a stopped member has recorded. An older etcd cannot start on the data.
 pub fn data_minor(data: &Path) -> Option<Minor> {
-    Minor::of(&quorate_backup::cluster_version(&data.join("member/snap/db")).ok()??)
+    Minor::of(&quorate_backup::cluster_version(&data.join(DATABASE)).ok()??)
 }
 
 /// Detects when a stopping etcd has closed its data.
@@ -40,29 +91,34 @@ pub struct Closing<'d> {
 impl<'d> Closing<'d> {
     /// Records whether the database in `data` is locked. Call this before signaling etcd to stop.
     pub fn of(data: &'d Path) -> Self {
-        Self { data, locked: database_open(data) }
+        Self { data, locked: matches!(database_open(data), Ok(true)) }
     }
 
     /// Returns whether etcd has released the lock. Always returns `false` if the database was not locked at
     /// first, because a missing lock then proves nothing.
     pub fn done(&self) -> bool {
-        self.locked && !database_open(self.data)
+        self.locked && matches!(database_open(self.data), Ok(false))
     }
 }
 
-fn database_open(data: &Path) -> bool {
-    let locked = File::open(data.join("member/snap/db")).map(|database| database.try_lock_shared());
-    matches!(locked, Ok(Err(TryLockError::WouldBlock)))
+fn database_open(data: &Path) -> std::io::Result<bool> {
+    match File::open(data.join(DATABASE))?.try_lock_shared() {
+        Ok(()) => Ok(false),
+        Err(TryLockError::WouldBlock) => Ok(true),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
     fn a_database_is_open_as_long_as_it_is_locked() {
         let dir = tempfile::tempdir().unwrap();
-        assert!(!database_open(dir.path()), "there is no database");
+        let database_open = |data: &Path| database_open(data).unwrap();
         let snap = dir.path().join("member/snap");
         fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
@@ -91,5 +147,16 @@ mod tests {
         assert!(data_present(dir.path()));
         fs::remove_file(member.join("snap/db")).unwrap();
         assert!(!data_present(dir.path()) && has_log(dir.path()));
+    }
+
+    #[test]
+    fn data_behind_a_broken_link_is_unreadable() {
+        for (target, cause) in [("unmounted", "following the link"), ("data", "symbolic links")] {
+            let dir = tempfile::tempdir().unwrap();
+            let data = dir.path().join("data");
+            std::os::unix::fs::symlink(target, &data).unwrap();
+            assert!(matches!(contents(&data), Contents::Unreadable(error) if error.contains(cause)));
+            assert!(data_present(&data) && has_log(&data));
+        }
     }
 }

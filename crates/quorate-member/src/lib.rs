@@ -13,7 +13,7 @@
 
 pub mod binary;
 mod compat;
-mod data;
+pub mod data;
 mod flags;
 pub mod guard;
 mod joining;

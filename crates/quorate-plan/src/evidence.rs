@@ -1,5 +1,7 @@
 //! Finds evidence about a member's data in the last lines of its log.
 
+use crate::world::Contents;
+
 /// Log messages that etcd emits only when its data is corrupt, each with its meaning. Each was observed on a
 /// real server or comes from the named part of etcd's source.
 const CORRUPTION: &[(&str, &str)] = &[
@@ -14,6 +16,11 @@ const CORRUPTION: &[(&str, &str)] = &[
     ("invalid database", "its database file is corrupt"),
     ("assertion failed: Page expected to be", "its database file is corrupt"),
     ("page already freed", "its database file is corrupt"),
+    // server/storage: the error of "failed to recover v3 backend from snapshot". An I/O error causes the same panic.
+    (
+        "failed to find database snapshot file (snap: snapshot file doesn't exist)",
+        "its database is older than its raft snapshot",
+    ),
 ];
 
 /// The message about v2 data. A raft snapshot removes v2 requests from the log, and the flag makes etcd ignore v2
@@ -27,6 +34,16 @@ pub fn of_corruption(log: &str) -> Option<String> {
     let (text, meaning) = CORRUPTION.iter().find(|(text, _)| log.contains(text))?;
     let line = log.lines().rev().find(|line| line.contains(text)).unwrap_or_default();
     Some(format!("{meaning} ({})", shorten(line)))
+}
+
+/// Describes the proven damage to the data of a crash-looping member. etcd dies of SIGBUS on a truncated database, but
+/// also on an I/O error or a full disk, so only the length of the file is proof.
+pub(crate) fn of_damage(contents: &Contents, log: &str) -> Option<String> {
+    if *contents != Contents::Truncated {
+        return of_corruption(log);
+    }
+    let cause = shorten(exit_cause(log).unwrap_or("none"));
+    Some(format!("its database file is truncated (last log line: {cause})"))
 }
 
 /// Returns whether etcd's initial corruption check found a peer with different data. The check cannot tell
@@ -57,12 +74,38 @@ pub fn exit_cause(log: &str) -> Option<&str> {
     if of_v2_data(log) { Some(V2_DATA) } else { last_relevant_line(log) }
 }
 
-fn fatal_line(log: &str) -> Option<&str> {
-    const FATAL_MARKERS: [&str; 4] =
+/// Returns whether a line of etcd's output states why etcd ends. A stack trace of any length may follow.
+pub fn is_fatal(line: &str) -> bool {
+    const MARKERS: [&str; 4] =
         ["panic: ", "\"level\":\"panic\"", "\"level\":\"fatal\"", "flag provided but not defined"];
+    const FROM_RUNTIME: [&str; 2] = ["fatal error: ", "[signal SIGBUS"];
     // Go prints the original panic first, and indents the panics that were raised while handling it.
-    let mut lines = log.lines().rev().filter(|line| !line.starts_with("\tpanic: "));
-    lines.find(|line| FATAL_MARKERS.iter().any(|text| line.contains(text)))
+    !line.starts_with("\tpanic: ")
+        && (MARKERS.iter().any(|text| line.contains(text))
+            || FROM_RUNTIME.iter().any(|text| line.starts_with(text)))
+}
+
+fn fatal_line(log: &str) -> Option<&str> {
+    let mut lines = log.lines().rev().filter(|line| is_fatal(line));
+    let last = lines.next()?;
+    // A panic of etcd's logger repeats the message of the log entry, but not its error.
+    let repeated = |entry: &&str| {
+        field(entry, "error").is_some()
+            && field(entry, "msg").is_some_and(|message| last.starts_with(&format!("panic: {message}")))
+    };
+    Some(lines.next().filter(repeated).unwrap_or(last))
+}
+
+/// Returns a string field of a JSON log entry, still escaped. The entry may be cut off at either end.
+fn field<'l>(entry: &'l str, name: &str) -> Option<&'l str> {
+    let (_, rest) = entry.split_once(&format!("\"{name}\":\""))?;
+    let mut escaped = false;
+    let is_end = |next: char| {
+        let ends = next == '"' && !escaped;
+        escaped = next == '\\' && !escaped;
+        ends
+    };
+    rest.split(is_end).next()
 }
 
 fn last_relevant_line(log: &str) -> Option<&str> {
@@ -77,8 +120,21 @@ pub fn lines_before(log: &str) -> Vec<&str> {
     lines.into_iter().take(index).skip(index.saturating_sub(2)).collect()
 }
 
-/// Truncates a line to 200 characters, to keep the status readable.
+/// Shortens a log line, to keep the status readable. A JSON entry with an error is reduced to its message and that
+/// error. Any other line is truncated to 200 characters.
 pub fn shorten(line: &str) -> String {
+    let (Some(message), Some(error)) = (field(line, "msg"), field(line, "error")) else {
+        return truncate(line);
+    };
+    // Go puts the cause at the end of an error.
+    let error = match error.rsplit_once(": ") {
+        Some((context, cause)) => format!("{}: {}", truncate(context), truncate(cause)),
+        None => truncate(error),
+    };
+    format!(r#"{{"msg":"{}","error":"{error}"}}"#, truncate(message))
+}
+
+fn truncate(line: &str) -> String {
     const LIMIT: usize = 200;
     let line = line.trim();
     if line.chars().count() <= LIMIT {
@@ -136,6 +192,27 @@ mod tests {
         assert_eq!(exit_cause(log), Some("{\"level\":\"fatal\",\"msg\":\"discovery failed\"}"));
         assert_eq!(exit_cause("a\nb\n"), Some("b"));
         assert_eq!(exit_cause("\n"), None);
+    }
+
+    #[test]
+    fn a_panic_is_quoted_with_the_error_that_etcd_logged() {
+        let log = |error: &str| {
+            let (message, path) = ("failed to recover v3 backend from snapshot", "/long".repeat(50));
+            let entry = format!(r#"{{"level":"panic","msg":"{message}","path":"{path}","error":"{error}"}}"#);
+            format!("{entry}\npanic: {message}\n")
+        };
+        let denied = log(&format!(r#"open \"{}\": permission denied"#, "/long".repeat(50)));
+        assert!(shorten(exit_cause(&denied).unwrap()).ends_with(r#"…: permission denied"}"#));
+        assert_eq!(of_corruption(&denied), None);
+        let stale = log("failed to find database snapshot file (snap: snapshot file doesn't exist)");
+        assert!(of_corruption(&stale).unwrap().contains("failed to recover v3 backend"));
+    }
+
+    #[test]
+    fn a_bus_error_is_evidence_only_with_a_truncated_file() {
+        let log = "fatal error: fault\n[signal SIGBUS: bus error code=0x2]\n\ngoroutine 1";
+        assert_eq!(of_damage(&Contents::Present, log), None);
+        assert!(of_damage(&Contents::Truncated, log).unwrap().contains("SIGBUS"));
     }
 
     #[test]

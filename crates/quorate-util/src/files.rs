@@ -120,6 +120,49 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
+/// Returns the metadata of a file or directory, or `None` if it is proven not to exist.
+///
+/// # Errors
+/// Returns an error if the path cannot be inspected. That includes a symbolic link whose target is missing, because
+/// the target may be on a disk that is not mounted.
+pub fn metadata(path: &Path) -> Result<Option<Metadata>, FileError> {
+    match fs::metadata(path) {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            match path.ancestors().find(|step| step.is_symlink() && !step.exists()) {
+                Some(link) => Err(FileError::io("following the link", link, error)),
+                None => Ok(None),
+            }
+        }
+        Err(error) => Err(FileError::io("inspecting", path, error)),
+    }
+}
+
+/// Like [`Path::exists`], but does not take an error for absence.
+///
+/// # Errors
+/// See [`metadata`].
+pub fn exists(path: &Path) -> Result<bool, FileError> {
+    Ok(metadata(path)?.is_some())
+}
+
+/// Like [`Path::is_dir`], but does not take an error for absence.
+///
+/// # Errors
+/// See [`metadata`].
+pub fn is_dir(path: &Path) -> Result<bool, FileError> {
+    Ok(metadata(path)?.is_some_and(|found| found.is_dir()))
+}
+
+/// Like [`Path::is_file`], but does not take an error for absence.
+///
+/// # Errors
+/// See [`metadata`].
+pub fn is_file(path: &Path) -> Result<bool, FileError> {
+    Ok(metadata(path)?.is_some_and(|found| found.is_file()))
+}
+
 /// Reads a text file. Returns `None` if the file does not exist.
 ///
 /// # Errors

@@ -61,8 +61,11 @@ impl Bolt {
             meta = second;
         }
         let pages = u64_at(&meta, PAGES_AT)?;
-        if page_size == 0 || pages > file.metadata()?.len() / page_size {
+        if page_size == 0 {
             return Err(damaged());
+        }
+        if pages > file.metadata()?.len() / page_size {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, damaged()));
         }
         Ok(Self { file, meta, page_size, pages })
     }

@@ -117,6 +117,19 @@ pub fn cluster_version(file: &Path) -> io::Result<Option<String>> {
     text(&Bolt::open(File::open(file)?)?, "cluster", "clusterVersion")
 }
 
+/// Returns whether a database file ends before the last page that its header counts. etcd may have the file open,
+/// because it extends the file before it writes the header.
+///
+/// # Errors
+/// Fails if the file cannot be read.
+pub fn is_truncated(file: &Path) -> io::Result<bool> {
+    match Bolt::open(File::open(file)?) {
+        Ok(_) => Ok(false),
+        Err(error) if error.raw_os_error().is_some() => Err(error),
+        Err(error) => Ok(error.kind() == io::ErrorKind::UnexpectedEof),
+    }
+}
+
 fn text(bolt: &Bolt, bucket: &str, name: &str) -> io::Result<Option<String>> {
     Ok(value(bolt, bucket, name)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }

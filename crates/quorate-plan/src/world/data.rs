@@ -15,6 +15,8 @@ pub struct Data {
 pub enum Contents {
     /// Both exist.
     Present,
+    /// Both exist, but the database file ends before its last page.
+    Truncated,
     /// At least one is proven not to exist.
     Absent,
     /// The directory cannot be inspected, with this error. The data may well be intact.
@@ -31,7 +33,7 @@ impl Data {
 
     /// Returns whether the data is known to exist. The opposite is not [`Self::is_absent`].
     pub fn is_present(&self) -> bool {
-        matches!(self.contents, Contents::Present | Contents::Terminating)
+        matches!(self.contents, Contents::Present | Contents::Truncated | Contents::Terminating)
     }
 
     /// Returns whether the data is proven not to exist.
@@ -47,7 +49,7 @@ impl Data {
     /// Returns why a member could not start again on its data, although that data is not lost.
     pub fn risk(&self) -> Option<String> {
         match &self.contents {
-            Contents::Present | Contents::Absent => None,
+            Contents::Present | Contents::Truncated | Contents::Absent => None,
             Contents::Unreadable(error) => Some(format!("its data is unreadable: {error}")),
             Contents::Terminating => {
                 Some("its PVC is being deleted, and its data lasts only as long as its Pod".into())

@@ -290,7 +290,7 @@ impl Incarnation {
                 _ => "its data directory is empty although it was started before".into(),
             });
         }
-        evidence::of_corruption(self.crash_loop_log()?)
+        evidence::of_damage(&self.data.contents, self.crash_loop_log()?)
     }
 
     /// Returns whether the member was created on a previous cluster's volume.
