@@ -1,204 +1,16 @@
-"""Prints a Rust program that uses the whole interface of the library `quorate`.
+"""Writes released.rs, a program that uses the whole interface of the library `quorate`, and methods.txt.
 
-The input is a directory with rustdoc's JSON output for every crate of the workspace. `scripts/interface` creates it.
+The arguments are a directory with rustdoc's JSON output for every crate of the workspace, and the commit that it describes.
+`scripts/interface` creates the directory.
 """
 
-import json
 import re
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
+from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
-Json = Any
-
-# rustdoc names an item of another crate by the module that defines it, which is often private.
-PUBLIC_PATHS = [
-    (r"^(core|alloc)::", "std::"),
-    (r"^std::(\w+)::(\w+::)+", r"std::\1::"),
-    (r"^serde_core::", "serde::"),
-    (r"^(bytes|etcd_client|indicatif|jiff|parking_lot|prost|rustls|schemars|serde_json|tonic)::(\w+::)+", r"\1::"),
-    (r"^(clap_complete|hyper_rustls)::(\w+::)+", r"\1::"),
-    (r"^bytes::", "prost::bytes::"),
-    (r"^prost::(DecodeContext|WireType)$", r"prost::encoding::\1"),
-    (r"^bollard_stubs::", "bollard::"),
-    (r"^clap_builder::(\w+::)*", "clap::"),
-    (r"^futures_core::", "futures::"),
-    (r"^(hyper_util::client::legacy::connect)::http::", r"\1::"),
-    (r"^k8s_openapi::(_resource::|v1_\d+::((\w+::)+)\w+::)", r"k8s_openapi::\2"),
-    (r"^kube_client::(api|client|config|error)::(?=(Client|Config|Error)$)", "kube::"),
-    (r"^kube_client::config::incluster_config::", "kube::config::InCluster"),
-    (r"^kube_client::config::(\w+::)*", "kube::config::"),
-    (r"^kube_core::", "kube::core::"),
-    (r"^kube::core::resource::", "kube::"),
-    (r"^rustls_pki_types::\w+::", "rustls::pki_types::"),
-    (r"^tokio::(sync::(mpsc|oneshot|watch)|\w+)::(\w+::)*", r"tokio::\1::"),
-]
-# Programs cannot name these traits on stable Rust.
-UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
-KEYWORDS = {"type", "match", "move", "ref", "loop", "gen"}
-
-
-class Unnameable(Exception):
-    """A type is public in a private module, so a program cannot write it down."""
-
-
-@dataclass(frozen=True)
-class Item:
-    """One entry of a crate's documentation."""
-
-    crate: str
-    id: int
-
-
-class Library:
-    """The documentation of all crates, and the public paths of each item."""
-
-    def __init__(self, directory: Path) -> None:
-        self.crates = {file.stem: json.loads(file.read_text()) for file in sorted(directory.glob("quorate*.json"))}
-        self.definitions = {
-            (tuple(summary["path"]), summary["kind"]): Item(name, int(number))
-            for name, crate in self.crates.items()
-            for number, summary in crate["paths"].items()
-            if summary["crate_id"] == 0
-        }
-        self.exports = sorted(self.walk(self.root("quorate"), "quorate"), key=lambda export: export[0])
-        self.paths: dict[Item, str] = {}
-        for path, item in sorted(self.exports, key=lambda export: export[0].count("::")):
-            if item:
-                self.paths.setdefault(item, path)
-
-    def root(self, crate: str) -> Item:
-        return Item(crate, self.crates[crate]["root"])
-
-    def get(self, crate: str, number: int) -> Json:
-        return self.crates[crate]["index"][str(number)]
-
-    def resolve(self, crate: str, number: int) -> Item | None:
-        """Returns the definition of an item, or None if it is outside the workspace."""
-        if str(number) in self.crates[crate]["index"] and self.get(crate, number)["crate_id"] == 0:
-            return Item(crate, number)
-        summary = self.crates[crate]["paths"].get(str(number))
-        return summary and self.definitions.get((tuple(summary["path"]), summary["kind"]))
-
-    def walk(self, module: Item, prefix: str) -> Iterator[tuple[str, Item | None]]:
-        for number in self.get(module.crate, module.id)["inner"]["module"]["items"]:
-            entry = self.get(module.crate, number)
-            name, item = entry["name"], self.resolve(module.crate, number)
-            if use := entry["inner"].get("use"):
-                name, item = use["name"], self.resolve(module.crate, use["id"])
-                if use["is_glob"] and item:
-                    yield from self.walk(item, prefix)
-                    continue
-            yield f"{prefix}::{name}", item
-            if item and "module" in self.get(item.crate, item.id)["inner"]:
-                yield from self.walk(item, f"{prefix}::{name}")
-
-
-class Syntax:
-    """Writes the types of one crate as Rust. `this` replaces `Self`."""
-
-    def __init__(self, library: Library, crate: str, this: str = "Self") -> None:
-        self.library, self.crate, self.this = library, crate, this
-
-    def path(self, path: Json) -> str:
-        if item := self.library.resolve(self.crate, path["id"]):
-            if item not in self.library.paths:
-                raise Unnameable
-            name = self.library.paths[item]
-        else:
-            name = "::".join(self.library.crates[self.crate]["paths"][str(path["id"])]["path"])
-            for pattern, replacement in PUBLIC_PATHS:
-                name = re.sub(pattern, replacement, name)
-        return name + self.arguments(path["args"])
-
-    def arguments(self, arguments: Json) -> str:
-        if not arguments:
-            return ""
-        if call := arguments.get("parenthesized"):
-            return f"({', '.join(map(self.type, call['inputs']))}){self.output(call['output'])}"
-        angle = arguments["angle_bracketed"]
-        parts = [
-            self.type(one["type"]) if "type" in one else one.get("lifetime") or one["const"]["expr"] for one in angle["args"]
-        ]
-        for one in angle["constraints"]:
-            equal = one["binding"].get("equality")
-            value = f" = {self.type(equal['type'])}" if equal else f": {self.bounds(one['binding']['constraint'])}"
-            parts.append(one["name"] + value)
-        return f"<{', '.join(parts)}>" if parts else ""
-
-    def output(self, output: Json) -> str:
-        return f" -> {self.type(output)}" if output else ""
-
-    def bounds(self, bounds: Json) -> str:
-        parts = []
-        for bound in bounds:
-            if trait := bound.get("trait_bound"):
-                binder = f"for{self.parameters(trait['generic_params'])} " if trait["generic_params"] else ""
-                parts.append(binder + "?" * (trait["modifier"] == "maybe") + self.path(trait["trait"]))
-            elif "outlives" in bound:
-                parts.append(bound["outlives"])
-        return " + ".join(parts)
-
-    def type(self, node: Json) -> str:
-        [(kind, value)] = node.items()
-        match kind:
-            case "resolved_path":
-                return self.path(value)
-            case "generic":
-                return self.this if value == "Self" else str(value)
-            case "primitive":
-                return "!" if value == "never" else str(value)
-            case "tuple":
-                return f"({''.join(self.type(one) + ', ' for one in value)})"
-            case "slice":
-                return f"[{self.type(value)}]"
-            case "array":
-                return f"[{self.type(value['type'])}; {value['len']}]"
-            case "borrowed_ref":
-                target = self.type(value["type"])
-                is_sum = " + " in target and target.startswith(("impl ", "dyn "))
-                return f"&{value['lifetime'] or ''} {'mut ' * value['is_mutable']}{f'({target})' if is_sum else target}"
-            case "impl_trait":
-                return f"impl {self.bounds(value)}"
-            case "dyn_trait":
-                traits = [self.path(one["trait"]) for one in value["traits"]]
-                return f"dyn {' + '.join(filter(None, [*traits, value['lifetime']]))}"
-            case "function_pointer":
-                return (
-                    f"fn({', '.join(self.type(one) for _, one in value['sig']['inputs'])}){self.output(value['sig']['output'])}"
-                )
-            case "qualified_path":
-                owner = self.type(value["self_type"])
-                return (
-                    f"<{owner} as {self.path(value['trait'])}>::{value['name']}"
-                    if value["trait"]["path"]
-                    else f"{owner}::{value['name']}"
-                )
-        raise ValueError(f"unsupported type: {kind}")
-
-    def parameters(self, parameters: Json) -> str:
-        parts = []
-        for one in sorted(parameters, key=lambda one: "lifetime" not in one["kind"]):
-            if constant := one["kind"].get("const"):
-                parts.append(f"const {one['name']}: {self.type(constant['type'])}")
-            elif "lifetime" in one["kind"]:
-                parts.append(one["name"])
-            elif not one["kind"]["type"]["is_synthetic"]:
-                parts.append(f"{one['name']}: {self.bounds(one['kind']['type']['bounds'])}")
-        return f"<{', '.join(parts)}>" if parts else ""
-
-    def header(self, name: str, generics: list[Json], inputs: list[str], output: str) -> str:
-        """Returns the head of a function with the parameters and bounds of all `generics`."""
-        clauses = []
-        for one in (one for part in generics for one in part["where_predicates"]):
-            if bound := one.get("bound_predicate"):
-                clauses.append(f"{self.type(bound['type'])}: {self.bounds(bound['bounds'])}")
-            else:
-                clauses.append(f"{one['lifetime_predicate']['lifetime']}: {' + '.join(one['lifetime_predicate']['outlives'])}")
-        parameters = self.parameters([one for part in generics for one in part["params"]])
-        return f"fn {name}{parameters}({', '.join(inputs)}){output}{' where ' * bool(clauses)}{', '.join(clauses)}"
+from rustdoc import Inferred, Item, Json, Library, Syntax, Unnameable, identifier, static
 
 
 class Program:
@@ -223,6 +35,9 @@ class Program:
                 yield self.on_value(f"let _: &{self.type_or_blank(self.inner['type'])} = value;")
             case "trait":
                 yield from self.implementations()
+                # The crate of a type does not know the implementations in later crates.
+                for number in self.inner["implementations"]:
+                    yield from self.block(self.get(number)["inner"]["impl"])
             case "struct" | "enum":
                 yield self.structure() if self.kind == "struct" else self.variants()
                 for number in self.inner["impls"]:
@@ -244,10 +59,9 @@ class Program:
         if kind in ("unit", "plain"):
             return "", ""
         named = kind.get("plain") or kind.get("struct")
-        numbers = named["fields"] if named else kind["tuple"]
-        fields = [self.get(number) for number in numbers if number is not None]
-        is_whole = is_exhaustive and None not in numbers and not (named and named["has_stripped_fields"])
-        names = [f"{'r#' * (field['name'] in KEYWORDS)}{field['name']}: f{n}" for n, field in enumerate(fields)]
+        fields = self.library.fields(self.crate, kind)
+        is_whole = is_exhaustive and not (named["has_stripped_fields"] if named else None in kind["tuple"])
+        names = [f"{identifier(field)}: f{n}" for n, field in enumerate(fields)]
         types = [f"let _: &{self.type_or_blank(field['inner']['struct_field'])} = f{n};" for n, field in enumerate(fields)]
         # The compiler accepts a pattern without `..` exactly when it accepts a literal with the same fields.
         return f" {{ {', '.join(names + ['..'] * (not is_whole))} }}", " ".join(types)
@@ -269,10 +83,9 @@ class Program:
         try:
             this = self.syntax.type(block["for"])
             syntax = Syntax(self.library, self.crate, this)
-            if trait := block["trait"]:
-                if trait["path"].split("::")[-1] not in UNSTABLE_TRAITS and not block["generics"]["params"]:
-                    bound = f"{this}: {syntax.path(trait)}".replace("'_", "'static").replace("& ", "&'static ")
-                    yield f"fn f() where {bound} {{}}"
+            if block["trait"]:
+                if trait := syntax.implemented(block):
+                    yield f"fn f() where {static(this)}: {trait} {{}}"
                 return
         except Unnameable:
             return
@@ -296,7 +109,8 @@ class Program:
             inputs = [f"a{n}: {syntax.type(one)}" for n, (_, one) in enumerate(signature["inputs"])]
             head = syntax.header("f", [*outer, function["generics"]], inputs, f" -> {result}" * is_opaque)
         except Unnameable:
-            return f"fn f() {{ let _ = {name}; }}"
+            # `Unlisted` checks this function.
+            return ""
         types = [one for one in function["generics"]["params"] if "type" in one["kind"]]
         named = ", ".join(one["name"] for one in types if not one["kind"]["type"]["is_synthetic"])
         arguments = ", ".join(f"a{n}" for n in range(len(inputs)))
@@ -338,13 +152,103 @@ class Program:
         return f"{'async ' * function['header']['is_async']}{head} {{ {body} }}"
 
 
+class Unlisted:
+    """Checks the types that a program reaches only through fields, arguments and results.
+
+    A program cannot name such a type. It depends on the type's public fields, methods and traits, and on the type being the
+    same in each place. The first place becomes a macro that yields a value of the type.
+    """
+
+    def __init__(self, library: Library) -> None:
+        self.library = library
+        self.values: dict[Item, str] = {}
+        self.lines: list[str] = []
+        self.pending = sorted(library.paths, key=lambda item: library.paths[item])
+        while self.pending:
+            self.visit(self.pending.pop(0))
+
+    def visit(self, item: Item) -> None:
+        library, path = self.library, self.library.paths.get(item)
+        [(kind, inner)] = library.get(item.crate, item.id)["inner"].items()
+        value = f"any::<{path}>()" if path else self.values[item]
+        if kind == "function":
+            self.call(item, f"{path}", inner, None)
+        elif kind == "struct":
+            for field in library.fields(item.crate, inner["kind"]):
+                self.check(item, f"let r = {value}.{identifier(field)};", {"r": field["inner"]["struct_field"]})
+        elif kind == "enum" and path:
+            for variant in (library.get(item.crate, number) for number in inner["variants"]):
+                for field in library.fields(item.crate, variant["inner"]["variant"]["kind"]):
+                    pattern = f"{path}::{variant['name']} {{ {identifier(field)}: r, .. }}"
+                    self.check(item, f"let {pattern} = {value} else {{ loop {{}} }};", {"r": field["inner"]["struct_field"]})
+        for member, owner in library.members(item):
+            function = member["inner"].get("function")
+            if function and path:
+                self.call(item, f"{path}::{member['name']}", function, owner)
+            elif function and "self" in dict(function["sig"]["inputs"]):
+                self.call(item, f"{value}.{member['name']}", function, owner)
+        if not path:
+            self.add(f"fn is(_: impl {' + '.join(['Sized', *self.traits(item)])}) {{}} is({value});")
+
+    def traits(self, item: Item) -> Iterator[str]:
+        for block in self.library.blocks(item):
+            if block["trait"] and block["for"].get("resolved_path", {}).get("id") == item.id:
+                with suppress(Unnameable):
+                    if trait := Syntax(self.library, item.crate).implemented(block):
+                        yield trait
+
+    def call(self, item: Item, callee: str, function: Json, owner: Json) -> None:
+        # The callee of an unlisted type includes the receiver.
+        inputs = function["sig"]["inputs"][item in self.values :]
+        arguments = {f"a{n}": node for n, (_, node) in enumerate(inputs)}
+        call = f"let r = {callee}({', '.join(arguments)}){'.await' * function['header']['is_async']};"
+        self.check(item, call, {**arguments, "r": function["sig"]["output"] or {"tuple": []}}, owner)
+
+    def check(self, item: Item, statement: str, variables: dict[str, Json], owner: Json = None) -> None:
+        """Checks the types of a statement's arguments and of its result `r`, unless `Program` can do that."""
+        setup, probes = "", []
+        for name, node in variables.items():
+            syntax = Inferred(self.library, item.crate, owner, name != "r")
+            text = syntax.type(node)
+            if syntax.is_argument:
+                setup += re.sub(r"\bU\d+\b", "_", f"let {name}: {text} = any(); ")
+            parts = "".join(f"U{n}," for n in range(len(syntax.found)))
+            probes.append((f"({{ fn parts<{parts}>(_: &({text})) -> ({parts}) {{ any() }} parts(&{name}) }})", syntax.found))
+        if item not in self.values and not any(found for _, found in probes):
+            return
+        body = setup + statement
+        for probe, found in probes:
+            for n, unlisted in enumerate(found):
+                self.define(unlisted, f"{setup}{statement} {probe}.{n}")
+            # The elements of an array have one type.
+            body += f" [{probe}, ({''.join(self.values[unlisted] + ',' for unlisted in found)})];"
+        self.add(body)
+
+    def define(self, item: Item, value: str) -> None:
+        if item not in self.values:
+            name = "_".join(self.library.crates[item.crate]["paths"][str(item.id)]["path"])
+            self.lines.append(f"macro_rules! {name} {{ () => {{{{ {value} }}}} }}")
+            self.values[item] = f"{name}!()"
+            self.pending.append(item)
+
+    def add(self, body: str) -> None:
+        # The compiler checks the types in unreachable code, but not the moves.
+        self.lines.append(f"const _: () = {{ async fn f() {{ return; {body} }} }};")
+
+
 def main() -> None:
-    library = Library(Path(sys.argv[1]))
-    for path in dict.fromkeys(path for path, _ in library.exports):
-        print(f"const _: () = {{ use {path}; }};")
-    for item in sorted(library.paths, key=lambda item: library.paths[item]):
-        for check in Program(library, item).checks():
-            print(f"const _: () = {{ {check} }};")
+    library, header = Library(Path(sys.argv[1])), f"Generated by `scripts/interface {sys.argv[2]}`."
+    items = sorted(library.paths, key=lambda item: library.paths[item])
+    checks = [f"use {path};" for path, _ in library.exports]
+    checks += [check for item in items for check in Program(library, item).checks() if check]
+    program = [f"const _: () = {{ {check} }};" for check in dict.fromkeys(checks)] + Unlisted(library).lines
+    methods = [
+        " ".join([library.paths[item], *sorted({member["name"] for member, _ in library.members(item)})])
+        for item in items
+        if library.blocks(item)
+    ]
+    Path(__file__).with_name("released.rs").write_text("\n".join([f"// {header} Do not edit.", *program, ""]))
+    Path(__file__).with_name("methods.txt").write_text("\n".join([f"# {header}", *methods, ""]))
 
 
 if __name__ == "__main__":
