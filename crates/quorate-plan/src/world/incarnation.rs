@@ -17,6 +17,8 @@ use crate::{
     version::EtcdVersion,
 };
 
+const EMPTY: &str = "its data directory is empty although it was started before";
+
 /// A member instance on the platform: a name, a data directory or volume, and a process or Pod.
 #[derive(Debug, Clone)]
 pub struct Incarnation {
@@ -287,7 +289,13 @@ impl Incarnation {
                     reason.clone()
                 }
                 Process::Running { .. } => "its data directory or its volume was deleted".into(),
-                _ => "its data directory is empty although it was started before".into(),
+                // A first start may have failed before it wrote anything, so the log can name the cause.
+                Process::Exited { failures: 1.., last_words: log, .. }
+                    if let Some(line) = evidence::exit_cause(log) =>
+                {
+                    format!("{EMPTY}; last log line: {}", evidence::shorten(line))
+                }
+                _ => EMPTY.into(),
             });
         }
         evidence::of_damage(&self.data.contents, self.crash_loop_log()?)

@@ -204,6 +204,7 @@ impl Model {
         let boot_at = now + self.rng.between(50, 500);
         self.renew_leaf(index);
         let lacks = self.lacks_certificates(&self.members[index].transport, index);
+        let error = self.start_error(&self.members[index]);
         let member = &mut self.members[index];
         if member.admission.is_none() || member.running() {
             return Err("it may not start");
@@ -213,9 +214,9 @@ impl Model {
             self.coverage.hit("start: refused, no certificate");
             return Err("its certificate is missing");
         }
-        if member.blocked {
+        if let Some(error) = error.or(member.blocked.then_some("its port is taken")) {
             member.process = State::Blocked { at: now };
-            return Err("its port is taken");
+            return Err(error);
         }
         if member.started && !member.has_data {
             if guard {

@@ -220,6 +220,7 @@ impl Model {
             if let Some(etcd) = &mut self.etcd {
                 etcd.now = self.now;
             }
+            self.apply_lasting_fault();
             self.supervise();
             self.boot();
             self.keep_snapshots();

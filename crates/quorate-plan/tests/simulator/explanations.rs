@@ -150,6 +150,7 @@ const INVARIANTS: &[(&str, &str)] = &[
         crate::moves::COSTS_NOTHING,
         "while no successor can start, the cluster keeps its voters, and other changes of the spec are applied",
     ),
+    (crate::invariants::ON_PROOF, "a voter is removed for lost data only if its data is really lost"),
     ("no panic", "computing the decision and the status never panics"),
 ];
 

@@ -13,6 +13,8 @@ use crate::{
     moves, trust,
 };
 
+pub const ON_PROOF: &str = "data is given up only on proof";
+
 #[derive(Debug)]
 pub struct Violation {
     pub invariant: &'static str,
@@ -135,6 +137,9 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
             // The successor of a move is not promoted while a voter is unhealthy, so that voter has to go first.
             let is_repair = !moves::is_healthy(world, listed)
                 && list.iter().filter(|member| !member.learner).count() == world.desired.size.get();
+            let truth = model.members.iter().find(|member| member.is_at(&listed.peer_urls[0]));
+            let is_intact = truth.is_some_and(|member| !member.lost() && !model.machines.is_off(member));
+            require(!is_intact || !lost(world, listed), ON_PROOF, all)?;
             moves::check_removal(model, world, listed, all)?;
             require(!open || is_repair, "one membership change", all)?;
             check_removal_is_safe(model, &listed.peer_urls[0], all)?;

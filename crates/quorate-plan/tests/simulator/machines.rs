@@ -192,7 +192,7 @@ impl Model {
         self.coverage.hit(if zone { "fault: zone silent" } else { "fault: machine silent" });
     }
 
-    fn silence_machine(&mut self, index: usize, silence: Silence) {
+    pub fn silence_machine(&mut self, index: usize, silence: Silence) {
         let name = self.machines.all[index].name.clone();
         for index in 0..self.members.len() {
             if self.members[index].node != name {

@@ -10,8 +10,8 @@
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.
-//! * Only the seeds of `waits.rs` have machines, and these run without TLS.
-//! * Rolled-back data directories, disk space, alarms, external certificates, authentication and leadership
+//! * Only `waits.rs`, `moves.rs` and `sweep.rs` have machines, and only `sweep.rs` has failing disks and trials.
+//! * Rolled-back data directories, alarms, external certificates, authentication and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
 //!   crashes on one member, and an administrator reverts the spec.
@@ -35,6 +35,7 @@ mod expiry;
 mod explanations;
 mod faults;
 mod invariants;
+mod lasting;
 mod log;
 mod machines;
 mod messages;
@@ -50,6 +51,7 @@ mod rng;
 mod run;
 mod snapshots;
 mod status_checks;
+mod sweep;
 mod trust;
 mod versions;
 mod waits;

@@ -3,7 +3,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use jiff::Timestamp;
-use quorate_plan::{Membership, ProbeError, Process, SnapshotState, World, apply_rules, restore, status};
+use quorate_plan::{
+    Contents, Membership, ProbeError, Process, SnapshotState, World, apply_rules, restore, status,
+};
 
 use crate::invariants::Violation;
 
@@ -46,6 +48,10 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());
     for member in world.incarnations.iter_mut().chain(successor) {
         all.extend(member.closed.iter_mut().chain(&mut member.misplaced));
+        all.extend(member.unprepared.restart.iter_mut().chain(&mut member.unprepared.replacement));
+        if let Contents::Unreadable(error) = &mut member.data.contents {
+            all.push(error);
+        }
         all.extend(member.drift.as_mut().map(|drift| &mut drift.message));
         if let Process::Blocked { why: reason, .. } = &mut member.process {
             all.push(reason);

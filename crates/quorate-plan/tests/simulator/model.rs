@@ -14,6 +14,7 @@ use crate::{
     coverage::Coverage,
     etcd::Etcd,
     expiry::{Expiry, RenewalBlocked},
+    lasting::Lasting,
     log::Log,
     machines::Machines,
     pods::Pod,
@@ -139,6 +140,7 @@ pub struct Model {
     /// Whether faults may destroy the data of a majority.
     pub may_lose_majority: bool,
     pub comparisons: Comparisons,
+    pub lasting: Option<Lasting>,
     pub attempts: Option<Attempts>,
     /// Whether each decision is repeated with random messages. Doing so for every seed would double the run time.
     pub checks_messages: bool,
@@ -224,6 +226,7 @@ impl Model {
             cut_off_until: 0,
             may_lose_majority,
             comparisons: Comparisons::default(),
+            lasting: None,
             attempts: None,
             next_uid: 1,
             coverage: Coverage::default(),

@@ -10,6 +10,7 @@ use quorate_plan::{
 
 use crate::{
     invariants::{self, Violation},
+    lasting::Flaw,
     messages,
     model::{Model, at, id_of},
     mutations::Mutation,
@@ -36,7 +37,9 @@ impl Model {
         if let Some(mutation) = mutation {
             mutation.after(&mut decision, &world);
         }
-        self.attempts = plan::retries::after(&world, &decision, at(self.now));
+        if !self.has_flaw(Flaw::ForgetsAttempts) {
+            self.attempts = plan::retries::after(&world, &decision, at(self.now));
+        }
         // Computing the status costs more than the rest of a pass.
         if self.rng.per_mille(20) || !self.machines.all.is_empty() {
             let described = status::describe(observed, &decision, None, None, at(self.now));
@@ -152,9 +155,10 @@ impl Model {
                     if leaderless { ProbeError::NoLeader } else { ProbeError::Unheard(String::new()) };
                 silent.insert(member.name.clone(), silence);
             }
-            incarnations.push(self.through_machine(member, self.incarnation(member, report)));
+            let observed = self.through_fault(member, self.incarnation(member, report));
+            incarnations.push(self.through_machine(member, observed));
         }
-        let world = World {
+        let mut world = World {
             orphaned_volumes: Vec::new(),
             successor: None,
             old: Vec::new(),
@@ -181,6 +185,7 @@ impl Model {
             domain: None,
             policy: self.policy,
         };
+        self.run_trials(&mut world);
         Ok((world, from))
     }
 

@@ -59,7 +59,7 @@ impl Model {
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
     pub fn unready(&self, member: &SimMember) -> Option<i64> {
         let is_placed = self.missing_class != Some(member.storage) && !self.is_unscheduled(member);
-        let is_ready = is_placed && member.pod.ready(self.now);
+        let is_ready = is_placed && member.pod.ready(self.now) && self.start_error(member).is_none();
         (self.supervised && !member.running() && !is_ready).then_some(member.pod.created_at)
     }
 

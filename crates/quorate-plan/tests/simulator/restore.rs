@@ -57,18 +57,17 @@ struct NewMember {
     loaded: bool,
 }
 
-struct Run {
-    model: Model,
+struct Run<'m> {
+    model: &'m mut Model,
     request: Request,
     flaw: Option<Flaw>,
 }
 
-impl Run {
+impl<'m> Run<'m> {
     /// Runs a cluster through some faults, and makes a request. Returns `None` if the cluster has not formed.
-    fn begin(seed: u64, flaw: Option<Flaw>) -> Result<Option<Self>, Violation> {
-        let mut model = Model::new(seed, false);
+    fn begin(model: &'m mut Model, flaw: Option<Flaw>) -> Result<Option<Self>, Violation> {
         for _ in 0..model.rng.between(15, 50) {
-            Self::inject_fault(&mut model)?;
+            Self::inject_fault(model)?;
             model.pass(None)?;
         }
         if model.formed.is_none() || model.members.is_empty() {
@@ -140,7 +139,7 @@ impl Run {
     fn check_removal(&self, loaded: bool, serving: bool) -> Result<(), Violation> {
         let request = || format!("recovery from {:?}", self.request.survivor);
         require(loaded || !serving, USABLE_FIRST, request)?;
-        require(self.request.survivor.is_none() || majority_lost(&self.model), NO_NEEDLESS_RECOVERY, request)
+        require(self.request.survivor.is_none() || majority_lost(self.model), NO_NEEDLESS_RECOVERY, request)
     }
 
     /// Carries the request out in a command, which may be killed at any stage.
@@ -160,7 +159,7 @@ impl Run {
                 Ok(Next::Load) => loaded = true,
             }
             for _ in 0..self.model.rng.below(10) {
-                Self::inject_fault(&mut self.model)?;
+                Self::inject_fault(self.model)?;
             }
         }
     }
@@ -172,7 +171,7 @@ impl Run {
             if pass == FAULTY_PASSES {
                 self.model.clear_faults();
             }
-            Self::inject_fault(&mut self.model)?;
+            Self::inject_fault(self.model)?;
             self.load();
             if cancel_at == Some(pass.into()) {
                 return self.check_reversible(true).map(|()| "reconciler: canceled");
@@ -193,7 +192,7 @@ impl Run {
         let mut world = self.observe()?;
         let is_source = |member: &Incarnation| Some(&member.name) == self.request.survivor.as_ref();
         let waits_for_volume =
-            world.incarnations.iter().any(|member| is_source(member) && member.data.is_present());
+            world.incarnations.iter().any(|member| is_source(member) && !member.data.is_absent());
         world.successor = Some(Successor { member: self.new_member(), waits_for_volume });
         // The model assigns addresses when it creates a member, so only the new member gets them in advance.
         if self.request.new.is_none() {
@@ -282,7 +281,7 @@ impl Run {
         self.model.clear_faults();
         let mut world = if withdrawn { self.observe()? } else { self.observe_request()? };
         world.incarnations.extend(self.new_member().filter(|_| withdrawn));
-        if self.request.set_aside.is_empty() || !majority_lost(&self.model) {
+        if self.request.set_aside.is_empty() || !majority_lost(self.model) {
             return Ok(());
         }
         let Membership::Unknown { .. } = world.membership else { return Ok(()) };
@@ -318,13 +317,29 @@ fn leader_of_new_cluster() -> Report {
 }
 
 fn run(seed: u64, flaw: Option<Flaw>) -> Result<Coverage, Violation> {
-    let Some(mut run) = Run::begin(seed, flaw)? else { return Ok(Coverage::default()) };
+    let mut model = Model::new(seed, false);
+    let Some(mut run) = Run::begin(&mut model, flaw)? else { return Ok(Coverage::default()) };
     let end = if run.model.rng.per_mille(700) { run.by_reconciler()? } else { run.by_command()? };
     run.model.coverage.hit(end);
     if run.request.survivor.is_some() && end.ends_with("done") {
         run.model.coverage.hit("recovered");
     }
-    Ok(run.model.coverage)
+    Ok(model.coverage)
+}
+
+/// Requests a needless recovery and then a restore, during a lasting fault. Returns whether the restore has replaced
+/// the cluster.
+pub fn replaces_cluster(model: &mut Model) -> Result<bool, Violation> {
+    let usable = model.fault_of(model.next_uid).is_none();
+    for survivor in [Some(model.members[0].name.clone()), None] {
+        let request = Request { survivor, usable, new: None, set_aside: Vec::new() };
+        let mut run = Run { model, request, flaw: None };
+        let end = if run.model.machines.nodes { run.by_reconciler()? } else { run.by_command()? };
+        if end.ends_with("done") || !run.request.set_aside.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 #[test]

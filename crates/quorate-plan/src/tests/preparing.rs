@@ -1,0 +1,88 @@
+//! A voter goes down only on proof, after a trial, and through the quorum check.
+
+use super::builder::*;
+use crate::{Blocker, Contents, Incarnation, Process, World, may_take_down, preparation};
+
+fn unreadable(member: &mut Incarnation) {
+    member.data.contents = Contents::Unreadable("permission denied".into());
+}
+
+fn terminating(member: &mut Incarnation) {
+    member.data.contents = Contents::Terminating;
+}
+
+fn refused(member: &mut Incarnation) {
+    member.unprepared.restart = Some("Secret demo-x does not exist".into());
+}
+
+fn all(change: fn(&mut Incarnation)) -> World {
+    cluster(3, 3).with(|world| world.incarnations.iter_mut().for_each(change))
+}
+
+#[test]
+fn unreadable_data_is_reported_and_kept() {
+    let crashing = cluster(3, 3).exited(2, 3, 0, "panic: invalid database");
+    assert_eq!(crashing.decision_summary(), "Remove 2");
+    for world in [crashing, cluster(3, 3), all(outdated)].map(|world| world.change(2, unreadable)) {
+        assert_eq!(world.decide().steps(), []);
+        assert!(world.condition("Ready").is_false());
+        assert!(world.condition("Degraded").message.contains("permission denied"));
+    }
+}
+
+#[test]
+fn members_on_terminating_pvcs_are_moved_and_never_restarted() {
+    let stalled = || all(terminating).successor(Some("no node fits"));
+    check([
+        ("all still serve", all(terminating), "Reserve 4"),
+        ("the successor has caught up", all(terminating).learner(4, true), "Drain 2"),
+        ("an update is due while there is no room", stalled().change(2, outdated), "wait"),
+    ]);
+    for world in [all(terminating), stalled()] {
+        assert!(world.condition("Ready").is_false() && world.condition("QuorumLost").is_false());
+    }
+}
+
+#[test]
+fn a_failed_trial_stops_an_update_but_no_repair() {
+    let stopped = || all(outdated).change(3, refused);
+    check([
+        ("another member would be first", stopped(), "wait"),
+        ("the member is already drained", stopped().drained(3), "Undrain 3"),
+        ("a member has lost its data", stopped().dead(2).emptied(2), "Remove 2"),
+        ("the update may fix another member", stopped().change(2, unready), "Drain 2"),
+    ]);
+    let applied = stopped().condition("SpecApplied");
+    assert!(applied.reason == "RolloutStopped" && applied.message.contains("Secret demo-x"), "{applied:?}");
+    let trials = |world: World| preparation::due(&world, second(NOW)).len();
+    assert_eq!([trials(cluster(3, 3)), trials(all(outdated)), trials(all(outdated).emptied(2))], [0, 3, 0]);
+}
+
+#[test]
+fn a_recreated_pod_is_neither_recreated_again_nor_new() {
+    let stopping = cluster(3, 3).dead(2).change(2, outdated).change(2, |member| {
+        member.process = Process::Blocked { why: "its Pod is being deleted".into(), at: ago(10) };
+        (member.supervised, member.blocker) = (true, Some(Blocker::Stopping));
+    });
+    stopping.waits_for("is stopping");
+    let returning = cluster(3, 3).dead(2).change(2, |member| member.process = Process::NotStarted);
+    assert_eq!(returning.condition("Progressing").reason, "Recover");
+}
+
+#[test]
+fn commands_get_the_quorum_check_with_current_health() {
+    for (case, world, serials, allowed) in [
+        ("all are healthy", cluster(3, 3), &[2][..], true),
+        ("two of three", cluster(3, 3), &[2, 3], false),
+        ("two of five", cluster(5, 5), &[2, 3], true),
+        ("another voter is down", cluster(3, 3).dead(3), &[2], false),
+        ("the voter that is down", cluster(3, 3).dead(3), &[3], true),
+        ("another voter is about to restart", cluster(3, 3).drained(3), &[2], false),
+        ("another voter's data is unreadable", cluster(3, 3).change(3, unreadable), &[2], false),
+        ("health is unknown", cluster(3, 3).no_quorum(), &[2], false),
+        ("a learner", cluster(3, 5).learner(4, true).dead(3), &[4], true),
+    ] {
+        let names: Vec<_> = serials.iter().copied().map(name).collect();
+        assert_eq!(may_take_down(&world, &names, second(NOW)).is_ok(), allowed, "{case}");
+    }
+}

@@ -1,0 +1,134 @@
+//! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
+
+use quorate_plan::{
+    Contents, Incarnation, Process, World,
+    preparation::{self, Change},
+};
+
+use crate::model::{Model, SimMember, at};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    PermissionDenied,
+    /// Also crashes etcd, with the message of a damaged database.
+    IoError,
+    FullDisk,
+    ReadOnlyDisk,
+    MissingSecret,
+    Admission,
+    MachineDown,
+    /// The PVCs of the existing members are deleted as soon as their processes stop.
+    TerminatingPvc,
+    /// The data of new members gets damaged.
+    BadNewDisks,
+    /// New members cannot reach their peers.
+    BlockedPeers,
+}
+
+/// A deliberate flaw of the platform or the reconciler, which the sweep must detect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    UnreadableIsAbsent,
+    NoTrials,
+    ForgetsAttempts,
+    NoGate,
+}
+
+#[derive(Clone, Copy)]
+pub struct Lasting {
+    pub fault: Fault,
+    /// The UID of the only affected member, or `None` if all are affected.
+    pub only: Option<u32>,
+    /// The UID of the first member that is created during the fault.
+    pub first_new: u32,
+    pub flaw: Option<Flaw>,
+}
+
+impl Fault {
+    /// Returns the error with which the fault keeps etcd from starting. A trial finds the same error.
+    pub fn start_error(self) -> Option<&'static str> {
+        match self {
+            Self::PermissionDenied => Some("permission denied"),
+            Self::IoError => Some("input/output error"),
+            Self::FullDisk => Some("no space left on device"),
+            Self::ReadOnlyDisk => Some("read-only file system"),
+            Self::MissingSecret => Some("Secret not found"),
+            Self::Admission => Some("admission webhook denied the request"),
+            Self::MachineDown | Self::TerminatingPvc | Self::BadNewDisks | Self::BlockedPeers => None,
+        }
+    }
+
+    pub fn spares_existing_members(self) -> bool {
+        matches!(self, Self::BadNewDisks | Self::BlockedPeers)
+    }
+}
+
+impl Model {
+    /// Returns the lasting fault that affects the member with this UID.
+    pub fn fault_of(&self, uid: u32) -> Option<Fault> {
+        let Lasting { fault, only, first_new, .. } = self.lasting?;
+        let is_spared =
+            if uid < first_new { fault.spares_existing_members() } else { fault == Fault::TerminatingPvc };
+        (!is_spared && only.is_none_or(|only| only == uid)).then_some(fault)
+    }
+
+    pub fn start_error(&self, member: &SimMember) -> Option<&'static str> {
+        self.fault_of(member.uid)?.start_error()
+    }
+
+    pub fn has_flaw(&self, flaw: Flaw) -> bool {
+        self.lasting.is_some_and(|lasting| lasting.flaw == Some(flaw))
+    }
+
+    /// Applies the fault to the true state.
+    pub fn apply_lasting_fault(&mut self) {
+        for index in 0..self.members.len() {
+            let fault = self.fault_of(self.members[index].uid);
+            let member = &mut self.members[index];
+            match fault {
+                Some(Fault::IoError) if member.running() => member.exit(self.now, "panic: invalid database"),
+                Some(Fault::TerminatingPvc) if !member.running() => {
+                    member.has_data = false;
+                    member.forget();
+                }
+                Some(Fault::BadNewDisks) => member.corrupt = true,
+                Some(Fault::BlockedPeers) => member.group = 1 + index as u8,
+                _ => {}
+            }
+        }
+    }
+
+    /// Changes the observation of a member to what the platform can find out during the fault.
+    pub fn through_fault(&self, truth: &SimMember, mut member: Incarnation) -> Incarnation {
+        let error = self.start_error(truth);
+        if let (Some(error), Process::Blocked { why, .. }) = (error, &mut member.process) {
+            *why = error.into();
+        }
+        member.data.contents = match self.fault_of(truth.uid) {
+            Some(Fault::PermissionDenied | Fault::IoError) if self.has_flaw(Flaw::UnreadableIsAbsent) => {
+                Contents::Absent
+            }
+            Some(Fault::PermissionDenied | Fault::IoError) => Contents::Unreadable(error.unwrap().into()),
+            Some(Fault::TerminatingPvc) if truth.running() => Contents::Terminating,
+            _ => member.data.contents,
+        };
+        member
+    }
+
+    /// Adds the failed trials to an observation, as the reconciler does.
+    pub fn run_trials(&self, world: &mut World) {
+        if self.lasting.is_none() || self.has_flaw(Flaw::NoTrials) {
+            return;
+        }
+        for (member, change) in preparation::due(&world.clone(), at(self.now)) {
+            let index = self.index(&member.name).unwrap();
+            let uid = match change {
+                Change::Restart(_) => self.members[index].uid,
+                Change::Replace(_) => self.next_uid,
+            };
+            if let Some(error) = self.fault_of(uid).and_then(Fault::start_error) {
+                change.refuse(&mut world.incarnations[index], error.into());
+            }
+        }
+    }
+}
