@@ -1,5 +1,7 @@
 //! The released shapes of [`crate::Observed`] and [`crate::Pass`], for the library. See [`quorate_plan::compat`].
 
+pub mod unnamed;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

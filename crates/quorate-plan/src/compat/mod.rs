@@ -10,6 +10,7 @@ mod server_only;
 mod step;
 #[cfg(test)]
 mod tests;
+pub mod unnamed;
 mod world;
 
 pub use self::{
@@ -49,6 +50,24 @@ macro_rules! released {
         impl From<&$name> for $Current {
             fn from($released: &$name) -> Self {
                 Self { $($field: Clone::clone(&$released.$field),)* $($new: $from_released,)* }
+            }
+        }
+    };
+}
+
+/// Defines the conversions between two released copies of the same current struct.
+#[macro_export]
+macro_rules! convert_through {
+    ($Current:ty: $One:ty, $Other:ty) => {
+        impl From<&$One> for $Other {
+            fn from(copy: &$One) -> Self {
+                Self::from(&<$Current>::from(copy))
+            }
+        }
+
+        impl From<&$Other> for $One {
+            fn from(copy: &$Other) -> Self {
+                Self::from(&<$Current>::from(copy))
             }
         }
     };

@@ -1,0 +1,161 @@
+//! The observation that methods of 7304d5e return. A program can use these types, although it cannot name them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::Data;
+use crate::{
+    Admission, Blocker, Desired, Draining, Drift, EtcdOptions, EtcdVersion, MemberName, MemberTemplate,
+    Membership, MissingRole, OldMember, PeerDomain, PlatformKind, Policy, Presence, ProbeError, Process,
+    Record, Report, Resources, Scheme, Sides, Snapshot, Transport, auth::AuthStore, backups::Backups,
+    certificates::Certificates, divergence::Divergence, hosts::Host, maintenance::Findings,
+    transport::AuthorityId,
+};
+
+crate::released! {
+    /// A copy of [`crate::World`].
+    #[derive(Debug, Clone)]
+    World for crate::World;
+    same {
+        cluster: String,
+        uid: String,
+        platform: PlatformKind,
+        desired: Desired,
+        record: Record,
+        old: Vec<OldMember>,
+        silent: BTreeMap<MemberName, ProbeError>,
+        missing_role: Option<MissingRole>,
+        rejected_logins: BTreeSet<String>,
+        orphaned_volumes: Vec<MemberName>,
+        backups: Option<Backups>,
+        restored: Option<String>,
+        membership: Membership,
+        snapshots: Vec<Snapshot>,
+        certificates: Sides<Certificates>,
+        user_cas: BTreeSet<AuthorityId>,
+        divergence: Option<Divergence>,
+        domain: Option<PeerDomain>,
+        hosts: Vec<Host>,
+        auth: Option<Arc<AuthStore>>,
+        findings: Findings,
+        policy: Policy,
+    }
+    to_released(world) {
+        incarnations: Vec<Incarnation> = world.incarnations.iter().map(Into::into).collect(),
+        successor: Option<Successor> = world.successor.as_ref().map(Into::into),
+    }
+    to_current(world) {
+        incarnations: world.incarnations.iter().map(Into::into).collect(),
+        successor: world.successor.as_ref().map(Into::into),
+        attempts: None,
+    }
+}
+
+crate::released! {
+    /// A copy of [`crate::Successor`].
+    #[derive(Debug, Clone, Default)]
+    Successor for crate::Successor;
+    same {
+        waits_for_volume: bool,
+    }
+    to_released(successor) {
+        member: Option<Incarnation> = successor.member.as_ref().map(Into::into),
+    }
+    to_current(successor) {
+        member: successor.member.as_ref().map(Into::into),
+    }
+}
+
+crate::released! {
+    /// A copy of [`crate::Incarnation`].
+    #[derive(Debug, Clone)]
+    Incarnation for crate::Incarnation;
+    same {
+        name: MemberName,
+        peer_url: String,
+        second_peer_url: Option<String>,
+        client_url: String,
+        created: Timestamp,
+        version: EtcdVersion,
+        options: EtcdOptions,
+        server_only: bool,
+        transport: Transport,
+        admission: Option<Admission>,
+        process: Process,
+        blocker: Option<Blocker>,
+        resources: Resources,
+        unready_since: Option<Timestamp>,
+        supervised: bool,
+        supervisor_responded: bool,
+        drift: Option<Drift>,
+        ephemeral: bool,
+        closed: Option<String>,
+        clock_offset: Option<SignedDuration>,
+        misplaced: Option<String>,
+        shrinks_to: Option<u64>,
+        keeps_address: bool,
+        lost_since: Option<Timestamp>,
+        draining: Option<Draining>,
+        returned: Option<Timestamp>,
+        restart_requested: Option<Timestamp>,
+        replace_requested: bool,
+        node: String,
+        report: Option<Report>,
+    }
+    to_released(member) {
+        data: Data = (&member.data).into(),
+    }
+    to_current(member) {
+        data: member.data.into(),
+        unprepared: crate::Unprepared::default(),
+    }
+}
+
+/// Defines methods that call the method with the same name of the current type.
+macro_rules! forward {
+    ($Type:ident: $($method:ident($($argument:ident: $Argument:ty),*) -> $Output:ty;)*) => {$(
+        pub fn $method(&self, $($argument: $Argument),*) -> $Output {
+            crate::$Type::from(self).$method($($argument),*)
+        }
+    )*};
+}
+
+#[expect(missing_docs, reason = "the current type documents the methods")]
+impl World {
+    forward!(World: is_full() -> bool;);
+
+    pub fn presence(&self, member: &Incarnation) -> Presence {
+        crate::World::from(self).presence(&member.into())
+    }
+}
+
+#[expect(missing_docs, reason = "the current type documents the methods")]
+impl Incarnation {
+    forward! {
+        Incarnation:
+        template() -> MemberTemplate;
+        draining_since() -> Option<Timestamp>;
+        data_loss_evidence() -> Option<String>;
+        is_adopted() -> bool;
+        is_at(peer_urls: &[String]) -> bool;
+        running() -> bool;
+        restart_due(now: Timestamp) -> bool;
+    }
+
+    pub fn crash_loop_log(&self) -> Option<&str> {
+        self.process.crash_loop_log()
+    }
+
+    pub fn peer_url_under(&self, scheme: Scheme) -> Option<&str> {
+        let mut urls = [&self.peer_url].into_iter().chain(&self.second_peer_url);
+        urls.find(|url| Scheme::of(url) == scheme).map(String::as_str)
+    }
+}
+
+crate::convert_through!(crate::World: World, super::World);
+crate::convert_through!(crate::Successor: Successor, super::Successor);
+crate::convert_through!(crate::Incarnation: Incarnation, super::Incarnation);
