@@ -4,7 +4,7 @@
 use std::{
     io::{self, BufRead, BufReader, Read},
     path::Path,
-    process::Stdio,
+    process::{Child, Stdio},
     sync::mpsc,
     thread,
     time::Duration,
@@ -24,10 +24,25 @@ const MAX_LINE: u64 = 4096;
 pub fn version_line(binary: &Path, argument: &str) -> io::Result<String> {
     let mut command = subprocess::command(binary, &[argument.to_owned()]);
     let mut child = command.as_std_mut().stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::channel());
+    first_line(child.stdout.take(), child)
+}
+
+/// Has etcd parse its flags without starting, and returns its complaint if it has one. Blocks until then.
+///
+/// # Errors
+/// See [`version_line`].
+pub fn rejected_flag(binary: &Path, flags: &[String]) -> io::Result<Option<String>> {
+    let mut command = subprocess::command(binary, &["--version".to_owned()]);
+    let mut child = command.as_std_mut().args(flags).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let line = first_line(child.stderr.take(), child)?;
+    Ok((line.starts_with("invalid ") || line.starts_with("flag provided but not defined")).then_some(line))
+}
+
+fn first_line(output: Option<impl Read + Send + 'static>, mut child: Child) -> io::Result<String> {
+    let (sender, receiver) = mpsc::channel();
     let read = move || {
         let mut line = Vec::new();
-        let read = stdout.map(|stdout| BufReader::new(stdout.take(MAX_LINE)).read_until(b'\n', &mut line));
+        let read = output.map(|output| BufReader::new(output.take(MAX_LINE)).read_until(b'\n', &mut line));
         sender.send(read.transpose().map(|_| String::from_utf8_lossy(&line).trim().to_owned()))
     };
     let line = thread::Builder::new()

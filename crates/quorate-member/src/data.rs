@@ -1,5 +1,7 @@
 //! Checks on a member's data directory.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::{
     fs::{File, TryLockError},
     path::Path,
@@ -73,6 +75,7 @@ pub fn has_log(data: &Path) -> bool {
 }
 
 /// Returns the cluster version that a stopped member has recorded. An older etcd cannot start on the data.
+#[expect(clippy::disallowed_methods, reason = "etcd itself refuses data of a newer version")]
 pub fn data_minor(data: &Path) -> Option<Minor> {
     Minor::of(&quorate_backup::cluster_version(&data.join(DATABASE)).ok()??)
 }

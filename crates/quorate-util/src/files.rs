@@ -66,9 +66,11 @@ impl FileError {
 /// # Errors
 /// Returns an error if the value cannot be serialized or the file cannot be written.
 pub fn write_yaml<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError> {
-    let text =
-        yaml::to_string(value).map_err(|source| FileError::Content { path: path.to_owned(), source })?;
-    write(path, &text)
+    write(path, &to_yaml(path, value)?)
+}
+
+fn to_yaml<T: Serialize>(path: &Path, value: &T) -> Result<String, FileError> {
+yaml::to_string(value).map_err(|source| FileError::Content { path: path.to_owned(), source })
 }
 
 /// Writes a file atomically and durably. A reader sees either the old or the new content, even after a crash.
@@ -77,7 +79,24 @@ pub fn write_yaml<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError>
 /// Returns an error if the file cannot be written, for example on a full disk. The file is never left
 /// partially written.
 pub fn write(path: &Path, text: &str) -> Result<(), FileError> {
-    write_with_mode(path, text, 0o666)
+    write_with_mode(path, text, 0o666, None)
+}
+
+/// Like [`write()`], for a file that root may write on behalf of another user. The file keeps its owner, and a new
+/// file gets the owner of its directory.
+///
+/// # Errors
+/// Returns an error if the file cannot be written.
+pub fn write_for_owner(path: &Path, text: &str) -> Result<(), FileError> {
+    write_with_mode(path, text, 0o666, path.ancestors().find_map(|model| fs::metadata(model).ok()).as_ref())
+}
+
+/// Like [`write_yaml`], with the owner that [`write_for_owner`] chooses.
+///
+/// # Errors
+/// Returns an error if the value cannot be serialized or the file cannot be written.
+pub fn write_yaml_for_owner<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError> {
+    write_for_owner(path, &to_yaml(path, value)?)
 }
 
 /// Like [`write()`], but makes the file readable only by its owner.
@@ -85,15 +104,19 @@ pub fn write(path: &Path, text: &str) -> Result<(), FileError> {
 /// # Errors
 /// Returns an error if the file cannot be written.
 pub fn write_private(path: &Path, text: &str) -> Result<(), FileError> {
-    write_with_mode(path, text, 0o400)
+    write_with_mode(path, text, 0o400, None)
 }
 
-fn write_with_mode(path: &Path, text: &str, mode: u32) -> Result<(), FileError> {
+fn write_with_mode(path: &Path, text: &str, mode: u32, owner: Option<&Metadata>) -> Result<(), FileError> {
     let temp = path.with_extension("new");
     let write_out = || -> io::Result<()> {
         // A temporary file left by a crash may have broader permissions.
         let _ = fs::remove_file(&temp);
-        let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&temp)?;
+        let mut file = File::options().write(true).create(true).truncate(true).create_new(owner.is_some()).mode(mode).open(&temp)?;
+if let Some(owner) = owner {
+// Only root may give a file away, and some file systems have no owners.
+let _ = std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid()));
+}
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&temp, path)?;
