@@ -65,12 +65,11 @@ fn kill_9_at_any_moment_of_a_change_is_recovered_by_the_next_up() {
     // The kill times differ between runs, to cover every step eventually. The printed seed identifies them.
     let seed = std::time::UNIX_EPOCH.elapsed().unwrap().subsec_nanos();
     println!("seed {seed}");
-    let mut moment = u64::from(seed);
+    let mut rng = fastrand::Rng::with_seed(seed.into());
     for size in [5, 3] {
         up.succeed(&["scale", &size.to_string()]);
         for _ in 0..12 {
-            moment = moment.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            std::thread::sleep(Duration::from_millis(50 + (moment >> 33) % 900));
+            std::thread::sleep(Duration::from_millis(rng.u64(50..950)));
             up.kill();
             up.run();
         }

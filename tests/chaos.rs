@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
@@ -12,20 +13,6 @@ use crate::common::{
     load::{Load, RATE},
     up::Up,
 };
-
-/// A minimal pseudorandom number generator. Its statistical quality does not matter here.
-pub struct Rng(pub u64);
-
-impl Rng {
-    pub fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % limit
-    }
-
-    pub fn pick<'a>(&mut self, names: &'a [String]) -> &'a str {
-        &names[self.below(names.len())]
-    }
-}
 
 pub fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
@@ -43,8 +30,8 @@ fn random_faults_lose_no_acknowledged_write() {
     let seed = number("QUORATE_CHAOS_SEED")
         .unwrap_or_else(|| u64::from(std::time::UNIX_EPOCH.elapsed().unwrap().subsec_nanos()));
     let length = Duration::from_secs(number("QUORATE_CHAOS_SECONDS").unwrap_or(40));
-    let mut rng = Rng(seed);
-    let minor = [Minor::V3_5, Minor::V3_6, Minor::V3_7][rng.below(3)];
+    let mut rng = Rng::with_seed(seed);
+    let minor = [Minor::V3_5, Minor::V3_6, Minor::V3_7][rng.usize(..3)];
     println!("QUORATE_CHAOS_SEED={seed}, etcd {minor}");
     let mut up = Up::start(&binary(minor), 3);
     up.wait_ready(3);
@@ -53,15 +40,15 @@ fn random_faults_lose_no_acknowledged_write() {
     let mut size = 3;
     while start.elapsed() < length {
         let names = up.names();
-        let name = rng.pick(&names).to_owned();
-        let description = match rng.below(8) {
+        let name = rng.choice(&names).unwrap().to_owned();
+        let description = match rng.usize(..8) {
             0 => {
                 signal(&up, &name, Signal::KILL);
                 format!("kill {name}")
             }
             1 => {
                 signal(&up, &name, Signal::STOP);
-                std::thread::sleep(Duration::from_millis(500 + rng.below(2500) as u64));
+                std::thread::sleep(Duration::from_millis(rng.u64(500..3000)));
                 signal(&up, &name, Signal::CONT);
                 format!("freeze {name} for a while")
             }
@@ -74,7 +61,7 @@ fn random_faults_lose_no_acknowledged_write() {
                 format!("delete the data of {name}")
             }
             3 => {
-                size = [3, 5, 7][rng.below(3)];
+                size = [3, 5, 7][rng.usize(..3)];
                 up.succeed(&["scale", &size.to_string()]);
                 format!("scale to {size}")
             }
@@ -88,13 +75,13 @@ fn random_faults_lose_no_acknowledged_write() {
             }
             _ => {
                 up.kill();
-                std::thread::sleep(Duration::from_millis(rng.below(800) as u64));
+                std::thread::sleep(Duration::from_millis(rng.u64(..800)));
                 up.run();
                 "kill -9 of up".to_owned()
             }
         };
         println!("{:5.1?} {description}", start.elapsed());
-        std::thread::sleep(Duration::from_millis(200 + rng.below(2500) as u64));
+        std::thread::sleep(Duration::from_millis(rng.u64(200..2700)));
     }
     println!("stopped injecting faults; the desired size is {size}");
     up.wait("the cluster to match the spec", Duration::from_secs(180), |status| {

@@ -18,8 +18,6 @@ mod failure;
 mod model;
 mod play;
 mod restores;
-#[allow(dead_code, reason = "the simulator uses more of this module")]
-#[path = "../../crates/quorate-plan/tests/simulator/rng.rs"]
 mod rng;
 mod shrink;
 mod site;

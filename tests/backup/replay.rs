@@ -10,6 +10,7 @@ use std::{
     thread,
 };
 
+use fastrand::Rng;
 use quorate_etcd::Change;
 use quorate_plan::version::Minor;
 use rustix::process::{Pid, Signal, kill_process};
@@ -17,7 +18,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::history::{History, client, delete, files_below, put, restore};
 use crate::{
     bad_input::{Mounted, assert_contains_all},
-    chaos::Rng,
     common::{
         MILLIS, SECONDS,
         etcd::{Etcd, binary, freeze, wait_until},
@@ -74,17 +74,17 @@ fn no_lease_expires_in_a_suspended_replay(minor: Minor) {
 
 /// Returns a history whose revisions depend on their order. Some segments have so few keys that states recur.
 fn mixed_history(minor: Minor, segments: usize) -> History {
-    let (mut history, mut rng) = (History::begin(minor, &[], vec![put("first", 0)]), Rng(7));
+    let (mut history, mut rng) = (History::begin(minor, &[], vec![put("first", 0)]), Rng::with_seed(7));
     for keys in [1, 3, 20, 100_000].into_iter().cycle().take(segments) {
         let mut existing: BTreeSet<_> = history.keys.keys().cloned().collect();
         let revision = |number: u8| {
-            let chosen: BTreeSet<_> = (0..=rng.below(3)).map(|_| rng.below(keys)).collect();
+            let chosen: BTreeSet<_> = (0..=rng.usize(..3)).map(|_| rng.usize(..keys)).collect();
             let change = |key: usize| {
-                if rng.below(3) == 0 && existing.remove(key.to_string().as_bytes()) {
+                if rng.usize(..3) == 0 && existing.remove(key.to_string().as_bytes()) {
                     return delete(key);
                 }
                 existing.insert(key.to_string().into());
-                let size = if rng.below(500) == 0 { 70_000 } else { rng.below(600) };
+                let size = if rng.usize(..500) == 0 { 70_000 } else { rng.usize(..600) };
                 Change { value: Some(vec![number; size]), ..put(key, 0) }
             };
             chosen.into_iter().map(change).collect()

@@ -8,12 +8,13 @@ use std::{
 };
 
 use axum::{body::Body, response::Response};
+use fastrand::Rng;
 use http_body_util::BodyExt;
 use hyper::http::header;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
-    script::{Call, Fault, Lists, Rng, Script},
+    script::{Call, Fault, Lists, Script},
     watches,
 };
 
@@ -54,7 +55,7 @@ enum Action {
 
 impl Connection {
     pub fn new(seed: u64, script: Script) -> Self {
-        Self(Mutex::new(State { script, rng: Rng(seed), ..State::default() }))
+        Self(Mutex::new(State { script, rng: Rng::with_seed(seed), ..State::default() }))
     }
 
     /// Sets the process to kill.
@@ -120,7 +121,7 @@ impl Connection {
                 return Action::Inject(Fault::Cut(true));
             }
         }
-        if state.rng.below(100) < state.script.faults {
+        if state.rng.u64(..100) < state.script.faults {
             state.faults += 1;
             return Action::Inject(Fault::any(&mut state.rng, call.writes()));
         }
@@ -176,7 +177,7 @@ impl Connection {
         if call.watches() {
             let (watches, rng) = {
                 let mut state = self.0.lock().unwrap();
-                (state.script.watches, Rng(state.rng.below(u64::MAX)))
+                (state.script.watches, state.rng.fork())
             };
             return Response::from_parts(parts, watches::follow(body, watches, rng));
         }

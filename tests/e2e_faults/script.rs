@@ -2,25 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use fastrand::Rng;
 use hyper::http::Method;
-
-/// A deterministic random number generator (splitmix64).
-#[derive(Debug, Clone, Default)]
-pub struct Rng(pub u64);
-
-impl Rng {
-    pub fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % limit
-    }
-
-    pub fn millis(&mut self, from: u64, to: u64) -> Duration {
-        Duration::from_millis(from + self.below(to - from))
-    }
-}
 
 /// When the operator is killed.
 #[derive(Debug, Clone, Copy)]
@@ -81,7 +64,7 @@ pub enum Fault {
 impl Fault {
     /// Picks a random server or network fault.
     pub fn any(rng: &mut Rng, writes: bool) -> Self {
-        match rng.below(40) {
+        match rng.u64(..40) {
             0..8 if writes => Self::Respond(409, false),
             0..12 => Self::Respond(429, false),
             12..17 => Self::Respond(500, false),
@@ -89,7 +72,7 @@ impl Fault {
             21..27 => Self::Respond(503, false),
             27..33 => Self::Cut(false),
             33..39 => Self::Cut(true),
-            _ => Self::Silence(rng.below(2) == 0),
+            _ => Self::Silence(rng.bool()),
         }
     }
 }

@@ -3,11 +3,12 @@
 use std::{io, time::Duration};
 
 use axum::body::Body;
+use fastrand::Rng;
 use futures::{StreamExt, channel::mpsc};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::script::{Rng, Watches};
+use crate::script::Watches;
 
 /// Longer than any test.
 const FOREVER: Duration = Duration::from_secs(3600);
@@ -19,11 +20,11 @@ pub fn follow(body: kube::client::Body, watches: Watches, mut rng: Rng) -> Body 
     let (sender, lines) = mpsc::unbounded();
     tokio::spawn(async move {
         sleep(watches.initial_delay).await;
-        let complete = if watches.cut { rng.millis(2000, 5000) } else { FOREVER };
+        let complete = if watches.cut { Duration::from_millis(rng.u64(2000..5000)) } else { FOREVER };
         // The client resumes from the last event that it received, so the withheld events are only delayed.
-        let silent = Instant::now() + complete - rng.millis(0, 1000).min(complete);
+        let silent = Instant::now() + complete - Duration::from_millis(rng.u64(0..1000)).min(complete);
         let end = Instant::now() + complete;
-        let broken = rng.below(2) == 0;
+        let broken = rng.bool();
         tokio::select! {
             () = pass(body, watches, rng, silent, &sender) => {}
             () = sleep_until(end) => {
@@ -51,10 +52,10 @@ async fn pass(body: kube::client::Body, watches: Watches, mut rng: Rng, silent: 
         rest.extend_from_slice(&bytes);
         while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = rest.drain(..=end).collect();
-            if rng.below(100) < watches.late {
-                sleep(rng.millis(0, 1500)).await;
+            if rng.u64(..100) < watches.late {
+                sleep(Duration::from_millis(rng.u64(0..1500))).await;
             }
-            if rng.below(100) < watches.dropped {
+            if rng.u64(..100) < watches.dropped {
                 continue;
             }
             if watches.cut && Instant::now() > silent {

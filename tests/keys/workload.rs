@@ -17,15 +17,12 @@ use crate::{
 /// Some of these are prefixes of others, and the last one has no keys.
 const PREFIXES: [&str; 5] = ["/a/", "/a/b/", "/ab", "/c/", "/none/"];
 
-/// The SplitMix64 generator.
-struct Random(u64);
+/// Draws the keys and values of a workload.
+struct Random(fastrand::Rng);
 
 impl Random {
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) as usize % bound
+        self.0.usize(..bound)
     }
 
     fn pick<T: Clone>(&mut self, all: &[T]) -> T {
@@ -130,7 +127,8 @@ fn check(up: &Up, recorded: &[(i64, State)], random: &mut Random, rounds: usize)
 }
 
 fn within_the_history(minor: Minor, seed: u64) {
-    let (up, mut random) = (start(minor, "tls: {}, auth: {mode: Enabled}"), Random(seed));
+    let (up, mut random) =
+        (start(minor, "tls: {}, auth: {mode: Enabled}"), Random(fastrand::Rng::with_seed(seed)));
     let recorded = run(&up, &mut random);
     assert_contains_all(
         &check(&up, &recorded, &mut random, 10),
@@ -155,7 +153,7 @@ fn v3_7_history_matches_the_recorded_states() {
 
 #[test]
 fn backups_match_the_recorded_states_also_after_a_full_restore() {
-    let (store, mut random) = (tempfile::tempdir().unwrap(), Random(38));
+    let (store, mut random) = (tempfile::tempdir().unwrap(), Random(fastrand::Rng::with_seed(38)));
     let up = start(Minor::V3_6, &format!("tls: {{}}, auth: {{mode: Enabled}}, {}", recording(store.path())));
     let recorded = run(&up, &mut random);
     let (last, last_state) = recorded.last().unwrap();

@@ -5,33 +5,12 @@ use std::{
     time::Duration,
 };
 
+use fastrand::Rng;
 use hyper::http::{Request, Response};
 use kube::{Client, client::Body};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use tower::{BoxError, service_fn};
-
-/// splitmix64: the same seed gives the same run.
-#[derive(Debug, Clone)]
-pub struct Rng(pub u64);
-
-impl Rng {
-    pub fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    pub fn millis(&mut self, from: u64, to: u64) -> Duration {
-        Duration::from_millis(from + self.below(to - from))
-    }
-}
 
 /// How a link treats requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +41,7 @@ pub struct Link {
 
 impl Link {
     pub fn new(seed: u64) -> Self {
-        Self { mode: Arc::new(Mutex::new(Mode::Good)), rng: Arc::new(Mutex::new(Rng(seed))) }
+        Self { mode: Arc::new(Mutex::new(Mode::Good)), rng: Arc::new(Mutex::new(Rng::with_seed(seed))) }
     }
 
     pub fn set(&self, mode: Mode) {
@@ -104,7 +83,7 @@ impl Server {
     async fn through(&self, link: &Link, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let method = request.method().to_string();
         let body = request.into_body().collect_bytes().await?;
-        let pause = link.rng().millis(1, 30);
+        let pause = Duration::from_millis(link.rng().u64(1..30));
         sleep(pause).await;
         match link.mode() {
             Mode::Unreachable => return std::future::pending().await,
@@ -112,7 +91,7 @@ impl Server {
             Mode::Flaky => {
                 let (fault, late) = {
                     let mut rng = link.rng();
-                    (rng.below(18), rng.millis(100, 14_000))
+                    (rng.u64(..18), Duration::from_millis(rng.u64(100..14_000)))
                 };
                 match fault {
                     0 => return Ok(status(500, "InternalError")),
@@ -141,7 +120,7 @@ impl Server {
             }
         }
         let response = self.handle(&method, &body);
-        let pause = link.rng().millis(1, 30);
+        let pause = Duration::from_millis(link.rng().u64(1..30));
         sleep(pause).await;
         Ok(response)
     }

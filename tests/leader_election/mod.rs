@@ -10,11 +10,12 @@ use std::{
     time::Duration,
 };
 
+use fastrand::Rng;
 use quorate_kubernetes::leader_election::{DEADLINE, Elector, LeadershipLost, TERM};
 use quorate_telemetry::metrics::Metrics;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::fake::{Link, Mode, Rng, Server};
+use self::fake::{Link, Mode, Server};
 
 /// Counts the current leaders and the terms that have started.
 #[derive(Debug, Clone, Default)]
@@ -61,7 +62,7 @@ async fn candidate(server: Server, link: Link, name: String, leaders: Leaders, m
     loop {
         let (mut elector, _) = elector(&server, &link, &name);
         elector.acquire().await;
-        let stay = rng.millis(500, 120_000);
+        let stay = Duration::from_millis(rng.u64(500..120_000));
         let work = async {
             let _term = leaders.enter();
             sleep(stay).await;
@@ -69,7 +70,7 @@ async fn candidate(server: Server, link: Link, name: String, leaders: Leaders, m
         if elector.lead(work).await.is_ok() {
             elector.release().await;
         }
-        let pause = rng.millis(1, 5_000);
+        let pause = Duration::from_millis(rng.u64(1..5_000));
         sleep(pause).await;
     }
 }
@@ -81,28 +82,23 @@ async fn hours_of_faults(seed: u64) {
     let mut tasks = tokio::task::JoinSet::new();
     for (n, link) in links.iter().enumerate() {
         let (server, link, leaders) = (server.clone(), link.clone(), leaders.clone());
-        let mut rng = Rng(seed * 1000 + n as u64);
+        let mut rng = Rng::with_seed(seed * 1000 + n as u64);
         tasks.spawn(async move {
             loop {
-                let candidate_task = candidate(
-                    server.clone(),
-                    link.clone(),
-                    format!("pod-{n}"),
-                    leaders.clone(),
-                    Rng(rng.next()),
-                );
-                let _ = timeout(rng.millis(1_000, 600_000), candidate_task).await;
-                let pause = rng.millis(1, 10_000);
+                let candidate_task =
+                    candidate(server.clone(), link.clone(), format!("pod-{n}"), leaders.clone(), rng.fork());
+                let _ = timeout(Duration::from_millis(rng.u64(1_000..600_000)), candidate_task).await;
+                let pause = Duration::from_millis(rng.u64(1..10_000));
                 sleep(pause).await;
             }
         });
     }
-    let mut rng = Rng(seed);
+    let mut rng = Rng::with_seed(seed);
     let end = Instant::now() + Duration::from_secs(3 * 3600);
     while Instant::now() < end {
-        let mode = [Mode::Good, Mode::Flaky, Mode::Flaky, Mode::Unreachable][rng.below(4) as usize];
-        links[rng.below(3) as usize].set(mode);
-        let pause = rng.millis(100, 20_000);
+        let mode = [Mode::Good, Mode::Flaky, Mode::Flaky, Mode::Unreachable][rng.usize(..4)];
+        links[rng.usize(..3)].set(mode);
+        let pause = Duration::from_millis(rng.u64(100..20_000));
         sleep(pause).await;
         // A task ends only if one of its assertions fails.
         assert!(

@@ -105,10 +105,9 @@ pub fn measure(report: &mut Report, binary: &Binary) {
 async fn fill(url: &str, numbers: Range<u64>) {
     let mut client = Client::connect([url], None).await.unwrap();
     for number in numbers {
-        let (mut value, mut random) = (String::new(), number + 1);
+        let (mut value, mut rng) = (String::new(), fastrand::Rng::with_seed(number));
         while value.len() < 1 << 20 {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            let (uid, port) = (random >> 8, random >> 50);
+            let (uid, port) = (rng.u64(..1 << 56), rng.u16(..1 << 14));
             writeln!(value, r#"{{"kind":"Endpoint","uid":"{uid:x}","port":{port},"ready":true}}"#).unwrap();
         }
         let start = std::time::Instant::now();

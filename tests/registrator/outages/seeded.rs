@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, fs, path::PathBuf, process::Command, time::Instant};
 
+use fastrand::Rng;
 use quorate_plan::version::Minor;
 use rustix::process::Signal;
 
@@ -10,7 +11,7 @@ use super::docker::{
     ADDRESS, Docker, Web, keys_of, on_private_host, output, registrator_binary, responder, until_ok,
 };
 use crate::{
-    chaos::{Rng, number},
+    chaos::number,
     clients::{self, AUTHENTICATION, Rotation},
     common::{
         SECONDS,
@@ -72,9 +73,9 @@ fn the_keys_match_the_containers_after_every_disruption() {
         let access =
             "{prefix: /registrator/, may: ReadWrite}, {prefix: quorate/registrator/, may: ReadWrite}";
         clients::start(&mut up, AUTHENTICATION, &user("registrator", access));
-        let (mut rng, mut remaining) = (Rng(seed), actions());
+        let (mut rng, mut remaining) = (Rng::with_seed(seed), actions());
         let order: Vec<_> =
-            (1..=remaining.len()).rev().map(|left| remaining.remove(rng.below(left))).collect();
+            (1..=remaining.len()).rev().map(|left| remaining.remove(rng.usize(..left))).collect();
         let mut host = Host { service: None, docker, up, rng, name: "host1".into(), serial: 0 };
         host.start_registrator(false, &host.endpoints());
         for action in order {
@@ -104,10 +105,10 @@ struct Host {
 impl Host {
     fn apply(&mut self, action: Action) {
         self.serial += 1;
-        let (unused_name, in_container) = (format!("n{}", self.serial), self.rng.below(2) == 0);
+        let (unused_name, in_container) = (format!("n{}", self.serial), self.rng.bool());
         match action {
             Action::RunContainer => {
-                let policy = ["no", "unless-stopped"][self.rng.below(2)];
+                let policy = ["no", "unless-stopped"][self.rng.usize(..2)];
                 self.docker.run_web(&unused_name, &format!("-p 80 --restart={policy}"));
             }
             Action::RenameContainer => self.on_container("rename", &unused_name),
@@ -153,7 +154,7 @@ impl Host {
     fn on_container(&mut self, command: &str, argument: &str) {
         let mut names: Vec<_> = self.docker.web_containers().into_iter().map(|web| web.name).collect();
         names.sort();
-        self.docker.run(&format!("{command} {} {argument}", self.rng.pick(&names)));
+        self.docker.run(&format!("{command} {} {argument}", self.rng.choice(&names).unwrap()));
     }
 
     fn change_containers(&mut self) {
