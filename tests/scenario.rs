@@ -11,7 +11,27 @@ use crate::common::{
     up::Up,
 };
 
-crate::test_scenario!(Up::prepare(&binary(Minor::V3_6), 3));
+use crate::common::scenario::{Setup, run};
+
+#[test]
+fn plain_text_with_passwords() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: false, auth: true });
+}
+
+#[test]
+fn plain_text_without_authentication() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: false, auth: false });
+}
+
+#[test]
+fn tls_with_authentication() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: true, auth: true });
+}
+
+#[test]
+fn tls_without_authentication() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: true, auth: false });
+}
 
 impl Platform for Up {
     fn create(&mut self, fields: &[&str]) {

@@ -18,7 +18,14 @@ use crate::{
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 
+use crate::common::scenario::isolation::enables_authentication_despite_a_long_password;
+
 crate::test_isolation!(kubernetes());
+
+#[test]
+fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
+    enables_authentication_despite_a_long_password(kubernetes());
+}
 
 fn kubernetes() -> TestNamespace {
     TestNamespace::new("quorate-isolation")

@@ -17,7 +17,27 @@ use crate::{
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
 
-crate::test_scenario!(TestNamespace::new("quorate-scenario"));
+use crate::common::scenario::{Setup, run};
+
+#[test]
+fn plain_text_with_passwords() {
+    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: false, auth: true });
+}
+
+#[test]
+fn plain_text_without_authentication() {
+    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: false, auth: false });
+}
+
+#[test]
+fn tls_with_authentication() {
+    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: true });
+}
+
+#[test]
+fn tls_without_authentication() {
+    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: false });
+}
 
 impl Platform for TestNamespace {
     fn create(&mut self, fields: &[&str]) {

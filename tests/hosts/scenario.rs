@@ -15,7 +15,27 @@ use crate::common::{
 
 const HOSTS: usize = 5;
 
-crate::test_scenario!(Hosts::prepare(HOSTS));
+use crate::common::scenario::{Setup, run};
+
+#[test]
+fn plain_text_with_passwords() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: true });
+}
+
+#[test]
+fn plain_text_without_authentication() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: false });
+}
+
+#[test]
+fn tls_with_authentication() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: true });
+}
+
+#[test]
+fn tls_without_authentication() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: false });
+}
 
 impl Platform for Hosts {
     fn create(&mut self, fields: &[&str]) {

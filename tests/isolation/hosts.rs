@@ -15,7 +15,14 @@ use crate::common::{
 
 const HOSTS: [usize; 3] = [1, 2, 3];
 
+use crate::common::scenario::isolation::enables_authentication_despite_a_long_password;
+
 crate::test_isolation!(hosts());
+
+#[test]
+fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
+    enables_authentication_despite_a_long_password(hosts());
+}
 
 fn hosts() -> Hosts {
     Hosts::prepare(HOSTS.len())

@@ -18,7 +18,14 @@ use crate::{
 /// The private key in age's own test vectors.
 const UNUSED_KEY: &str = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX";
 
+use crate::common::scenario::isolation::enables_authentication_despite_a_long_password;
+
 crate::test_isolation!(local());
+
+#[test]
+fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
+    enables_authentication_despite_a_long_password(local());
+}
 
 fn local() -> Up {
     Up::prepare(&binary(Minor::V3_6), 3)

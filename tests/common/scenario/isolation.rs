@@ -203,26 +203,19 @@ macro_rules! test_isolation {
     ($platform:expr) => {
         #[test]
         fn a_schedule_that_is_never_due() {
-            let mut cluster = Cluster::healthy($platform);
+            let mut cluster = $crate::common::scenario::isolation::Cluster::healthy($platform);
             cluster.edit_backup("schedule: '0 25 * * *'").reports("BackedUp", "spec.backup.schedule");
             cluster.survives().recovers();
         }
 
         #[test]
         fn a_password_that_is_too_long() {
-            let mut cluster = Cluster::healthy($platform);
+            let mut cluster = $crate::common::scenario::isolation::Cluster::healthy($platform);
             cluster.platform.store_password(&"long".repeat(32));
             let other = $crate::common::users::user("other", "{prefix: /other/, may: Read}");
             cluster.edit(&[], &other).reports("AuthReady", "at most 72 bytes").survives();
             cluster.platform.store_password($crate::common::scenario::isolation::PASSWORD);
             cluster.recovers();
-        }
-
-        #[test]
-        fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
-            use $crate::common::scenario::isolation;
-
-            isolation::enables_authentication_despite_a_long_password($platform);
         }
     };
 }

@@ -69,23 +69,6 @@ pub trait Platform {
     fn diagnostics(&self) -> String;
 }
 
-/// Defines one test for each [`Setup`], which runs the scenario on the platform that `$platform` evaluates to.
-#[macro_export]
-macro_rules! test_scenario {
-    ($platform:expr) => {
-        $crate::test_scenario!($platform;
-            plain_text_with_passwords false true, plain_text_without_authentication false false,
-            tls_with_authentication true true, tls_without_authentication true false);
-    };
-    ($platform:expr; $($test:ident $tls:literal $auth:literal),*) => {
-        $(#[test]
-        fn $test() {
-            use $crate::common::scenario::{Setup, run};
-            run(&mut $platform, Setup { tls: $tls, auth: $auth });
-        })*
-    };
-}
-
 /// Runs the scenario.
 pub fn run(platform: &mut dyn Platform, setup: Setup) {
     let mut scenario = Scenario {
