@@ -44,7 +44,7 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	scripts/release check "v$$(scripts/version)"
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	# --all-targets leaves out the end-to-end tests.
-	cargo clippy --locked --workspace --test 'e2e*' -- -D warnings
+	cargo clippy --locked --workspace --test kubernetes -- -D warnings
 	# This is a separate statement, because a failed substitution inside a command does not stop the recipe.
 	deny=$$(scripts/tool cargo-deny)
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
@@ -72,7 +72,7 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	fi
 	if command -v promtool >/dev/null; then
 	  promtool check rules charts/quorate/files/rules.yaml
-	  promtool test rules tests/alerts/*.yaml
+	  promtool test rules tests/repository/alerts/*.yaml
 	else
 	  echo 'promtool (Debian: prometheus) is not installed: the alerts were not tested' >&2
 	fi
@@ -107,7 +107,7 @@ deploy: ## generate deploy/*.yaml, the chart's README and the golden files from 
 	@scripts/chart
 
 docs: setup ## generate the reference pages from the source code
-	@QUORATE_WRITE_DOCS=1 cargo test --locked --workspace --test integration -- docs::reference::
+	@QUORATE_WRITE_DOCS=1 cargo test --locked --workspace --test repository -- docs::reference::
 
 site: ## build the manual as a website with search, in target/site
 	@scripts/site

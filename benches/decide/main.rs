@@ -11,20 +11,15 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
-#[path = "../report/mod.rs"]
-mod report;
 mod states;
-#[path = "../../crates/quorate-plan/src/tests/worlds.rs"]
-mod worlds;
 
 use std::{
     hint::black_box,
     time::{Duration, Instant},
 };
 
-// `worlds` belongs to the planner's tests, and expects the planner's items at the root of its crate.
-use quorate_plan::*;
-use report::quantile;
+use quorate_plan::{Decision, World, decide, fixtures};
+use quorate_test::bench::report::{self, quantile};
 
 /// The minimum duration of a sample, long enough to make the cost of reading the clock negligible.
 const SAMPLE: Duration = Duration::from_millis(20);
@@ -36,7 +31,7 @@ fn main() {
     for (state, make) in states::ALL {
         for size in [3, 5, 9] {
             let world = make(size);
-            let decided = summarize(&decide(&world, worlds::second(worlds::NOW)));
+            let decided = summarize(&decide(&world, fixtures::second(fixtures::NOW)));
             let nanoseconds = nanoseconds(&world);
             rows.push(vec![
                 state.to_owned(),
@@ -57,7 +52,7 @@ fn main() {
 
 /// Returns the median duration of one decision.
 fn nanoseconds(world: &World) -> u64 {
-    let now = worlds::second(worlds::NOW);
+    let now = fixtures::second(fixtures::NOW);
     let mut count = 1;
     loop {
         let elapsed = sample(world, now, count);

@@ -1,8 +1,9 @@
 //! The cluster states that are measured.
 
-use quorate_plan::{ClusterState, Contents, Incarnation, Membership, Process, Record, World};
-
-use super::worlds::{admission, ago, cluster, learner, listed, member, none, reserved_member};
+use quorate_plan::{
+    ClusterState, Contents, Incarnation, Membership, Process, Record, World,
+    fixtures::{admission, ago, cluster, learner, listed, member, none, reserved_member},
+};
 
 type WorldBuilder = fn(u64) -> World;
 

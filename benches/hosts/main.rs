@@ -13,11 +13,7 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
-#[path = "../../tests/common/mod.rs"]
-mod common;
 mod reboot;
-#[path = "../report/mod.rs"]
-mod report;
 
 use std::{
     fs,
@@ -26,14 +22,13 @@ use std::{
 };
 
 use quorate_plan::version::Minor;
-use report::{
-    Report, format_durations, ms,
-    process::{cpu, mib, peak_kib},
-    quantile, s,
-};
-
-use common::{
+use quorate_test::{
     SECONDS,
+    bench::report::{
+        Report, format_durations, ms,
+        process::{cpu, mib, peak_kib},
+        quantile, s,
+    },
     etcd::binary,
     hosts::{Hosts, succeeded},
     up::Up,

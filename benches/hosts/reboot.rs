@@ -4,11 +4,14 @@
 
 use std::{sync::Arc, thread::sleep, time::Duration};
 
-use super::RATE;
-use crate::{
-    common::{SECONDS, hosts::Hosts, load::Load},
-    report::{Report, ms, quantile},
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, ms, quantile},
+    hosts::Hosts,
+    load::Load,
 };
+
+use crate::RATE;
 
 const RUNS: usize = 7;
 const ALL: [usize; 3] = [1, 2, 3];

@@ -17,35 +17,20 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
-#[path = "../../tests/e2e/clients.rs"]
-#[allow(dead_code, reason = "the end-to-end tests use more of this module")]
-mod clients;
-#[path = "../../tests/common/mod.rs"]
-mod common;
-#[path = "../../tests/e2e/machines.rs"]
-#[allow(dead_code, reason = "the end-to-end tests use more of this module")]
-mod machines;
 mod members;
-#[path = "../moves/mod.rs"]
-mod moves;
-#[path = "../../tests/e2e/namespace.rs"]
-#[allow(dead_code, reason = "the end-to-end tests use more of this module")]
-mod namespace;
 mod nodes;
-#[path = "../../tests/e2e/pressure.rs"]
-mod pressure;
 mod process;
-#[path = "../report/mod.rs"]
-mod report;
 mod requests;
 mod resources;
 mod users;
 
 use std::thread::sleep;
 
-use common::SECONDS;
-use namespace::{TestNamespace, until_all_gone};
-use report::{Report, process::mib};
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, process::mib},
+    kubernetes::namespace::{TestNamespace, until_all_gone},
+};
 
 type Section = fn(&mut Report);
 

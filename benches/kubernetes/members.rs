@@ -10,12 +10,14 @@ use std::{
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::{WatchStreamExt, watcher};
-
-use crate::{
-    common::{HANG_TIMEOUT, SECONDS, load::Load},
-    namespace::{IN_PLAIN_TEXT, TestNamespace, until_all_gone},
-    pressure::metric,
-    report::{Report, ms, quantile},
+use quorate_test::{
+    HANG_TIMEOUT, SECONDS,
+    bench::report::{Report, ms, quantile},
+    kubernetes::{
+        namespace::{IN_PLAIN_TEXT, TestNamespace, until_all_gone},
+        pressure::metric,
+    },
+    load::Load,
 };
 
 /// The number of runs for each median.
@@ -178,7 +180,7 @@ pub fn drain(report: &mut Report) {
     let namespace = TestNamespace::with_cluster("quorate-drain", 3);
     let load = namespace.load(200);
     for name in namespace.pods() {
-        crate::common::etcd::wait_until("the eviction is granted", || namespace.evict(&name).ok);
+        quorate_test::etcd::wait_until("the eviction is granted", || namespace.evict(&name).ok);
     }
     namespace.wait_ready("demo", 3);
     report.paragraph(&format!("Evicting every Pod: {}.", load.finish()));

@@ -3,17 +3,17 @@
 use std::{sync::Arc, thread::sleep, time::Duration};
 
 use quorate_plan::status::ClusterStatus;
-
-use crate::{
-    common::{
-        SECONDS,
-        load::{Load, connect},
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, format_durations, ms, quantile, s},
+    kubernetes::{
+        machines::{LOCAL, NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
+        namespace::TestNamespace,
     },
-    machines::{LOCAL, NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
-    members::STATEFUL_SET,
-    namespace::TestNamespace,
-    report::{Report, format_durations, ms, quantile, s},
+    load::{Load, connect},
 };
+
+use crate::members::STATEFUL_SET;
 
 const RATE: u32 = 200;
 /// The number of power losses for each kind of cluster. An election takes a random time of one to two seconds.
@@ -59,7 +59,7 @@ pub fn moves(report: &mut Report) {
         namespace.kubectl.must(&["uncordon", &node], "");
         namespace.wait_ready("demo", 3);
     };
-    crate::moves::compare(
+    quorate_test::bench::moves::compare(
         report,
         "move on several nodes",
         &|| namespace.load(RATE),

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::common::kubectl::kubectl_path;
+use quorate_test::kubectl::kubectl_path;
 
 /// Restarts all replicas, which resets their peak memory.
 pub fn restart() {

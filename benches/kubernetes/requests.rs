@@ -9,20 +9,23 @@ use std::{
 
 use kube::api::{Patch, PatchParams};
 use quorate_api::EtcdCluster;
-use serde_json::json;
-
-use crate::{
-    clients::{self, Direction},
-    common::{SECONDS, etcd::wait_until},
-    members::quiet_namespace,
-    namespace::TestNamespace,
-    pressure::{BusyPods, WITH_BACKUPS, create_backup_volume, write_values},
-    report::{
+use quorate_test::{
+    SECONDS,
+    bench::report::{
         Report, ms,
         process::{mib, try_cpu, try_resident_kib},
         quantile, s,
     },
+    etcd::wait_until,
+    kubernetes::{
+        clients::{self, Direction},
+        namespace::TestNamespace,
+        pressure::{BusyPods, WITH_BACKUPS, create_backup_volume, write_values},
+    },
 };
+use serde_json::json;
+
+use crate::members::quiet_namespace;
 
 /// Each kind of container, with the arguments of its main process.
 const KINDS: [(&str, &str); 4] = [

@@ -5,14 +5,18 @@ use std::{
     time::Instant,
 };
 
-use crate::{
-    clients::{self, Direction},
-    common::{SECONDS, etcd::wait_until},
-    members::{quiet_namespace, remove_pods},
-    namespace::{IN_PLAIN_TEXT, TestNamespace},
-    pressure::{BusyPods, metric, with_resources, write_values},
-    report::{Report, ms, s},
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, ms, s},
+    etcd::wait_until,
+    kubernetes::{
+        clients::{self, Direction},
+        namespace::{IN_PLAIN_TEXT, TestNamespace},
+        pressure::{BusyPods, metric, with_resources, write_values},
+    },
 };
+
+use crate::members::{quiet_namespace, remove_pods};
 
 /// Writes to a cluster with TLS beside one busy Pod for each CPU, with several CPU requests.
 pub fn busy_node(report: &mut Report) {

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{
-    common::users::many,
-    namespace::TestNamespace,
-    process,
-    report::{Report, process::mib, s},
+use quorate_test::{
+    bench::report::{Report, process::mib, s},
+    kubernetes::namespace::TestNamespace,
+    users::many,
 };
+
+use crate::process;
 
 const USERS: usize = 1000;
 const LIMIT: Duration = Duration::from_secs(300);

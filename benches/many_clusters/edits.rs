@@ -11,7 +11,7 @@ use quorate_api::EtcdCluster;
 use quorate_kubernetes::labels;
 use serde_json::{Value, json};
 
-use super::{
+use crate::{
     NAMESPACE,
     watches::{Watches, uid},
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use super::messages::{Add, Added, HashKv, Header, Member, Members, Status, Target};
+use crate::messages::{Add, Added, HashKv, Header, Member, Members, Status, Target};
 
 /// The revision of every cluster. It is constant because there are no writes.
 const REVISION: i64 = 1;

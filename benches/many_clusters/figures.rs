@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use super::{
-    report::{Report, ms, process::mib, quantile, s},
-    scale::{IDLE, Measured},
-};
+use quorate_test::bench::report::{Report, ms, process::mib, quantile, s};
+
+use crate::scale::{IDLE, Measured};
 
 /// The operator's memory targets, each as a maximum number of clusters and a limit in KiB.
 const MEMORY: [(usize, u64); 2] = [(1, 16 * 1024), (300, 40 * 1024)];

@@ -14,7 +14,7 @@ use quorate_member::guard::protocol::{ASSIGNMENT, Assignment};
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::JoinSet};
 
-use super::{
+use crate::{
     NAMESPACE,
     pods::Pods,
     serve,

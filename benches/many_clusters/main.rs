@@ -26,16 +26,15 @@ mod kubelet;
 mod messages;
 mod operator;
 mod pods;
-#[path = "../report/mod.rs"]
-mod report;
 mod scale;
 mod serve;
 mod server;
 mod watches;
 
-use report::{Report, busy::busy};
+use quorate_test::bench::report::{Report, busy::busy};
 use rustix::process::{Resource, getrlimit, setrlimit};
-use server::ServerBinaries;
+
+use self::server::ServerBinaries;
 
 /// The namespace of all objects.
 const NAMESPACE: &str = "many";

@@ -8,11 +8,9 @@ use std::{
 };
 
 use quorate_etcd::http::Http;
+use quorate_test::bench::report::process;
 
-use super::{
-    report::process,
-    server::{Running, Server, free_ports, spawn, tail},
-};
+use crate::server::{Running, Server, free_ports, spawn, tail};
 
 /// The environment variable that selects a different binary to measure, such as the one in an image.
 const BINARY: &str = "QUORATE_BENCH_PROGRAM";

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use quorate_member::guard::protocol::{Assignment, GuardState, Phase, Start};
 use quorate_plan::{Admission, ClusterState};
 
-use super::etcd::{Etcd, GrpcError};
+use crate::etcd::{Etcd, GrpcError};
 
 /// All Pods, volumes and etcd clusters.
 #[derive(Default)]

@@ -12,7 +12,7 @@ use quorate_util::yaml;
 use serde_json::json;
 use tokio::{sync::mpsc, task::JoinSet};
 
-use super::{
+use crate::{
     NAMESPACE,
     edits::Edits,
     kubelet,

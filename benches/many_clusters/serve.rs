@@ -23,7 +23,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{etcd::GrpcError, pods::Pods};
+use crate::{etcd::GrpcError, pods::Pods};
 
 type Reply = Response<BoxBody<Bytes, Infallible>>;
 

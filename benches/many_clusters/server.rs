@@ -13,9 +13,8 @@ use kube::{
     Client, Config,
     config::{KubeConfigOptions, Kubeconfig},
 };
+use quorate_test::bench::report::process;
 use tempfile::TempDir;
-
-use super::report::process;
 
 /// A token with full permissions. The server listens only on loopback and stops with the benchmark.
 const TOKEN: &str = "many-clusters";

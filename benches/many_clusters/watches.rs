@@ -19,7 +19,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::NAMESPACE;
+use crate::NAMESPACE;
 
 /// The number of events that a slow reader may lag behind. Events are normally processed as they arrive.
 const BACKLOG: usize = 65_536;

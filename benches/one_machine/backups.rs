@@ -20,25 +20,24 @@ use std::{
 use etcd_client::{Client, MemberAddOptions};
 use quorate_backup::Source;
 use quorate_plan::ClusterState;
-
-use super::{
-    budget::Budget,
-    common::{
-        SECONDS,
-        cloud::{Cloud, LOOPBACK},
-        etcd::{Binary, Etcd, http_status, wait_until},
-        guard::{Guard, admission},
-        in_process::runtime,
-        load::{Load, Outcome, endpoints},
-        up::Up,
-    },
-    machine,
-    measurements::{PAUSE, under_load},
-    report::{
-        Report, format_durations, ms,
+use quorate_test::{
+    SECONDS,
+    bench::report::{
+        Report, busy, format_durations, ms,
         process::{cpu, mib, peak_kib, try_peak_kib},
         quantile, s,
     },
+    cloud::{Cloud, LOOPBACK},
+    etcd::{Binary, Etcd, http_status, wait_until},
+    guard::{Guard, admission},
+    in_process::runtime,
+    load::{Load, Outcome, endpoints},
+    up::Up,
+};
+
+use crate::{
+    budget::Budget,
+    measurements::{PAUSE, under_load},
     runs,
 };
 
@@ -64,7 +63,7 @@ fn plain(report: &mut Report, binary: &Binary) {
     report.paragraph(&format!(
         "etcd {}, three members with {size} MiB, backup store in {location}. Before: {}.",
         binary.version,
-        machine::busy()
+        busy::busy()
     ));
     let dir = tempfile::tempdir().unwrap();
     let away = tempfile::tempdir_in(location).unwrap();

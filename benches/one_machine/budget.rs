@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use super::{
-    measurements::Measurements,
-    report::{Report, ms, process::mib, s},
-};
+use quorate_test::bench::report::{Report, ms, process::mib, s};
+
+use crate::measurements::Measurements;
 
 /// The results that have a target, from all etcd versions.
 #[derive(Default)]

@@ -8,16 +8,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    budget::Budget,
-    common::{SECONDS, etcd::Binary, load::Load, up::Up},
-    measurements::RATE,
-    report::{
+use quorate_test::{
+    SECONDS,
+    bench::report::{
         Report,
         process::{cpu, peak_kib},
     },
-    runs,
+    etcd::Binary,
+    load::Load,
+    up::Up,
 };
+
+use crate::{budget::Budget, measurements::RATE, runs};
 
 /// The number of rounds for each build, multiplied by `QUORATE_BENCH_RUNS`.
 const ROUNDS: usize = 5;
@@ -41,7 +43,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     else {
         return;
     };
-    let today = super::common::up::quorate_path();
+    let today = quorate_test::up::quorate_path();
     let binary = &versions[versions.len() / 2];
     let rounds = ROUNDS * runs();
     let mut figures = [Vec::new(), Vec::new()];

@@ -2,15 +2,16 @@
 
 use std::{thread::sleep, time::Duration};
 
-use super::{
-    budget::Budget,
-    common::{etcd::Binary, up::Up},
-    machine,
-    report::{
-        Report,
+use quorate_test::{
+    bench::report::{
+        Report, busy,
         process::{cpu, mib, peak_kib},
     },
+    etcd::Binary,
+    up::Up,
 };
+
+use crate::budget::Budget;
 
 /// The duration of the idle measurement.
 const IDLE: Duration = Duration::from_secs(60);
@@ -23,7 +24,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         "VmHWM and utime + stime of the `up` process, excluding the etcd processes. Idle means {} s with \
          three members, TLS and no clients. Before: {}.",
         IDLE.as_secs(),
-        machine::busy()
+        busy::busy()
     ));
     let mut rows = Vec::new();
     for binary in versions {

@@ -7,18 +7,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
+use quorate_test::{
+    bench::report::{Report, ms, process::cpu, s},
+    etcd::{Binary, Cluster, Etcd, http_status, wait_until},
+    in_process::runtime,
+    load::{Load, connect},
+    old::Etcdctl,
+    up::Up,
+};
+
+use crate::{
     backups::fill,
     budget::Budget,
-    common::{
-        etcd::{Binary, Cluster, Etcd, http_status, wait_until},
-        in_process::runtime,
-        load::{Load, connect},
-        old::Etcdctl,
-        up::Up,
-    },
     measurements::{PAUSE, RATE},
-    report::{Report, ms, process::cpu, s},
 };
 
 const LIMIT: Duration = Duration::from_secs(1800);

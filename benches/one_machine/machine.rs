@@ -3,11 +3,9 @@
 use std::{fs, io::Write, time::Instant};
 
 use jiff::Timestamp;
-
-pub use super::report::busy::busy;
-use super::{
-    common::etcd::Binary,
-    report::{Report, ms, quantile},
+use quorate_test::{
+    bench::report::{Report, busy::busy, ms, quantile},
+    etcd::Binary,
 };
 
 /// Writes a table of the machine's properties to the report.

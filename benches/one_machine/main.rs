@@ -37,26 +37,22 @@
 
 mod backups;
 mod budget;
-#[path = "../../tests/common/mod.rs"]
-mod common;
 mod compare_builds;
 mod footprint;
 mod join;
 mod machine;
 mod maintenance;
 mod measurements;
-#[path = "../moves/mod.rs"]
-mod moves;
 mod planned;
 mod prefix;
 mod replay;
-#[path = "../report/mod.rs"]
-mod report;
 mod start;
 mod unplanned;
 
-use common::etcd::{Binary, binaries};
-use report::Report;
+use quorate_test::{
+    bench::report::{Report, busy},
+    etcd::{Binary, binaries},
+};
 
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
@@ -78,7 +74,7 @@ fn main() {
         }
     }
     budget.compare(&mut report);
-    report.paragraph(&format!("At the end: {}.", machine::busy()));
+    report.paragraph(&format!("At the end: {}.", busy::busy()));
 }
 
 type Section = fn(&mut Report, &[Binary], &mut budget::Budget);

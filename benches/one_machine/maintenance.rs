@@ -7,17 +7,23 @@ use std::{
 };
 
 use etcd_client::{Client, CompactionOptions};
-
-use super::{
-    backups::{fill, settle},
-    budget::Budget,
-    common::{etcd::Binary, in_process::runtime, load::endpoints, up::Up, users::many},
-    measurements::{Rows, under_load},
-    report::{
+use quorate_test::{
+    bench::report::{
         Report,
         process::{mib, peak_kib},
         s,
     },
+    etcd::Binary,
+    in_process::runtime,
+    load::endpoints,
+    up::Up,
+    users::many,
+};
+
+use crate::{
+    backups::{fill, settle},
+    budget::Budget,
+    measurements::{Rows, under_load},
 };
 
 const LIMIT: Duration = Duration::from_secs(600);

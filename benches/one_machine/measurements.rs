@@ -5,13 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
-    common::{
-        load::{Load, Outcome},
-        readiness::Watch,
-        up::Up,
-    },
-    report::{Report, format_durations, ms, quantile},
+use quorate_test::{
+    bench::report::{Report, format_durations, ms, quantile},
+    load::{Load, Outcome},
+    readiness::Watch,
+    up::Up,
 };
 
 /// Puts per second.

@@ -7,21 +7,20 @@ use std::{
 };
 
 use quorate_plan::{Decision, Policy, World, status::ClusterStatus};
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, busy},
+    etcd::Binary,
+    in_process::{AfterStep, drive, fast_policy, runtime, settled},
+    leader::{lead_by_oldest, lead_by_youngest},
+    load::Load,
+    readiness::Watch,
+    up::Up,
+};
 
-use super::{
+use crate::{
     budget::Budget,
-    common::{
-        SECONDS,
-        etcd::Binary,
-        in_process::{AfterStep, drive, fast_policy, runtime, settled},
-        leader::{lead_by_oldest, lead_by_youngest},
-        load::Load,
-        readiness::Watch,
-        up::Up,
-    },
-    machine,
     measurements::{Impact, LOAD_MARGIN, PAUSE, RATE, Rows, Run, under_load},
-    report::Report,
     runs,
 };
 
@@ -59,7 +58,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
          The last two columns are the increase of the raft term and the fewest members that reported \
          themselves ready, both for the worst run. Before: {}.",
         runs(),
-        machine::busy()
+        busy::busy()
     ));
     for binary in versions {
         let mut rows = Rows::default();
@@ -81,7 +80,7 @@ pub fn moves(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let up = Up::start(versions.last().expect("an etcd binary"), 3);
     up.wait_ready(3);
     sleep(PAUSE);
-    super::moves::compare(
+    quorate_test::bench::moves::compare(
         report,
         "move in local mode",
         &|| Load::start(&up.dir(), RATE),
@@ -99,7 +98,7 @@ pub fn upgrade(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         return;
     }
     report.paragraph("### Upgrades under load");
-    report.paragraph(&format!("{} run(s), the same load. Before: {}.", runs(), machine::busy()));
+    report.paragraph(&format!("{} run(s), the same load. Before: {}.", runs(), busy::busy()));
     let mut rows = Rows::default();
     for _ in 0..runs() {
         let mut up = Up::prepare(first, 3);

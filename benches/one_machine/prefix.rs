@@ -7,18 +7,19 @@ use std::{
 };
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp};
-
-use super::{
-    budget::Budget,
-    common::{MILLIS, etcd::Binary, in_process::runtime, up::Up},
-    machine,
-    report::{
-        Report,
+use quorate_test::{
+    MILLIS,
+    bench::report::{
+        Report, busy,
         process::{mib, try_peak_kib},
         s,
     },
-    runs,
+    etcd::Binary,
+    in_process::runtime,
+    up::Up,
 };
+
+use crate::{budget::Budget, runs};
 
 const KEYS: usize = 100_000;
 /// The default of etcd's `--max-txn-ops`.
@@ -37,7 +38,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
          {BATCH} after another. A restore also reads and compares them, and should take at most {TARGET_RATIO} times as long. \
          Before: {}.",
         binary.version,
-        machine::busy()
+        busy::busy()
     ));
     let rows: Vec<_> = VALUE_BYTES.iter().flat_map(|size| (0..runs()).map(|_| run(binary, *size))).collect();
     let head =

@@ -4,10 +4,6 @@
 //! a second. `QUORATE_BENCH_WRITES=0,100000` selects the lengths of the log, and `QUORATE_BENCH_VALUE_BYTES` the size of
 //! a value. Every restore is compared with the expected values, versions and revisions.
 
-#[allow(dead_code, reason = "the tests use more of this module")]
-#[path = "../../tests/backup/history.rs"]
-mod history;
-
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -17,20 +13,16 @@ use std::{
 
 use etcd_client::{Client, GetOptions};
 use quorate_etcd::Change;
-
-use self::history::{History, Keys, put};
-use super::{
-    budget::Budget,
-    common::{
-        HANG_TIMEOUT,
-        etcd::Binary,
-        in_process::runtime,
-        up::{Up, quorate_path},
-    },
-    machine,
-    report::{Report, s},
-    runs,
+use quorate_test::{
+    HANG_TIMEOUT,
+    bench::report::{Report, busy, s},
+    etcd::Binary,
+    history::{History, Keys, put},
+    in_process::runtime,
+    up::{Up, quorate_path},
 };
+
+use crate::{budget::Budget, runs};
 
 const KEYS: usize = 10_000;
 const SEGMENT: usize = 2_000;
@@ -40,11 +32,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], _: &mut Budget) {
     let size =
         env::var("QUORATE_BENCH_VALUE_BYTES").map_or(256, |text| text.parse().expect("a number of bytes"));
     report.paragraph("### Replaying the change log");
-    report.paragraph(&format!(
-        "etcd {}, values of {size} bytes. Before: {}.",
-        binary.version,
-        machine::busy()
-    ));
+    report.paragraph(&format!("etcd {}, values of {size} bytes. Before: {}.", binary.version, busy::busy()));
     let programs: Vec<_> =
         [quorate_path()].into_iter().chain(env::var_os("QUORATE_BENCH_BESIDE").map(PathBuf::from)).collect();
     let mut rows = Vec::new();

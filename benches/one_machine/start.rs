@@ -5,13 +5,13 @@ use std::{fs, time::Duration};
 
 use jiff::Timestamp;
 use quorate_plan::elapsed;
-
-use super::{
-    budget::Budget,
-    common::{etcd::Binary, up::Up},
-    machine,
-    report::{Report, quantile, s},
+use quorate_test::{
+    bench::report::{Report, busy, quantile, s},
+    etcd::Binary,
+    up::Up,
 };
+
+use crate::budget::Budget;
 
 /// Enough runs to see both fast and slow starts, which form distinct groups.
 const RUNS: usize = 10;
@@ -35,7 +35,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
     report.paragraph(&format!(
         "{RUNS} runs, each in an empty directory. The phases come from the members' logs, and show the \
          median with the maximum in parentheses. Before: {}.",
-        machine::busy()
+        busy::busy()
     ));
     let mut rows = Vec::new();
     for binary in versions {

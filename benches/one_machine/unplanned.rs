@@ -2,14 +2,17 @@
 
 use std::thread::sleep;
 
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, busy},
+    etcd::Binary,
+    up::Up,
+};
 use rustix::process::Signal;
 
-use super::{
+use crate::{
     budget::Budget,
-    common::{SECONDS, etcd::Binary, up::Up},
-    machine,
     measurements::{PAUSE, Rows, under_load},
-    report::Report,
     runs,
 };
 
@@ -44,7 +47,7 @@ pub fn measure(report: &mut Report, versions: &[Binary], budget: &mut Budget) {
         "{} run(s) of each fault, under the same load. The duration is the time until the member is \
          replaced or restarted on its own data, and the cluster is `Ready`. Before: {}.",
         runs(),
-        machine::busy()
+        busy::busy()
     ));
     for binary in versions {
         let mut rows = Rows::default();

@@ -11,25 +11,19 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
-#[path = "../../tests/common/mod.rs"]
-mod common;
-#[path = "../report/mod.rs"]
-mod report;
-#[path = "../../tests/registrator/stage/mod.rs"]
-mod stage;
-
 use std::time::{Duration, Instant};
 
 use quorate_plan::version::Minor;
-use report::{Report, ms, quantile, s};
-use stage::{
-    engine::{Engine, Run, id_of},
-    eventually,
-    process::RegistratorProcess,
-    registry::{Registry, Watcher},
+use quorate_test::{
+    bench::report::{Report, ms, quantile, s},
+    etcd::{Cluster, binary},
+    registrator::{
+        engine::{Engine, Run, id_of},
+        eventually,
+        process::RegistratorProcess,
+        registry::{Registry, Watcher},
+    },
 };
-
-use common::etcd::{Cluster, binary};
 
 const PREFIX: &str = "/registrator/";
 

@@ -9,20 +9,17 @@ use std::{
 };
 
 use quorate_plan::version::Minor;
-use tempfile::TempDir;
-
-use super::{
-    fixture,
-    keys::{self, Key},
-    lock_fixture_ports, unpack,
-};
-use crate::common::{
+use quorate_test::{
     SECONDS,
+    contents::{self, Key},
     etcd::binary,
     hosts::{assert_refused, succeeded},
     in_process::runtime,
     up::{Up, command},
 };
+use tempfile::TempDir;
+
+use crate::{fixture, lock_fixture_ports, unpack};
 
 /// The members of `recording.tar.gz` use ports from 29100.
 const PORT_LOCK: u16 = 29_199;
@@ -35,7 +32,7 @@ fn target(name: &str) -> (String, String) {
 }
 
 fn written(name: &str) -> Vec<Key> {
-    keys::written(&fixture(&format!("cfcb24f/keys-{name}.json")))
+    contents::written(&fixture(&format!("cfcb24f/keys-{name}.json")))
 }
 
 fn store() -> TempDir {
@@ -51,7 +48,7 @@ fn manifests(store: &Path) -> BTreeSet<String> {
 }
 
 fn all_keys(up: &Up) -> Vec<Key> {
-    runtime().block_on(async { keys::all(&mut keys::client(&up.dir()).await).await })
+    runtime().block_on(async { contents::all(&mut contents::client(&up.dir()).await).await })
 }
 
 /// Runs `quorate restore` for a new cluster.
@@ -129,7 +126,8 @@ fn a_cluster_of_cfcb24f_continues_its_change_log() {
     up.run();
     up.wait("the cluster is recorded", SECONDS(180), |status| status.is("Ready") && status.is("Recording"));
     assert_eq!(all_keys(&up), written("restored"));
-    runtime().block_on(async { keys::client(&up.dir()).await.put("written", "later", None).await.unwrap() });
+    runtime()
+        .block_on(async { contents::client(&up.dir()).await.put("written", "later", None).await.unwrap() });
     let expected = all_keys(&up);
     up.succeed(&["down"]);
 

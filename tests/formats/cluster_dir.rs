@@ -4,13 +4,14 @@
 use std::{collections::BTreeMap, fs};
 
 use quorate_plan::version::Minor;
-
-use super::{fixture, keys, lock_fixture_ports, members, unpack};
-use crate::common::{
+use quorate_test::{
+    contents,
     etcd::binary,
     in_process::{member_dirs, runtime},
     up::Up,
 };
+
+use crate::{fixture, lock_fixture_ports, members, unpack};
 
 /// The members in the fixture use ports 29000 to 29039.
 const PORT_LOCK: u16 = 29_099;
@@ -36,10 +37,10 @@ fn a_directory_of_38b947e_opens_with_every_key_and_the_same_members() {
     assert_eq!(ids, members(fixture.join("members.json")), "the members are unchanged");
     assert_eq!(member_dirs(&up.dir()), before, "no member was created");
     runtime().block_on(async {
-        let mut client = keys::client(&up.dir()).await;
-        let written = keys::written(&fixture.join("keys.json"));
+        let mut client = contents::client(&up.dir()).await;
+        let written = contents::written(&fixture.join("keys.json"));
         assert_eq!(written.len(), 300);
-        assert_eq!(keys::all(&mut client).await, written);
+        assert_eq!(contents::all(&mut client).await, written);
         let leases = client.leases().await.unwrap();
         let lease = client.lease_time_to_live(leases.leases()[0].id(), None).await.unwrap();
         assert_eq!((leases.leases().len(), lease.granted_ttl()), (1, 4_000_000_000));

@@ -4,14 +4,10 @@ use std::{collections::BTreeMap, env, fs, path::Path};
 
 use etcd_client::{LeaseGrantOptions, PutOptions};
 use quorate_plan::version::Minor;
-
-use super::released;
-use crate::{
-    common::{
-        SECONDS,
-        etcd::{Cluster, binary},
-    },
-    registrator::stage::{
+use quorate_test::{
+    SECONDS,
+    etcd::{Cluster, binary},
+    registrator::{
         engine::{Engine, Run, id_of},
         eventually,
         process::RegistratorProcess,
@@ -21,18 +17,18 @@ use crate::{
 
 /// The prefix of the key by which registrators on the same host detect each other. The key's value has a
 /// random suffix.
-const SIGNATURES: &str = "quorate/registrator/";
+pub const SIGNATURES: &str = "quorate/registrator/";
 const TTL: i64 = 5;
 
 /// A fake Docker host with containers, and an etcd cluster.
-struct Host {
+pub struct Host {
     engine: Engine,
     etcd: Cluster,
-    registry: Registry,
+    pub registry: Registry,
 }
 
 impl Host {
-    async fn new() -> Self {
+    pub async fn new() -> Self {
         let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
         let registry = Registry::connect(&etcd.members[0].client_url).await;
         let engine = Engine::start(etcd.temp_dir.path());
@@ -46,7 +42,7 @@ impl Host {
     }
 
     /// Starts a registrator that writes keys of every format.
-    fn run(&self, binary: &str) -> RegistratorProcess {
+    pub fn run(&self, binary: &str) -> RegistratorProcess {
         let uri = self.etcd.members[0].client_url.replace("http://", "etcd://") + "/registrator";
         let ttl = format!("-ttl={TTL}");
         let outputs =
@@ -56,7 +52,7 @@ impl Host {
     }
 
     /// Returns all keys and values, without the random suffix of the signature.
-    async fn keys(&self) -> BTreeMap<String, String> {
+    pub async fn keys(&self) -> BTreeMap<String, String> {
         let mut all = self.registry.all("").await;
         for (_, value) in
             all.range_mut(SIGNATURES.to_owned()..).take_while(|(key, _)| key.starts_with(SIGNATURES))
@@ -68,7 +64,7 @@ impl Host {
 }
 
 /// Reads the fixture: the lease ID on the first line, then one key and its value on each line.
-fn fixture() -> (i64, BTreeMap<String, String>) {
+pub fn fixture() -> (i64, BTreeMap<String, String>) {
     let text = fs::read_to_string(path()).unwrap();
     let (lease, keys) = text.split_once('\n').unwrap();
     let pair =
@@ -76,7 +72,7 @@ fn fixture() -> (i64, BTreeMap<String, String>) {
     (lease.strip_prefix("lease ").unwrap().parse().unwrap(), keys.lines().map(pair).collect())
 }
 
-fn path() -> std::path::PathBuf {
+pub fn path() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/38b947e/registrator.txt")
 }
 
@@ -106,25 +102,4 @@ async fn keys_of_38b947e_stay_untouched_and_are_removed_with_their_containers() 
     assert!(host.keys().await.keys().any(|key| key.contains("shop")));
     assert!(binary.terminate().success());
     assert_eq!(host.keys().await, BTreeMap::new());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_fixture_is_what_38b947e_writes() {
-    let released = released();
-    let host = Host::new().await;
-    let _binary = host.run(released.join("quorate-registrator").to_str().unwrap());
-    eventually("all keys are written", async || {
-        let keys = host.keys().await;
-        ["/registrator/", "traefik/", SIGNATURES]
-            .iter()
-            .all(|item| keys.keys().any(|key| key.starts_with(item)))
-    })
-    .await;
-    let found = host.keys().await;
-    let lease = host.registry.lease_of(found.keys().next().unwrap()).await;
-    if env::var_os("QUORATE_WRITE_FORMATS").is_some() {
-        let lines = found.iter().map(|(key, value)| format!("{key} = {value}\n"));
-        fs::write(path(), format!("lease {lease}\n{}", lines.collect::<String>())).unwrap();
-    }
-    assert_eq!((lease, found), fixture());
 }

@@ -1,107 +1,11 @@
 //! The scenario on five hosts, two of which are spares most of the time.
 
-use std::fs;
-
-use quorate_plan::status::MemberStatus;
-
-use crate::common::{
-    etcd::wait_until,
-    hosts::{Hosts, MEMBERS, etcds, number},
-    scenario::{
-        Platform, USER,
-        client::{Files, read_files},
-    },
+use quorate_test::{
+    hosts::Hosts,
+    scenario::{Setup, hosts::HOSTS, run},
 };
-
-const HOSTS: usize = 5;
-
-use crate::common::scenario::{Setup, run};
 
 #[test]
 fn plain_text_with_passwords() {
     run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: true });
-}
-
-#[test]
-fn plain_text_without_authentication() {
-    run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: false });
-}
-
-#[test]
-fn tls_with_authentication() {
-    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: true });
-}
-
-#[test]
-fn tls_without_authentication() {
-    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: false });
-}
-
-impl Platform for Hosts {
-    fn create(&mut self, fields: &[&str]) {
-        up(self, fields, "");
-    }
-
-    fn add_user(&mut self, fields: &[&str], manifest: &str) {
-        up(self, fields, manifest);
-    }
-
-    fn flags(&self, command: &str) -> Vec<String> {
-        let store = self.temp_dir.path().join("store");
-        let mut flags = vec![format!("--dir={}", self.dir().display())];
-        flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
-        flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
-        flags
-    }
-
-    fn admin_files(&self) -> Files {
-        read_files(&self.dir(), &["tls", "login"])
-    }
-
-    fn user_files(&self) -> Files {
-        read_files(&self.dir().join("users"), &[USER])
-    }
-
-    fn process(&self, member: &MemberStatus) -> String {
-        self.sh(number(&member.node), &format!("sed -n 's/^pid: //p' {MEMBERS}/{}/pid", member.name))
-    }
-
-    fn has_storage(&self, member: &MemberStatus) -> bool {
-        self.sh(number(&member.node), &format!("ls {MEMBERS}")).contains(&member.name)
-    }
-
-    fn lose(&mut self, members: &[&MemberStatus]) {
-        let lost: Vec<_> =
-            members.iter().map(|member| (number(&member.node), &member.name, self.process(member))).collect();
-        // Suspend all of them first. Otherwise the first could be replaced while the quorum still exists.
-        for (host, _, pid) in &lost {
-            self.sh(*host, &format!("kill -STOP {pid}"));
-        }
-        for (host, name, pid) in &lost {
-            // The agent may be quicker to kill a member that has no data.
-            self.sh(*host, &format!("rm -r {MEMBERS}/{name}/data; kill -KILL {pid} || true"));
-        }
-        wait_until("the outage is noticed", || {
-            self.leader_status().is_none_or(|(_, status)| !status.is("Available"))
-        });
-    }
-
-    fn after_recovery(&mut self, survivor: &MemberStatus, _: &str) {
-        let retained = format!("[ -f {MEMBERS}/.removed/{}/data/member/snap/db ]", survivor.name);
-        self.wait_on(number(&survivor.node), &retained);
-    }
-
-    fn diagnostics(&self) -> String {
-        // The hosts print the logs of their agents when they are dropped.
-        format!("{:?}", self.command(&["host", "list"]))
-    }
-}
-
-/// Runs `quorate up` with a manifest that ends with the documents in `extra_documents`.
-fn up(hosts: &Hosts, fields: &[&str], extra_documents: &str) {
-    let manifest = hosts.manifest(&format!("size: 3, {}", fields.join(", ")), HOSTS);
-    fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + extra_documents).unwrap();
-    let output = hosts.command(&["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
-    println!("$ quorate up\n{output:?}");
-    assert!(output.status.success(), "`quorate up` failed");
 }

@@ -11,7 +11,7 @@ use quorate::{
     process::{ProcessError, ProcessPlatform, binaries::Binaries, folder::Folder, setup},
 };
 
-use crate::common::{etcd::binary, in_process::runtime, up::Up};
+use quorate_test::{etcd::binary, in_process::runtime, up::Up};
 
 /// Ends the loop when the cluster is ready and matches its spec.
 struct UntilSettled;

@@ -8,7 +8,7 @@ use quorate_registrator::{
     rules::{Host, Rules},
 };
 
-use crate::registrator::cases::settings;
+use crate::cases::settings;
 
 /// Returns a container that publishes port 80 at the given host addresses and ports.
 pub fn container(bindings: &[(&str, &str)]) -> Container {

@@ -7,7 +7,7 @@ use quorate_registrator::{
     layout::Format,
 };
 
-use crate::registrator::cases;
+use crate::cases;
 
 fn parse(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Invocation, Refusal> {
     let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();

@@ -5,7 +5,7 @@ use quorate_registrator::{
     tracked_containers::{Frame, TrackedContainers},
 };
 
-use crate::registrator::{address::container, cases::settings};
+use crate::{address::container, cases::settings};
 
 fn tracked() -> TrackedContainers {
     let outputs = settings(&["etcd://h/registrator"]).outputs_of("host1");

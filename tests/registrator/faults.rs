@@ -9,23 +9,21 @@ use etcd_client::PermissionType;
 use jiff::Timestamp;
 use quorate_pki::{Authority, Request};
 use quorate_plan::version::Minor;
+use quorate_test::{
+    HANG_TIMEOUT,
+    etcd::{Cluster, Etcd, binary},
+    ports::free_port,
+    registrator::{
+        engine::{InspectFailure, Run, id_of},
+        eventually,
+        registry::Registry,
+    },
+};
 use rustix::process::Signal;
 
 use crate::{
-    common::{
-        HANG_TIMEOUT,
-        etcd::{Cluster, Etcd, binary},
-        ports::free_port,
-    },
-    registrator::{
-        lifecycle::{Fixture, PREFIX, key},
-        stage::{
-            engine::{InspectFailure, Run, id_of},
-            eventually,
-            registry::Registry,
-        },
-        succession::cloned_engine,
-    },
+    lifecycle::{Fixture, PREFIX, key},
+    succession::cloned_engine,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -296,7 +294,7 @@ async fn probes_metrics_and_json_logs_report_the_state() {
     let mut stage = Fixture::new().await.serving(&["web"], &arguments).await;
     let status = async |path: &str| {
         let url = format!("http://{address}/{path}");
-        tokio::task::spawn_blocking(move || crate::common::etcd::http_status(&url)).await.unwrap()
+        tokio::task::spawn_blocking(move || quorate_test::etcd::http_status(&url)).await.unwrap()
     };
     eventually("the registrator is ready", async || status("readyz").await == Some(200)).await;
     assert_eq!(status("healthz").await, Some(200));

@@ -8,7 +8,7 @@ use quorate_registrator::{
     tracked_containers::{Frame, TrackedContainers},
 };
 
-use crate::registrator::address;
+use crate::address;
 
 fn frame(outputs: Vec<Output>) -> Frame {
     let host = Host { name: "host1".into(), ip4: Some("10.9.17.201".into()), ip6: None };

@@ -8,18 +8,18 @@ use quorate_registrator::{
     rules::Host,
     tracked_containers::{Frame, TrackedContainers},
 };
+use quorate_test::registrator::{
+    engine::{Engine, InspectFailure, Run, id_of},
+    eventually,
+    process::RegistratorProcess,
+};
 use rustix::fs::{Mode, OFlags};
 use serde_json::json;
 
-use crate::registrator::{
+use crate::{
     address::container,
     cases::settings,
     lifecycle::{Fixture, PREFIX, key},
-    stage::{
-        engine::{Engine, InspectFailure, Run, id_of},
-        eventually,
-        process::RegistratorProcess,
-    },
 };
 
 const QUICK: [&str; 2] = ["-ttl=6", "-ttl-refresh=1"];

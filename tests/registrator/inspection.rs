@@ -2,14 +2,16 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::common::{etcd::http_status, ports::free_port};
-use crate::registrator::{
-    lifecycle::{Fixture, PREFIX, key},
-    stage::{
+use quorate_test::{
+    etcd::http_status,
+    ports::free_port,
+    registrator::{
         engine::{InspectFailure, Run, id_of},
         eventually,
     },
 };
+
+use crate::lifecycle::{Fixture, PREFIX, key};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_container_that_cannot_be_inspected_at_startup_keeps_its_key() {

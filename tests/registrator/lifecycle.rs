@@ -7,20 +7,20 @@ use quorate_registrator::{
     rules::Host,
     tracked_containers::{Frame, TrackedContainers},
 };
+use quorate_test::{
+    etcd::{Cluster, binary},
+    registrator::{
+        engine::{Engine, Run, id_of},
+        eventually,
+        process::RegistratorProcess,
+        registry::Registry,
+    },
+};
 use serde_json::json;
 
 use crate::{
-    common::etcd::{Cluster, binary},
-    registrator::{
-        address::container,
-        cases::{self, settings},
-        stage::{
-            engine::{Engine, Run, id_of},
-            eventually,
-            process::RegistratorProcess,
-            registry::Registry,
-        },
-    },
+    address::container,
+    cases::{self, settings},
 };
 
 /// A test host with a fake engine, a real etcd and a registrator.

@@ -6,7 +6,7 @@ use quorate_registrator::{
     rules::{Host, Rules},
 };
 
-use crate::registrator::address::container;
+use crate::address::container;
 
 /// Returns the service names for 53/tcp and 53/udp, or `None` for a port that is not registered.
 fn names(env: &[(&str, &str)]) -> [Option<String>; 2] {

@@ -3,16 +3,14 @@
 
 use std::{collections::BTreeMap, process::Command};
 
+use quorate_test::registrator::{
+    engine::{Engine, Run, id_of},
+    eventually,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::registrator::{
-    lifecycle::{Fixture, key},
-    stage::{
-        engine::{Engine, Run, id_of},
-        eventually,
-    },
-};
+use crate::lifecycle::{Fixture, key};
 
 /// The result of a `-dry-run`.
 #[derive(Debug)]

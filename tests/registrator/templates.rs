@@ -1,13 +1,11 @@
 //! `-tags` templates, which must behave like Go's `text/template` with gliderlabs/registrator's functions.
 
 use quorate_registrator::template::{HttpResponses, Template, TemplateError};
+use quorate_test::registrator::engine::Run;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::registrator::{
-    lifecycle::{Fixture, key},
-    stage::engine::Run,
-};
+use crate::lifecycle::{Fixture, key};
 
 fn container() -> Value {
     json!({

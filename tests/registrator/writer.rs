@@ -10,21 +10,17 @@ use quorate_registrator::{
     etcd::writer::Writer,
     metrics::Metrics,
 };
+use quorate_test::{
+    HANG_TIMEOUT,
+    etcd::{Cluster, binary},
+    registrator::{eventually, registry::Registry},
+};
 use tokio::{
     sync::{oneshot, watch},
     task::JoinHandle,
 };
 
-use crate::{
-    common::{
-        HANG_TIMEOUT,
-        etcd::{Cluster, binary},
-    },
-    registrator::{
-        cases::settings,
-        stage::{eventually, registry::Registry},
-    },
-};
+use crate::cases::settings;
 
 const QUICK: Duration = Duration::from_millis(20);
 const KEY: &str = "/registrator/web/host1:web:80";

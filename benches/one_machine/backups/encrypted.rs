@@ -4,22 +4,19 @@
 use std::{fmt::Write, ops::Range, path::Path, process::Command, thread::sleep};
 
 use etcd_client::Client;
+use quorate_test::{
+    SECONDS,
+    bench::report::{Report, busy, process::mib, s},
+    cloud::{Cloud, LOOPBACK},
+    etcd::Binary,
+    in_process::runtime,
+    load::endpoints,
+    tree,
+    up::Up,
+};
 
 use super::{QUOTA, back_up, save, settle, text, timed, upload, with_ratio};
-use crate::{
-    common::{
-        SECONDS,
-        cloud::{Cloud, LOOPBACK},
-        etcd::Binary,
-        in_process::runtime,
-        load::endpoints,
-        tree,
-        up::Up,
-    },
-    machine,
-    measurements::PAUSE,
-    report::{Report, process::mib, s},
-};
+use crate::measurements::PAUSE;
 
 /// The data sizes, in MiB.
 const SIZES: [u64; 3] = [200, 1024, 2048];
@@ -31,7 +28,7 @@ pub fn measure(report: &mut Report, binary: &Binary) {
     report.paragraph(&format!(
         "etcd {}, three members with JSON values, S3 in {location}. Both sides use zstd level 1. Before: {}.",
         binary.version,
-        machine::busy()
+        busy::busy()
     ));
     let (dir, away) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in(location).unwrap());
     let (cloud, age) = (Cloud::versitygw(LOOPBACK, away.path()), tree::tool("age"));

@@ -7,7 +7,7 @@
 #
 # The quorate_* series come from the operator, the leading agent or `quorate up --http`. The etcd_* and grpc_* series come
 # from the members, and the scrape configuration must add the labels etcd_namespace, etcd_cluster and etcd_member to them
-# (see examples/monitoring). Each alert has a runbook in docs/runbooks, and tests in tests/alerts that `make lint` runs.
+# (see examples/monitoring). Each alert has a runbook in docs/runbooks, and tests in tests/repository/alerts that `make lint` runs.
 groups:
 - name: quorate-clusters
   rules:

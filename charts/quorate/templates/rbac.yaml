@@ -1,5 +1,5 @@
 {{- /*
-Only the permissions that the operator uses. tests/e2e_rights compares them with the API server's audit log.
+Only the permissions that the operator uses. tests/kubernetes/permissions compares them with the API server's audit log.
 */ -}}
 {{- define "quorate.rules" -}}
 - apiGroups: [quorate.dev]

@@ -57,6 +57,9 @@ mod view;
 mod voters;
 mod world;
 
+#[cfg(any(test, feature = "fixtures"))]
+#[allow(missing_docs, clippy::unwrap_used, reason = "only tests and benchmarks use this module")]
+pub mod fixtures;
 #[cfg(test)]
 mod tests;
 

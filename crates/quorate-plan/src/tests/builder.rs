@@ -1,6 +1,6 @@
 //! Helpers that modify a small `World` one aspect at a time and inspect the resulting decision.
 
-pub use super::worlds::*;
+pub use crate::fixtures::*;
 use crate::{
     Contents, Decision, Draining, Drift, DriftCause, Incarnation, Listed, MemberId, Membership, PeerDomain,
     PlatformKind, Process, Step, World, decide,

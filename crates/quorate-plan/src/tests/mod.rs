@@ -25,4 +25,3 @@ mod rolling;
 mod rotating;
 mod tls_migration;
 mod trust;
-mod worlds;

@@ -6,7 +6,7 @@
 //!
 //! * All members share one applied member list, whereas real members apply changes individually. A cluster
 //!   version is agreed on instantly.
-//! * Effects are atomic, except for lost responses. `tests/crash.rs` covers the real effects.
+//! * Effects are atomic, except for lost responses. `tests/local/long/crashes/crash.rs` covers the real effects.
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.
@@ -139,10 +139,18 @@ fn the_invariants_hold_for_every_seed() {
     assert!(seeds < 1000 || missing.is_empty(), "never happened: {missing:?}");
 }
 
+mod long {
+    mod simulation {
+        #[test]
+        fn every_mutation_is_caught() {
+            crate::catch_every_mutation();
+        }
+    }
+}
+
 /// Every broken rule must violate an invariant, or the simulator proves nothing about that rule. Most
 /// mutations show in only a few seeds, so the seed that last caught each is tried first.
-#[test]
-fn every_mutation_is_caught() {
+fn catch_every_mutation() {
     if number("QUORATE_SIM_SEED").is_some() {
         return;
     }

@@ -1,0 +1,26 @@
+//! Keys for encrypted backups.
+
+use std::{fs, path::Path};
+
+use crate::{output::succeeds, tree};
+
+/// A text that must not appear in a store.
+pub const SECRET: &str = "a-secret-that-must-not-leak";
+
+/// A key pair from the real `age-keygen`.
+pub struct Key {
+    pub file: String,
+    pub recipient: String,
+}
+
+impl Key {
+    pub fn generate(file: &Path, flags: &[&str]) -> Self {
+        let (keygen, file) = (tree::tool("age").with_file_name("age-keygen"), file.display().to_string());
+        succeeds(&tree::run(&keygen, &[flags, &["-o", &file]].concat()));
+        Self { recipient: succeeds(&tree::run(&keygen, &["-y", &file])).trim().to_owned(), file }
+    }
+
+    pub fn private(&self) -> String {
+        fs::read_to_string(&self.file).unwrap().lines().last().unwrap().to_owned()
+    }
+}

@@ -1,0 +1,314 @@
+//! Real etcd processes that run on free ports in a temporary directory and are killed on drop.
+
+use std::{
+    fs::File,
+    io::{Read, Write},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::{Child, Command, ExitStatus, Stdio},
+    sync::OnceLock,
+    time::{Duration, Instant},
+};
+
+use quorate_plan::{EtcdVersion, version::Minor};
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::{HANG_TIMEOUT, ports::free_port};
+
+/// An etcd binary.
+#[derive(Debug, Clone)]
+pub struct Binary {
+    pub path: PathBuf,
+    pub version: EtcdVersion,
+}
+
+/// Returns the etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
+pub fn binary(minor: Minor) -> Binary {
+    let found = binaries();
+    found.iter().find(|item| item.version.minor() == minor).cloned().unwrap_or_else(|| {
+        panic!(
+            "no etcd {minor} binary (found {found:?}): run `make test` to fetch it, or set QUORATE_TEST_ETCD"
+        )
+    })
+}
+
+/// Returns all etcd binaries that are available to tests.
+pub fn binaries() -> &'static [Binary] {
+    static FOUND: OnceLock<Vec<Binary>> = OnceLock::new();
+    FOUND.get_or_init(|| {
+        let named = std::env::var_os("QUORATE_TEST_ETCD").filter(|value| !value.is_empty());
+        let paths: Vec<PathBuf> = match named {
+            Some(paths) => std::env::split_paths(&paths).collect(),
+            None => cached(),
+        };
+        paths.into_iter().map(|path| Binary { version: version_of(&path), path }).collect()
+    })
+}
+
+/// Returns the directory of the programs that were built for the tests.
+pub fn cached_programs() -> PathBuf {
+    let cache = std::env::var_os("XDG_CACHE_HOME")
+        .map(PathBuf::from)
+        .or_else(|| std::env::home_dir().map(|home| home.join(".cache")))
+        .unwrap_or_default();
+    cache.join("quorate/bin")
+}
+
+fn cached() -> Vec<PathBuf> {
+    let dirs = std::fs::read_dir(cached_programs()).into_iter().flatten().flatten();
+    let named = dirs.filter(|dir| dir.file_name().to_string_lossy().starts_with("etcd-"));
+    let mut paths: Vec<_> =
+        named.map(|item| item.path().join("etcd")).filter(|path| path.is_file()).collect();
+    paths.sort();
+    paths
+}
+
+fn version_of(path: &Path) -> EtcdVersion {
+    let output = Command::new(path).arg("--version").output();
+    let output = output.unwrap_or_else(|error| panic!("cannot run {}: {error}", path.display()));
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.lines().next().and_then(|line| line.strip_prefix("etcd Version: "));
+    version
+        .and_then(|item| item.trim().parse().ok())
+        .unwrap_or_else(|| panic!("unexpected output of {} --version: {text:?}", path.display()))
+}
+
+/// Waits until `done` returns true, and returns the elapsed time.
+pub fn wait_until(description: &str, mut done: impl FnMut() -> bool) -> Duration {
+    let start = Instant::now();
+    while !done() {
+        assert!(
+            start.elapsed() < HANG_TIMEOUT,
+            "timed out after {HANG_TIMEOUT:?} waiting for: {description}"
+        );
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    start.elapsed()
+}
+
+/// Returns the status code of a plain HTTP GET, or `None` if there is no response within a second.
+pub fn http_status(url: &str) -> Option<u16> {
+    http_status_within(url, Duration::from_secs(1))
+}
+
+/// Returns the status code of a plain HTTP GET, or `None` if there is no response within `limit`.
+pub fn http_status_within(url: &str, limit: Duration) -> Option<u16> {
+    let (address, path) = url.strip_prefix("http://")?.split_once('/')?;
+    let mut stream = TcpStream::connect_timeout(&address.parse().ok()?, limit).ok()?;
+    stream.set_read_timeout(Some(limit)).ok()?;
+    write!(stream, "GET /{path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").ok()?;
+    let mut head = [0; 12];
+    stream.read_exact(&mut head).ok()?;
+    std::str::from_utf8(&head[9..]).ok()?.parse().ok()
+}
+
+/// Sends SIGSTOP to a process and waits until all its threads have stopped, which happens asynchronously.
+pub fn freeze(pid: i32) {
+    kill_process(Pid::from_raw(pid).expect("a process"), Signal::STOP).expect("the signal is sent");
+    wait_until("all threads stop", || {
+        let tasks = std::fs::read_dir(format!("/proc/{pid}/task")).expect("its threads").flatten();
+        tasks.map(|task| std::fs::read_to_string(task.path().join("stat"))).all(|stat| {
+            stat.is_ok_and(|stat| stat.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
+        })
+    });
+}
+
+/// An etcd member, whose process may or may not be running.
+pub struct Etcd {
+    pub name: String,
+    pub dir: PathBuf,
+    pub client_url: String,
+    pub peer_url: String,
+    pub metrics_url: String,
+    binary: Binary,
+    arguments: Vec<String>,
+    child: Option<Child>,
+}
+
+impl Etcd {
+    /// Allocates ports and a directory for a member without starting it.
+    pub fn prepare(binary: &Binary, name: &str, parent: &Path) -> Self {
+        let dir = parent.join(name);
+        std::fs::create_dir_all(&dir).expect("the member directory is created");
+        let url = || format!("http://127.0.0.1:{}", free_port());
+        Self {
+            name: name.to_owned(),
+            dir,
+            client_url: url(),
+            peer_url: url(),
+            metrics_url: url(),
+            binary: binary.clone(),
+            arguments: Vec::new(),
+            child: None,
+        }
+    }
+
+    /// Starts the process with exactly these flags.
+    pub fn start_with(&mut self, arguments: Vec<String>) {
+        self.arguments = arguments;
+        self.restart();
+    }
+
+    /// Starts the process as one of `peers`, with the default test flags and the `extra` flags.
+    pub fn start(&mut self, state: &str, peers: &[(String, String)], extra: &[&str]) {
+        let list: Vec<_> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
+        let mut arguments = vec![
+            format!("--name={}", self.name),
+            format!("--data-dir={}", self.dir.join("data").display()),
+            format!("--listen-peer-urls={}", self.peer_url),
+            format!("--initial-advertise-peer-urls={}", self.peer_url),
+            format!("--listen-client-urls={}", self.client_url),
+            format!("--advertise-client-urls={}", self.client_url),
+            format!("--listen-metrics-urls={}", self.metrics_url),
+            format!("--initial-cluster={}", list.join(",")),
+            format!("--initial-cluster-state={state}"),
+            // Killing a process does not lose the page cache. Only a power failure would.
+            "--unsafe-no-fsync=true".to_owned(),
+            // With the default bcrypt cost, authentication times out on a busy machine.
+            "--bcrypt-cost=4".to_owned(),
+        ];
+        arguments.extend(extra.iter().map(|item| (*item).to_owned()));
+        self.start_with(arguments);
+    }
+
+    /// Restarts the process with its previous flags. Its output is appended to [`Etcd::output_path`].
+    pub fn restart(&mut self) {
+        self.kill();
+        let output =
+            File::options().create(true).append(true).open(self.output_path()).expect("an output file");
+        let child = Command::new(&self.binary.path)
+            .args(&self.arguments)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().expect("a second handle"))
+            .stderr(output)
+            .spawn()
+            .expect("etcd starts");
+        self.child = Some(child);
+    }
+
+    /// Returns the path of the file that receives stdout and stderr.
+    pub fn output_path(&self) -> PathBuf {
+        self.dir.join("output")
+    }
+
+    /// Returns the output of the process so far.
+    pub fn output(&self) -> String {
+        std::fs::read_to_string(self.output_path()).unwrap_or_default()
+    }
+
+    /// Waits until the member is a ready voter.
+    pub fn wait_ready(&mut self) -> Duration {
+        let url = format!("{}/readyz", self.metrics_url);
+        let start = Instant::now();
+        loop {
+            if http_status(&url) == Some(200) {
+                return start.elapsed();
+            }
+            let exited = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
+            if exited.is_some() || start.elapsed() > HANG_TIMEOUT {
+                panic!(
+                    "{} did not become ready (exit status: {exited:?}); output:\n{}",
+                    self.name,
+                    self.output()
+                );
+            }
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Waits until the process exits on its own.
+    pub fn wait_exit(&mut self) -> ExitStatus {
+        let mut child = self.child.take().expect("a process");
+        let mut status = None;
+        wait_until("the process exits", || {
+            status = child.try_wait().ok().flatten();
+            status.is_some()
+        });
+        status.expect("the process has exited")
+    }
+
+    pub fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        let pid = self.pid().and_then(|pid| Pid::from_raw(pid as i32)).expect("a process");
+        kill_process(pid, signal).expect("the signal is sent");
+    }
+
+    /// Suspends the process, as if its machine had frozen.
+    pub fn freeze(&self) {
+        freeze(self.pid().expect("a process") as i32);
+    }
+
+    /// Resumes the process after [`Etcd::freeze`].
+    pub fn thaw(&self) {
+        self.signal(Signal::CONT);
+    }
+
+    /// Kills the process and keeps its data.
+    pub fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            // SIGKILL also terminates a stopped process.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
+    /// Returns the member's entry in `--initial-cluster`.
+    pub fn peer(&self) -> (String, String) {
+        (self.name.clone(), self.peer_url.clone())
+    }
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// A cluster of real etcd processes in a temporary directory.
+pub struct Cluster {
+    pub members: Vec<Etcd>,
+    pub binary: Binary,
+    pub temp_dir: TempDir,
+}
+
+impl Cluster {
+    /// Starts `size` members with `extra` flags and waits until all are ready.
+    pub fn start(binary: &Binary, size: usize, extra: &[&str]) -> Self {
+        let dir = tempfile::Builder::new().prefix("quorate-test-").tempdir().expect("a temporary directory");
+        let names = (0..size).map(|index| format!("m{index}"));
+        let mut members: Vec<_> = names.map(|name| Etcd::prepare(binary, &name, dir.path())).collect();
+        let peers: Vec<_> = members.iter().map(Etcd::peer).collect();
+        for member in &mut members {
+            member.start("new", &peers, extra);
+        }
+        for member in &mut members {
+            member.wait_ready();
+        }
+        Self { members, binary: binary.clone(), temp_dir: dir }
+    }
+
+    /// Prepares an additional member without starting it.
+    pub fn prepare(&self, name: &str) -> Etcd {
+        Etcd::prepare(&self.binary, name, self.temp_dir.path())
+    }
+}
+
+/// Defines the tests `name::v3_5`, `name::v3_6` and `name::v3_7`, which call the function `name` with a minor version.
+#[macro_export]
+macro_rules! test_each_version {
+    ($name:ident) => {
+        $crate::test_each_version!($name: v3_5 V3_5, v3_6 V3_6, v3_7 V3_7);
+    };
+    ($name:ident: $($test:ident $minor:ident),*) => {
+        mod $name {
+            $(#[test]
+            fn $test() {
+                super::$name(quorate_plan::version::Minor::$minor);
+            })*
+        }
+    };
+}

@@ -1,0 +1,115 @@
+//! Runs the reconciler of `quorate up` inside the test process, so that a test can change its timing and
+//! crash it between any two steps.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use quorate_api::manifest;
+use quorate_engine::{Engine, StepError};
+use quorate_hosts::process::{ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, setup};
+use quorate_plan as plan;
+use quorate_plan::{Decision, Policy, Step, World};
+use quorate_telemetry::metrics::Metrics;
+use tokio::time::Instant;
+
+use crate::up::Up;
+
+/// Returns a policy with short delays, so that a test mostly waits for etcd itself.
+pub fn fast_policy() -> Policy {
+    Policy { drain: Duration::from_millis(200), settle: Duration::from_millis(300), ..Policy::default() }
+}
+
+/// Creates a reconciler on the cluster directory, as a new `up` does after the previous one has died.
+pub async fn engine(up: &Up, policy: Policy) -> Engine<ProcessPlatform> {
+    let dir = ClusterDir::new(up.dir());
+    let text = std::fs::read_to_string(dir.manifest()).unwrap();
+    setup::prepare(&dir, &manifest::read(&text).unwrap()).unwrap();
+    let platform = ProcessPlatform::new(dir, etcd_binaries(up).await, up.port).with_policy(policy);
+    Engine::new(platform, policy, Arc::new(Metrics::default()), None)
+}
+
+/// Returns the etcd binaries of a cluster. They are cached, because a test can start hundreds of reconcilers.
+async fn etcd_binaries(up: &Up) -> Binaries {
+    static FOUND: Mutex<BTreeMap<Vec<PathBuf>, Binaries>> = Mutex::new(BTreeMap::new());
+    let paths: Vec<_> = std::iter::once(&up.binary).chain(&up.others).map(|item| item.path.clone()).collect();
+    let known = FOUND.lock().unwrap().get(&paths).cloned();
+    if let Some(known) = known {
+        return known;
+    }
+    let found = Binaries::find(&paths).await.unwrap();
+    FOUND.lock().unwrap().insert(paths, found.clone());
+    found
+}
+
+/// What [`drive`] does after it has executed a step and before anything records the result.
+pub enum AfterStep {
+    Continue,
+    /// Simulates a crash and starts a new reconciler.
+    Crash,
+    /// Returns from the loop.
+    Stop,
+}
+
+/// Reconciles until `done` returns true, and calls `then` after each step. Returns the last observed state.
+pub async fn drive(
+    up: &Up,
+    policy: Policy,
+    limit: Duration,
+    mut then: impl FnMut(&World, &Step, &Result<(), StepError>) -> AfterStep,
+    mut done: impl FnMut(&World, &Decision) -> bool,
+) -> World {
+    let deadline = Instant::now() + limit;
+    let mut operator = engine(up, policy).await;
+    loop {
+        operator.ensure().await.unwrap();
+        let (world, _) = operator.observe().await.unwrap();
+        let decision = plan::decide(&world, Timestamp::now());
+        if done(&world, &decision) {
+            return world;
+        }
+        assert!(Instant::now() < deadline, "timed out after {limit:?}: {} in {world:#?}", decision.reason());
+        let mut pause = Duration::from_millis(if decision.steps().is_empty() { 100 } else { 0 });
+        for step in decision.steps() {
+            let result = operator.execute(&world, step).await;
+            if let Err(error) = &result {
+                pause = error.pause();
+            }
+            match then(&world, step, &result) {
+                AfterStep::Continue => {}
+                AfterStep::Crash => {
+                    operator = engine(up, policy).await;
+                    break;
+                }
+                AfterStep::Stop => return world,
+            }
+            if result.is_err() {
+                break;
+            }
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Returns a predicate that holds when the cluster matches the spec and has `size` members.
+pub fn settled(size: usize) -> impl FnMut(&World, &Decision) -> bool {
+    move |world, decision| matches!(decision, Decision::Settled) && world.incarnations.len() == size
+}
+
+pub fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+/// Returns the sorted names of the member directories.
+pub fn member_dirs(dir: &Path) -> Vec<String> {
+    let mut names: Vec<_> = std::fs::read_dir(dir.join("members"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
+    names.sort();
+    names
+}

@@ -1,0 +1,80 @@
+//! Additional nodes that can lose power or be cut off. CONTRIBUTING.md describes the command in `QUORATE_NODES`.
+
+use std::process::Command;
+
+use quorate_plan::status::ClusterStatus;
+
+use super::namespace::TestNamespace;
+
+/// The added nodes. Their zones are a, b, c, a, b and c.
+pub const NODES: [&str; 6] = ["node2", "node3", "node4", "node5", "node6", "node7"];
+/// The part of a Pod spec that confines the Pod to the added nodes.
+pub const ON_ADDED_NODES: &str = "nodeSelector: {pool: added}, tolerations: [{key: added, operator: Exists}]";
+/// The `spec.storage` for volumes on the disk of a node.
+pub const LOCAL: &str = "storage: {volumeClaimTemplate: {spec: {storageClassName: local, resources: {requests: {storage: 1Gi}}}}}";
+
+/// Runs the command that controls the nodes.
+pub fn nodes(args: &[&str]) {
+    let binary =
+        std::env::var("QUORATE_NODES").expect("QUORATE_NODES names the command that controls the nodes");
+    let output = Command::new(binary).args(args).output().unwrap();
+    assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Brings all added nodes back, whatever an earlier test did to them, and lets only `open` take new Pods.
+pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
+    for node in NODES {
+        nodes(&["mend", node]);
+        // A kubelet registers its Node only when it starts.
+        if !namespace.kubectl.run(&["get", "node", node], "").ok {
+            nodes(&["off", node]);
+        }
+        nodes(&["on", node]);
+    }
+    for node in NODES {
+        namespace
+            .kubectl
+            .must(&["wait", "node", node, "--for=create", "--for=condition=Ready", "--timeout=120s"], "");
+        namespace.kubectl.must(&[if open.contains(&node) { "uncordon" } else { "cordon" }, node], "");
+    }
+    // The taints of a failed node are removed a moment after it is ready.
+    let taints = ["get", "nodes", "--output=jsonpath={.items[*].spec.taints[*].key}"];
+    crate::etcd::wait_until("no node has the taint of a failure", || {
+        let taints = namespace.kubectl.must(&taints, "");
+        !taints.contains("unreachable") && !taints.contains("not-ready")
+    });
+}
+
+/// Creates the cluster `demo` with `size` members on the first `size` added nodes. `more` is added to its spec.
+pub fn cluster(prefix: &str, size: usize, more: &str) -> TestNamespace {
+    let namespace = TestNamespace::new(prefix);
+    prepare(&namespace, &NODES[..size]);
+    namespace.apply("demo", &format!("size: {size}\npodTemplate: {{spec: {{{ON_ADDED_NODES}}}}}\n{more}"));
+    namespace.wait_ready("demo", size.try_into().unwrap());
+    let mut used = placement(&namespace.status("demo"));
+    used.sort();
+    assert_eq!(used, NODES[..size], "each member has its own node");
+    namespace
+}
+
+/// Returns the node of each member.
+pub fn placement(status: &ClusterStatus) -> Vec<String> {
+    status.members.iter().map(|member| member.node.clone()).collect()
+}
+
+/// Returns the name of a member on `node`.
+pub fn member_on(namespace: &TestNamespace, node: &str) -> String {
+    namespace.status("demo").members.into_iter().find(|member| member.node == node).expect("a member").name
+}
+
+/// Returns the node of the leader.
+pub fn leading_node(namespace: &TestNamespace) -> String {
+    let status = namespace.status("demo");
+    status
+        .members
+        .iter()
+        .find(|member| Some(&member.name) == status.leader.as_ref())
+        .expect("a leader")
+        .node
+        .clone()
+}

@@ -1,0 +1,68 @@
+//! Helpers that the test binaries and the benchmarks share.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "tests report failure by panicking"
+)]
+#![allow(
+    missing_docs,
+    clippy::new_without_default,
+    reason = "only the tests of this workspace use the crate"
+)]
+
+pub mod age;
+pub mod bench;
+pub mod cases;
+pub mod clients;
+pub mod clock;
+pub mod cloud;
+pub mod contents;
+pub mod corruption;
+pub mod crd;
+pub mod etcd;
+pub mod gateway;
+pub mod guard;
+pub mod guide;
+pub mod history;
+pub mod hosts;
+pub mod in_process;
+pub mod keys;
+pub mod kubectl;
+pub mod kubernetes;
+pub mod leader;
+pub mod load;
+pub mod old;
+pub mod output;
+pub mod pages;
+pub mod ports;
+pub mod prometheus;
+pub mod readiness;
+pub mod registrator;
+pub mod report;
+pub mod rows;
+pub mod scenario;
+pub mod schema;
+pub mod shell;
+pub mod source;
+pub mod systemd;
+pub mod terminal;
+pub mod tree;
+pub mod up;
+pub mod users;
+pub mod volumes;
+pub mod voters;
+
+use std::time::Duration;
+
+pub const SECONDS: fn(u64) -> Duration = Duration::from_secs;
+pub const MILLIS: fn(u64) -> Duration = Duration::from_millis;
+
+/// The timeout for operations that normally take a few seconds. It detects hangs and is not a speed limit.
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(90);
+
+pub fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}

@@ -1,0 +1,409 @@
+//! A load generator that writes at a steady rate to the endpoints in the cluster status, and then verifies
+//! that no acknowledged write was lost.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    fmt,
+    io::{Seek, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    thread::JoinHandle,
+    time::{Duration, Instant},
+};
+
+use etcd_client::{Channel, Client, ConnectOptions, GetOptions};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
+use hyper_util::client::legacy::connect::HttpConnector;
+use quorate_etcd::tls_config;
+use quorate_pki::SecretKey;
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::sync::OnceCell;
+use tower::{ServiceExt, util::BoxCloneSyncService};
+
+use crate::up::read_status;
+
+/// Puts per second in tests. Each put costs 2 ms of a CPU that a dozen clusters share. This rate measures
+/// gaps to within 20 ms. The benchmarks use a higher rate.
+pub const RATE: u32 = 50;
+/// The timeout of one attempt.
+const PUT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often the endpoints are read from the status.
+const ENDPOINTS_INTERVAL: Duration = Duration::from_millis(50);
+/// How often the disk latency is sampled.
+const DISK_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of the final read.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of loads that this process has started. Each load has its own key prefix, because a key from an
+/// earlier load could hide a lost write.
+static LOADS: AtomicUsize = AtomicUsize::new(0);
+
+/// A running load.
+pub struct Load {
+    stop: Arc<AtomicBool>,
+    thread: JoinHandle<Outcome>,
+    disk: JoinHandle<Duration>,
+    target: Arc<Target>,
+    prefix: String,
+}
+
+/// The endpoints and credentials of the cluster.
+struct Target {
+    endpoints: Endpoints,
+    /// The TLS directory described at [`Load::secured`]. It is read for each new connection.
+    tls: PathBuf,
+    /// The puts that the cluster has acknowledged so far.
+    acknowledged: AtomicUsize,
+}
+
+/// Returns the current client URLs. A load calls this function repeatedly.
+pub type Endpoints = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
+
+/// The result of a load.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// Puts that were started.
+    pub puts: usize,
+    /// Puts whose first attempt failed.
+    pub first_failed: usize,
+    /// Puts that failed after one retry at another endpoint.
+    pub failed: usize,
+    /// Failed puts that got an error on both attempts. Timeouts are not counted, because they depend on the
+    /// speed of the machine.
+    pub rejected: usize,
+    /// The time of each acknowledgement, by key number.
+    acked: BTreeMap<usize, Instant>,
+    /// When the load started and stopped issuing puts.
+    started_at: Option<Instant>,
+    finished_at: Option<Instant>,
+    /// Acknowledged puts whose keys are missing at the end.
+    pub lost: usize,
+    /// The longest time for which the load generator itself was stalled.
+    pub longest_stall: Duration,
+    /// The longest time that writing and syncing one page of a scratch file took during the load.
+    pub disk: Duration,
+}
+
+impl Outcome {
+    /// Returns the intervals without an acknowledgement, longest first. A retry that is acknowledged after
+    /// the load has stopped is ignored, because the puts that would have ended the gap sooner were never sent.
+    pub fn gaps(&self) -> Vec<Duration> {
+        self.gaps_with_start().into_iter().map(|(gap, _)| gap).collect()
+    }
+
+    /// Returns the gaps with their start times.
+    fn gaps_with_start(&self) -> Vec<(Duration, Instant)> {
+        let mut times: Vec<_> = self.acked_in_time().chain(self.started_at).chain(self.finished_at).collect();
+        times.sort_unstable();
+        let mut gaps: Vec<_> = times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).collect();
+        gaps.sort_unstable_by(|a, b| b.cmp(a));
+        gaps
+    }
+
+    fn acked_in_time(&self) -> impl Iterator<Item = Instant> {
+        self.acked.values().copied().filter(|at| self.finished_at.is_none_or(|finished| *at <= finished))
+    }
+
+    /// Returns the number of acknowledged puts.
+    pub fn acknowledged(&self) -> usize {
+        self.acked.len()
+    }
+
+    /// Returns the longest time without an acknowledged put.
+    pub fn longest_gap(&self) -> Duration {
+        self.gaps().first().copied().unwrap_or_default()
+    }
+
+    /// Asserts that most puts were acknowledged. Otherwise the absence of lost writes proves little.
+    pub fn assert_most_acknowledged(&self, description: &str) {
+        let (puts, acknowledged) = (self.puts, self.acknowledged());
+        assert!(
+            acknowledged * 2 > puts,
+            "{description}: only {acknowledged} of {puts} puts were acknowledged"
+        );
+    }
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The start of the longest gap helps to find it in the member logs.
+        let ago = self.gaps_with_start().first().map(|(_, start)| start.elapsed()).unwrap_or_default();
+        write!(
+            f,
+            "{} puts, {} acknowledged, longest gap {} ms at {}, load stalled {} ms, disk stalled {} ms, \
+             {} failed on the first attempt, {} failed after a retry ({} rejected), {} lost",
+            self.puts,
+            self.acknowledged(),
+            self.longest_gap().as_millis(),
+            (jiff::Timestamp::now() - ago).strftime("%T%.3f"),
+            self.longest_stall.as_millis(),
+            self.disk.as_millis(),
+            self.first_failed,
+            self.failed,
+            self.rejected,
+            self.lost
+        )
+    }
+}
+
+impl Load {
+    /// Starts writing `rate` keys per second to the local cluster in `dir`.
+    pub fn start(dir: &Path, rate: u32) -> Self {
+        let tls = dir.join("tls");
+        let dir = dir.to_owned();
+        Self::secured(Arc::new(move || endpoints(&dir)), tls, rate)
+    }
+
+    /// Starts writing `rate` keys per second to `endpoints`, without TLS.
+    pub fn at(endpoints: Endpoints, rate: u32) -> Self {
+        Self::secured(endpoints, PathBuf::new(), rate)
+    }
+
+    /// Like [`Load::at`], but uses TLS for `https` URLs. The directory `tls` contains ca.crt, client.crt and
+    /// client.key. An optional file `name` overrides the server name to verify.
+    pub fn secured(endpoints: Endpoints, tls: PathBuf, rate: u32) -> Self {
+        let target = Arc::new(Target { endpoints, tls, acknowledged: AtomicUsize::new(0) });
+        let stop = Arc::new(AtomicBool::new(false));
+        // Several processes may write to one cluster.
+        let number = LOADS.fetch_add(1, Ordering::Relaxed);
+        let prefix = format!("load/{}/{number}/", std::process::id());
+        let thread = {
+            let (stop, target, prefix) = (Arc::clone(&stop), Arc::clone(&target), prefix.clone());
+            std::thread::spawn(move || run(target, &prefix, rate, &stop))
+        };
+        let disk = {
+            let stop = Arc::clone(&stop);
+            std::thread::spawn(move || slowest_sync(&stop))
+        };
+        Self { stop, thread, disk, target, prefix }
+    }
+
+    /// Returns the endpoints and the TLS directory that the load uses.
+    pub fn target(&self) -> (Endpoints, PathBuf) {
+        (Arc::clone(&self.target.endpoints), self.target.tls.clone())
+    }
+
+    /// Waits until the cluster acknowledges another put.
+    pub fn wait_for_write(&self) {
+        let acknowledged = || self.target.acknowledged.load(Ordering::Relaxed);
+        let before = acknowledged();
+        crate::etcd::wait_until("a put is acknowledged", || acknowledged() > before);
+    }
+
+    /// Stops the load without verifying it.
+    pub fn abandon(self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let _ = self.thread.join();
+    }
+
+    /// Stops the load and reads back every acknowledged key.
+    pub fn finish(self) -> Outcome {
+        self.stop.store(true, Ordering::Relaxed);
+        let mut outcome = self.thread.join().unwrap();
+        outcome.disk = self.disk.join().unwrap();
+        outcome.lost = lost(&self.target, &self.prefix, &outcome.acked);
+        outcome
+    }
+}
+
+/// Returns the longest time that writing and syncing one page took in the temporary directory.
+fn slowest_sync(stop: &AtomicBool) -> Duration {
+    let mut file = tempfile::tempfile().unwrap();
+    let mut slowest = Duration::ZERO;
+    while !stop.load(Ordering::Relaxed) {
+        let start = Instant::now();
+        file.rewind().and_then(|()| file.write_all(&[0; 4096])).and_then(|()| file.sync_data()).unwrap();
+        slowest = slowest.max(start.elapsed());
+        std::thread::sleep(DISK_INTERVAL);
+    }
+    slowest
+}
+
+/// Returns the client URLs of the ready members.
+pub fn endpoints(dir: &Path) -> Vec<String> {
+    read_status(dir)
+        .members
+        .into_iter()
+        .filter(|member| member.ready)
+        .map(|member| member.client_url)
+        .collect()
+}
+
+fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+/// Connects to a member without TLS.
+pub async fn connect(url: &str) -> Option<Client> {
+    let options = ConnectOptions::new().with_connect_timeout(PUT_TIMEOUT).with_timeout(PUT_TIMEOUT);
+    Client::connect([url], Some(options)).await.ok()
+}
+
+/// Connects to a member. An `https` URL uses the certificates in the directory `tls`.
+pub async fn connect_with(url: &str, tls: &Path) -> Option<Client> {
+    if !url.starts_with("https://") {
+        return connect(url).await;
+    }
+    let read = |name: &str| std::fs::read_to_string(tls.join(name)).ok();
+    let key = SecretKey::new(read("client.key")?);
+    let config = tls_config(&read("ca.crt")?, Some((&read("client.crt")?, &key))).ok()?;
+    connect_to(url, config, read("name").and_then(|name| ServerName::try_from(name).ok())).await
+}
+
+/// Connects to a member with the given TLS configuration.
+pub async fn connect_as(url: &str, config: ClientConfig) -> Option<Client> {
+    connect_to(url, config, None).await
+}
+
+/// Connects to a member over TLS. `name` overrides the server name to verify.
+pub async fn connect_to(
+    url: &str,
+    config: ClientConfig,
+    name: Option<ServerName<'static>>,
+) -> Option<Client> {
+    Client::from_channel(channel_to(url, config, name)?, None).await.ok()
+}
+
+/// Returns the channel of [`connect_to`], which connects on first use.
+pub fn channel_to(url: &str, mut config: ClientConfig, name: Option<ServerName<'static>>) -> Option<Channel> {
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    let endpoint = tonic::transport::Endpoint::from_shared(url.to_owned()).ok()?.connect_timeout(PUT_TIMEOUT);
+    let connector = match name {
+        Some(name) => HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name))),
+        None => HttpsConnector::from((tcp, Arc::new(config))),
+    };
+    let channel = endpoint.connect_with_connector_lazy(connector);
+    Some(Channel::Custom(BoxCloneSyncService::new(channel.map_err(tower::BoxError::from))))
+}
+
+/// An endpoint, and where the link to the TLS files leads. A client connects again when it gets new files.
+type Connection = (String, Option<PathBuf>);
+
+struct Shared {
+    target: Arc<Target>,
+    prefix: String,
+    /// One shared connection per endpoint, opened on first use, to avoid a connection storm.
+    clients: Mutex<HashMap<Connection, Arc<OnceCell<Client>>>>,
+    endpoints: Mutex<Vec<String>>,
+    outcome: Mutex<Outcome>,
+    turn: AtomicUsize,
+}
+
+fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outcome {
+    let shared = Arc::new(Shared {
+        prefix: prefix.to_owned(),
+        clients: Mutex::default(),
+        endpoints: Mutex::new((target.endpoints)()),
+        target,
+        outcome: Mutex::default(),
+        turn: AtomicUsize::new(0),
+    });
+    runtime().block_on(tokio::task::LocalSet::new().run_until(async {
+        let mut tick = tokio::time::interval(Duration::from_secs(1) / rate);
+        // Catching up on missed ticks after a short stall would overload the cluster or the client.
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let (mut followed, mut started) = (Instant::now(), Instant::now());
+        shared.outcome.lock().unwrap().started_at = Some(started);
+        let mut tasks = tokio::task::JoinSet::new();
+        let mut number = 0;
+        while !stop.load(Ordering::Relaxed) {
+            tick.tick().await;
+            let waited = std::mem::replace(&mut started, Instant::now()).elapsed();
+            {
+                let mut outcome = shared.outcome.lock().unwrap();
+                outcome.longest_stall = outcome.longest_stall.max(waited);
+            }
+            if followed.elapsed() >= ENDPOINTS_INTERVAL {
+                followed = Instant::now();
+                let now = (shared.target.endpoints)();
+                if !now.is_empty() {
+                    shared.clients.lock().unwrap().retain(|(url, _), _| now.contains(url));
+                    *shared.endpoints.lock().unwrap() = now;
+                }
+            }
+            tasks.spawn_local(put(Arc::clone(&shared), number));
+            number += 1;
+            while tasks.try_join_next().is_some() {}
+        }
+        shared.outcome.lock().unwrap().finished_at = Some(Instant::now());
+        while tasks.join_next().await.is_some() {}
+    }));
+    let mut outcome = shared.outcome.lock().unwrap();
+    std::mem::take(&mut *outcome)
+}
+
+async fn put(shared: Arc<Shared>, number: usize) {
+    shared.outcome.lock().unwrap().puts += 1;
+    let turn = shared.turn.fetch_add(1, Ordering::Relaxed);
+    let mut timed_out = false;
+    for attempt in 0..2 {
+        let url = {
+            let endpoints = shared.endpoints.lock().unwrap();
+            endpoints.get((turn + attempt) % endpoints.len().max(1)).cloned().unwrap_or_default()
+        };
+        let start = Instant::now();
+        let acked = tokio::time::timeout(PUT_TIMEOUT, put_at(&shared, &url, number)).await.unwrap_or(false);
+        // The client reports its own timeout as an error.
+        timed_out |= start.elapsed() >= PUT_TIMEOUT;
+        let mut outcome = shared.outcome.lock().unwrap();
+        match (acked, attempt) {
+            (true, _) => {
+                outcome.acked.insert(number, Instant::now());
+                shared.target.acknowledged.fetch_add(1, Ordering::Relaxed);
+                return;
+            }
+            (false, 0) => outcome.first_failed += 1,
+            (false, _) => {
+                outcome.failed += 1;
+                outcome.rejected += usize::from(!timed_out);
+            }
+        }
+    }
+}
+
+async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
+    let files = std::fs::read_link(shared.target.tls.join("..data")).ok();
+    let connection = Arc::clone(shared.clients.lock().unwrap().entry((url.to_owned(), files)).or_default());
+    let connected =
+        connection.get_or_try_init(|| async { connect_with(url, &shared.target.tls).await.ok_or(()) }).await;
+    let Ok(mut client) = connected.cloned() else { return false };
+    client.put(key(&shared.prefix, number), number.to_string(), None).await.is_ok()
+}
+
+fn key(prefix: &str, number: usize) -> String {
+    format!("{prefix}{number:08}")
+}
+
+/// Counts the acknowledged keys that a linearizable read does not find. Retries until the cluster responds.
+fn lost(target: &Target, prefix: &str, acked: &BTreeMap<usize, Instant>) -> usize {
+    let start = Instant::now();
+    let found = loop {
+        let urls = (target.endpoints)();
+        match runtime().block_on(read(&urls, &target.tls, prefix)) {
+            Some(found) => break found,
+            None => {
+                assert!(start.elapsed() < READ_TIMEOUT, "no member of {urls:?} answers a linearizable read")
+            }
+        }
+        std::thread::sleep(ENDPOINTS_INTERVAL);
+    };
+    acked.keys().filter(|number| !found.contains(&key(prefix, **number))).count()
+}
+
+/// Returns the keys with `prefix` from the first member that responds.
+async fn read(endpoints: &[String], tls: &Path, prefix: &str) -> Option<HashSet<String>> {
+    for url in endpoints {
+        let Some(mut client) = connect_with(url, tls).await else { continue };
+        let options = GetOptions::new().with_prefix().with_keys_only();
+        let response = tokio::time::timeout(PUT_TIMEOUT * 5, client.get(prefix, Some(options))).await;
+        let Ok(Ok(found)) = response else { continue };
+        return Some(found.kvs().iter().map(|kv| String::from_utf8_lossy(kv.key()).into_owned()).collect());
+    }
+    None
+}

@@ -1,0 +1,126 @@
+//! A minimal Markdown reader for the manual's code blocks and headings.
+
+use std::path::{Path, PathBuf};
+
+/// The root directory of the repository.
+pub const ROOT: &str = {
+    let own = env!("CARGO_MANIFEST_DIR");
+    own.split_at(own.len() - "/crates/quorate-test".len()).0
+};
+
+/// A fenced block.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Block {
+    /// The info string, such as `sh run`.
+    pub info: String,
+    /// The contents, without the fence's indentation.
+    pub text: String,
+    /// The line number of the opening fence.
+    pub line: usize,
+    /// The reason in the `not run` comment above the block.
+    pub not_run: Option<String>,
+}
+
+/// A page of the documentation.
+#[derive(Debug, Clone)]
+pub struct Page {
+    /// The path, relative to the repository.
+    pub path: PathBuf,
+    pub text: String,
+}
+
+impl Page {
+    /// Reads a page, given its path relative to the repository.
+    pub fn read(path: impl AsRef<Path>) -> Self {
+        let path = path.as_ref().to_owned();
+        let text = std::fs::read_to_string(Path::new(ROOT).join(&path))
+            .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        Self { path, text }
+    }
+
+    /// All fenced blocks.
+    pub fn blocks(&self) -> Vec<Block> {
+        let mut blocks: Vec<Block> = Vec::new();
+        let mut open: Option<Block> = None;
+        let mut above = "";
+        let mut indent = "";
+        for (number, line) in self.text.lines().enumerate() {
+            match &mut open {
+                Some(block) if line.trim() == "```" => {
+                    blocks.push(block.clone());
+                    open = None;
+                }
+                Some(block) => {
+                    block.text.push_str(line.strip_prefix(indent).unwrap_or(line));
+                    block.text.push('\n');
+                }
+                None => {
+                    if let Some(info) = line.trim_start().strip_prefix("```") {
+                        indent = &line[..line.len() - line.trim_start().len()];
+                        let reason = above.trim().strip_prefix("<!-- not run: ");
+                        open = Some(Block {
+                            info: info.trim().to_owned(),
+                            text: String::new(),
+                            line: number + 1,
+                            not_run: reason.and_then(|item| item.strip_suffix(" -->")).map(str::to_owned),
+                        });
+                    }
+                }
+            }
+            if !line.trim().is_empty() {
+                above = line;
+            }
+        }
+        assert!(open.is_none(), "{}: a block has no end: {open:?}", self.path.display());
+        blocks
+    }
+
+    /// The text outside of blocks, line by line with its number.
+    pub fn prose(&self) -> Vec<(usize, &str)> {
+        let mut inside = false;
+        let mut lines = Vec::new();
+        for (number, line) in self.text.lines().enumerate() {
+            if line.trim_start().starts_with("```") {
+                inside = !inside;
+            } else if !inside {
+                lines.push((number + 1, line));
+            }
+        }
+        lines
+    }
+
+    /// The anchors of its headings, as GitHub and mdBook generate them.
+    pub fn anchors(&self) -> Vec<String> {
+        let mut anchors: Vec<String> = Vec::new();
+        for (_, line) in self.prose() {
+            let title = line.trim_start_matches('#');
+            if title.len() == line.len() || !title.starts_with(' ') {
+                continue;
+            }
+            let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
+            let base: String = title.trim().to_lowercase().chars().filter(is_kept).collect();
+            let base = base.replace(' ', "-");
+            let before = anchors.iter().filter(|anchor| **anchor == base).count();
+            anchors.push(if before == 0 { base } else { format!("{base}-{before}") });
+        }
+        anchors
+    }
+}
+
+/// Returns all pages under a directory of the repository, sorted by path.
+pub fn all_under(dir: &str) -> Vec<Page> {
+    let mut pages = Vec::new();
+    let mut dirs = vec![Path::new(ROOT).join(dir)];
+    while let Some(next) = dirs.pop() {
+        for entry in std::fs::read_dir(&next).unwrap().flatten() {
+            let path = entry.path();
+            if path.is_dir() {
+                dirs.push(path);
+            } else if path.extension().is_some_and(|item| item == "md") {
+                pages.push(Page::read(path.strip_prefix(ROOT).unwrap()));
+            }
+        }
+    }
+    pages.sort_by(|one, other| one.path.cmp(&other.path));
+    pages
+}

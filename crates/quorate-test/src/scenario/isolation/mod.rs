@@ -1,0 +1,263 @@
+//! The isolation table: each row breaks one optional field or outside dependency of a healthy cluster.
+//!
+//! The cluster has TLS, authentication, continuous backup and a user with its own password. After the fault, a
+//! condition and its metric must report it. The members are then restarted one at a time and all at once, and one
+//! loses its data. Each time, all members must serve again, and the user must keep its password.
+
+pub mod hosts;
+pub mod kubernetes;
+pub mod local;
+
+use std::process::Command;
+
+use quorate_plan::status::{ClusterStatus, MemberStatus};
+
+use super::{
+    PREFIX, Platform, USER,
+    client::{Keys, Login},
+    command, eventually, printed,
+};
+use crate::users;
+
+/// The password of [`USER`].
+pub const PASSWORD: &str = "a short password";
+/// An age recipient that lacks its last character.
+pub const MISTYPED_KEY: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8";
+
+/// What the table needs from a platform in addition to the scenario.
+pub trait Isolated: Platform {
+    /// Prepares a working backup store and the metrics, and returns the value of `spec.backup.store`.
+    fn prepare(&mut self) -> String;
+
+    /// Stores a password, and returns the `spec.password` that refers to it.
+    fn store_password(&mut self, password: &str) -> String;
+
+    /// Creates or changes the cluster with `fields`, and the documents in `users`.
+    fn edit(&mut self, fields: &[&str], users: &str);
+
+    /// Kills these members at once, and starts what a reboot of their machines would start.
+    fn reboot(&mut self, members: &[&MemberStatus]);
+
+    /// Returns a value that changes when the member's machine reboots.
+    fn run_id(&self, member: &MemberStatus) -> String {
+        self.process(member)
+    }
+
+    /// Destroys the data of one member.
+    fn wipe(&mut self, member: &MemberStatus);
+
+    /// Returns how many members clients are routed to.
+    fn in_service(&self, status: &ClusterStatus) -> usize {
+        status.members.iter().filter(|member| member.ready).count()
+    }
+
+    /// Returns the lines of Quorate's metrics about this cluster, or `None` if no metrics are served.
+    fn metrics(&self) -> Option<String>;
+}
+
+/// The cluster of one row.
+pub struct Cluster<P> {
+    pub platform: P,
+    store: String,
+    password: String,
+    /// The conditions that must stay `False`, each with a part of its message.
+    expected: Vec<(&'static str, &'static str)>,
+}
+
+impl<P: Isolated> Cluster<P> {
+    /// Creates the healthy cluster, and writes one key.
+    pub fn healthy(mut platform: P) -> Self {
+        let (store, password) = (platform.prepare(), platform.store_password(PASSWORD));
+        let mut cluster = Self { platform, store, password, expected: Vec::new() };
+        cluster.edit(&[], "");
+        cluster.wait("the cluster is healthy", |status| {
+            ["Ready", "AuthReady", "Recording", "BackedUp"].iter().all(|kind| status.is(kind))
+        });
+        cluster.writes();
+        cluster
+    }
+
+    /// Changes `spec.backup`, in which `fields` need not name the store.
+    pub fn edit_backup(&mut self, fields: &str) -> &mut Self {
+        let store =
+            if fields.contains("store: ") { String::new() } else { format!(", store: {}", self.store) };
+        self.edit(&[&format!("backup: {{continuous: true, {fields}{store}}}")], "")
+    }
+
+    /// Adds fields to the spec, and more users.
+    pub fn edit(&mut self, fields: &[&str], users: &str) -> &mut Self {
+        let backup = format!("backup: {{continuous: true, schedule: '0 0 29 2 *', store: {}}}", self.store);
+        let mut all = [&["tls: {}", "auth: {mode: Enabled}"], fields].concat();
+        all.extend(Some(&*backup).filter(|_| !fields.iter().any(|field| field.starts_with("backup: "))));
+        self.platform.edit(&all, &(users::app(USER, &format!("password: {}", self.password)) + users));
+        self
+    }
+
+    /// Waits until a condition is `False` with `words` in its message, and its metric is 0.
+    pub fn reports(&mut self, condition: &'static str, words: &'static str) -> &mut Self {
+        self.expected.push((condition, words));
+        self.wait(&format!("{condition} reports {words:?}"), |status| self.has_expected_conditions(status));
+        if condition != "MetricsReady" {
+            eventually(&format!("the metric of {condition} is 0"), || {
+                let metrics = self.platform.metrics().unwrap_or_default();
+                let is_zero = |line: &str| {
+                    line.starts_with("quorate_cluster_condition{")
+                        && line.ends_with(&format!("\"{condition}\"}} 0"))
+                };
+                if metrics.lines().any(is_zero) { Ok(()) } else { Err(metrics) }
+            });
+        }
+        self
+    }
+
+    /// Expects all members to serve after restarts, and a member that loses its data to be replaced.
+    pub fn survives(&mut self) -> &mut Self {
+        let lost = self.survives_restarts().serves().members.remove(0);
+        self.platform.wipe(&lost);
+        self.wait("the member is replaced", |status| {
+            status.ready_members == 3 && status.members.iter().all(|member| member.name != lost.name)
+        });
+        self.serves();
+        self
+    }
+
+    /// Expects all members to serve after they were restarted one at a time, and then all at once.
+    pub fn survives_restarts(&mut self) -> &mut Self {
+        let members = self.serves().members;
+        let all: Vec<_> = members.iter().collect();
+        for group in all.chunks(1).chain([&all[..]]) {
+            let before: Vec<_> = group.iter().map(|member| self.platform.run_id(member)).collect();
+            self.platform.reboot(group);
+            self.serves();
+            for (member, before) in group.iter().zip(before) {
+                assert_ne!(self.platform.run_id(member), before, "{} was not restarted", member.name);
+            }
+        }
+        self
+    }
+
+    /// Writes the key.
+    pub fn writes(&self) {
+        let endpoint = self.platform.endpoint(&self.wait("a member", |status| status.size > 0).members[0]);
+        eventually("a put", || self.user()?.put(&endpoint, PREFIX, "kept"));
+    }
+
+    /// Expects the cluster to become healthy once the spec is as it was.
+    pub fn recovers(&mut self) {
+        let reported = std::mem::take(&mut self.expected);
+        self.edit(&[], "").wait("the conditions are cleared", |status| {
+            status.is("Ready")
+                && reported
+                    .iter()
+                    .all(|(kind, _)| status.condition(kind).is_none_or(|condition| condition.is_true()))
+        });
+    }
+
+    /// Waits until `quorate status` satisfies `done`.
+    pub fn wait(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+        wait(&self.platform, description, done)
+    }
+
+    /// Waits until three members are in service, and each serves the key to the user.
+    fn serves(&self) -> ClusterStatus {
+        let read = |member: &MemberStatus| {
+            let keys = self.user()?.get(&self.platform.endpoint(member), PREFIX)?;
+            assert_eq!(keys, Keys::from([(PREFIX.into(), "kept".into())]), "on {}", member.name);
+            Ok(())
+        };
+        eventually("all members serve", || {
+            let status = self.wait("three members are in service, and the fault is reported", |status| {
+                status.members.len() == 3
+                    && self.platform.in_service(status) == 3
+                    && self.has_expected_conditions(status)
+            });
+            status.members.iter().try_for_each(read).map(|()| status)
+        })
+    }
+
+    fn has_expected_conditions(&self, status: &ClusterStatus) -> bool {
+        self.expected.iter().all(|(kind, words)| {
+            status
+                .condition(kind)
+                .is_some_and(|condition| condition.is_false() && condition.message.contains(words))
+        })
+    }
+
+    fn user(&self) -> Result<Login, String> {
+        let files = self.platform.user_files();
+        let login = Login::certificate_and_password(&files)?;
+        assert_eq!(files["password"], PASSWORD, "the user's credentials have another password");
+        Ok(login)
+    }
+}
+
+/// Waits until `quorate status` satisfies `done`.
+pub fn wait(
+    platform: &dyn Platform,
+    description: &str,
+    done: impl Fn(&ClusterStatus) -> bool,
+) -> ClusterStatus {
+    eventually(description, || {
+        let output = command(platform, &["status", "-o", "json"]);
+        serde_json::from_slice(&output.stdout).ok().filter(&done).ok_or_else(|| printed(&output))
+    })
+}
+
+/// Defines the rows that all platforms share, for the platform that `$platform` evaluates to.
+#[macro_export]
+macro_rules! test_isolation {
+    ($platform:expr) => {
+        #[test]
+        fn a_schedule_that_is_never_due() {
+            let mut cluster = $crate::scenario::isolation::Cluster::healthy($platform);
+            cluster.edit_backup("schedule: '0 25 * * *'").reports("BackedUp", "spec.backup.schedule");
+            cluster.survives().recovers();
+        }
+
+        #[test]
+        fn a_password_that_is_too_long() {
+            let mut cluster = $crate::scenario::isolation::Cluster::healthy($platform);
+            cluster.platform.store_password(&"long".repeat(32));
+            let other = $crate::users::user("other", "{prefix: /other/, may: Read}");
+            cluster.edit(&[], &other).reports("AuthReady", "at most 72 bytes").survives();
+            cluster.platform.store_password($crate::scenario::isolation::PASSWORD);
+            cluster.recovers();
+        }
+    };
+}
+
+/// Creates a cluster with one user whose password etcd would refuse, and another user.
+pub fn enables_authentication_despite_a_long_password(mut platform: impl Isolated) {
+    platform.prepare();
+    let password = platform.store_password(&"long".repeat(32));
+    let users =
+        users::app("a-first-user", &format!("password: {password}")) + &users::app(USER, "secret: {}");
+    platform
+        .edit(&["tls: {peer: {mode: Disabled}, client: {mode: Disabled}}", "auth: {mode: Enabled}"], &users);
+    let status = wait(&platform, "the cluster is ready", |status| {
+        status.is("Ready")
+            && status.condition("AuthReady").is_some_and(|condition| condition.reason == "NoPassword")
+    });
+    assert!(status.condition("AuthReady").unwrap().message.contains("a-first-user"));
+    let endpoint = platform.endpoint(&status.members[0]);
+    assert!(Login::None.get(&endpoint, PREFIX).unwrap_err().contains("user name is empty"));
+    eventually("the other user writes", || {
+        Login::password(&platform.user_files())?.put(&endpoint, PREFIX, "")
+    });
+}
+
+/// The settings of an object store that is down. With access keys, the client asks no metadata service for any.
+const STORE_DOWN: [(&str, &str); 5] = [
+    ("AWS_ENDPOINT", "http://127.0.0.1:1"),
+    ("AWS_ALLOW_HTTP", "true"),
+    ("AWS_REGION", "us-east-1"),
+    ("AWS_ACCESS_KEY_ID", "test"),
+    ("AWS_SECRET_ACCESS_KEY", "test"),
+];
+
+/// Returns the metrics that are served at an address.
+fn scrape(address: &str) -> Option<String> {
+    let url = format!("http://{address}/metrics");
+    let output = Command::new("curl").args(["-sf", "--noproxy", "*", "-m", "5", &url]).output().unwrap();
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}

@@ -1,0 +1,89 @@
+//! How the scenario operates a cluster on Kubernetes.
+
+use quorate_plan::status::MemberStatus;
+
+use super::{
+    Platform, USER,
+    client::{Endpoint, Files},
+};
+use crate::{
+    SECONDS,
+    kubernetes::{
+        PVC,
+        namespace::{TestNamespace, secret},
+    },
+};
+
+const APPLY: [&str; 3] = ["apply", "--filename", "-"];
+
+impl Platform for TestNamespace {
+    fn create(&mut self, fields: &[&str]) {
+        self.kubectl.must(&APPLY, PVC);
+        self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
+        self.wait_ready("demo", 3);
+    }
+
+    fn add_user(&mut self, _: &[&str], manifest: &str) {
+        self.kubectl.must(&APPLY, manifest);
+    }
+
+    fn flags(&self, command: &str) -> Vec<String> {
+        let mut flags = vec![format!("--namespace={}", self.kubectl.name())];
+        flags.extend(["backup", "restore"].contains(&command).then(|| "--claim=backups".to_owned()));
+        flags
+    }
+
+    fn admin_files(&self) -> Files {
+        ["demo-client", "demo-login"].into_iter().filter_map(|name| secret(self, name)).flatten().collect()
+    }
+
+    fn user_files(&self) -> Files {
+        secret(self, &format!("{USER}-etcd")).unwrap_or_default()
+    }
+
+    /// This machine cannot resolve the names of Pods, and certificates do not contain their addresses.
+    fn endpoint(&self, member: &MemberStatus) -> Endpoint {
+        let (scheme, rest) = member.client_url.split_once("://").unwrap();
+        let (_, port) = rest.rsplit_once(':').unwrap();
+        Endpoint {
+            url: format!("{scheme}://{}:{port}", self.address(&member.name)),
+            server_name: Some(format!("demo.{}.svc", self.kubectl.name())),
+        }
+    }
+
+    fn process(&self, member: &MemberStatus) -> String {
+        self.pod_uid(&member.name).expect("the member has a Pod")
+    }
+
+    fn has_storage(&self, member: &MemberStatus) -> bool {
+        self.pvcs().contains(&member.name)
+    }
+
+    fn lose(&mut self, members: &[&MemberStatus]) {
+        let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
+        self.delete_all_with_data(&names);
+        self.wait("demo", "the loss of data is reported", SECONDS(30), |status| {
+            let lost = status.condition("QuorumLost");
+            !status.is("Available") && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")
+        });
+    }
+
+    fn after_recovery(&mut self, survivor: &MemberStatus, output: &str) {
+        let label = "quorate.dev/former-data-of=demo";
+        assert!(output.contains(label), "the output must tell how to find the old volumes");
+        let retained = self.kubectl.must(&["get", "pvc", "--selector", label, "--output=name"], "");
+        // The restore has left three more.
+        assert!(
+            retained.contains(&survivor.name) && retained.lines().count() == 4,
+            "{}: {retained}",
+            survivor.name
+        );
+    }
+
+    fn diagnostics(&self) -> String {
+        let operator = ["logs", "--namespace=quorate-system", "deployment/quorate"];
+        let log = self.kubectl.run(&operator, "").out;
+        let lines: Vec<_> = log.lines().filter(|line| line.contains(self.kubectl.name())).collect();
+        format!("{}\n{}", lines.join("\n"), self.describe("demo", &self.status("demo")))
+    }
+}

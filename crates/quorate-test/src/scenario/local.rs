@@ -1,0 +1,61 @@
+//! How the scenario operates a cluster in local mode.
+
+use quorate_plan::status::MemberStatus;
+
+use super::{
+    Platform, USER,
+    client::{Files, read_files},
+};
+use crate::up::Up;
+
+impl Platform for Up {
+    fn create(&mut self, fields: &[&str]) {
+        self.apply(&fields.join(", "), "");
+        self.run();
+    }
+
+    fn add_user(&mut self, fields: &[&str], manifest: &str) {
+        self.apply(&fields.join(", "), manifest);
+    }
+
+    fn flags(&self, command: &str) -> Vec<String> {
+        let store = self.dir().with_file_name("store");
+        let mut flags = vec![format!("--dir={}", self.dir().display())];
+        flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
+        flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
+        if ["restore", "recover"].contains(&command) {
+            flags.extend([format!("--etcd={}", self.binary.path.display()), format!("--port={}", self.port)]);
+        }
+        flags
+    }
+
+    fn admin_files(&self) -> Files {
+        read_files(&self.dir(), &["tls", "login"])
+    }
+
+    fn user_files(&self) -> Files {
+        read_files(&self.dir().join("users"), &[USER])
+    }
+
+    fn process(&self, member: &MemberStatus) -> String {
+        self.member_pid(&member.name).expect("the member runs").to_string()
+    }
+
+    fn has_storage(&self, member: &MemberStatus) -> bool {
+        self.member_dir(&member.name).exists()
+    }
+
+    fn lose(&mut self, members: &[&MemberStatus]) {
+        self.succeed(&["down"]);
+        assert_eq!(self.join(), Some(0));
+        members.iter().for_each(|member| self.delete_data(&member.name));
+    }
+
+    fn after_recovery(&mut self, _: &MemberStatus, _: &str) {
+        self.run();
+    }
+
+    fn diagnostics(&self) -> String {
+        format!("output of `up`:\n{}", self.log())
+    }
+}

@@ -1,0 +1,348 @@
+//! One scenario for all platforms: every operation on one cluster, through the `quorate` binary.
+//!
+//! Features that work alone can fail together, so each platform runs the scenario with every [`Setup`].
+
+pub mod client;
+pub mod hosts;
+pub mod isolation;
+pub mod kubernetes;
+pub mod local;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    process::{Command, Output},
+    thread::sleep,
+    time::Instant,
+};
+
+use quorate_plan::status::{ClusterStatus, MemberStatus};
+
+use self::client::{Contents, Endpoint, Files, Keys, Login};
+use crate::{MILLIS, SECONDS, up::quorate_path, users::user};
+
+/// The user that the scenario adds, and the only prefix that it may access.
+pub const USER: &str = "app";
+const PREFIX: &str = "/app/";
+/// The timeout of a command or a wait, in seconds. It detects hangs and is not a speed limit.
+const TIMEOUT: u64 = 180;
+
+/// The security settings of the cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Setup {
+    pub tls: bool,
+    pub auth: bool,
+}
+
+/// What differs between the platforms for the cluster `demo`.
+pub trait Platform {
+    /// Creates a cluster of three members. Each of `fields` is a field of the spec on one line.
+    fn create(&mut self, fields: &[&str]);
+
+    /// Applies the manifest of an EtcdUser to the cluster that was created with `fields`.
+    fn add_user(&mut self, fields: &[&str], manifest: &str);
+
+    /// Returns the flags that a command needs to find the cluster, the backup store and etcd.
+    fn flags(&self, command: &str) -> Vec<String>;
+
+    /// Returns the administrator's credentials under the file names of a user's credentials.
+    fn admin_files(&self) -> Files;
+
+    /// Returns the credentials of [`USER`], as far as they exist.
+    fn user_files(&self) -> Files;
+
+    /// Returns where this machine reaches a member.
+    fn endpoint(&self, member: &MemberStatus) -> Endpoint {
+        Endpoint { url: member.client_url.clone(), server_name: None }
+    }
+
+    /// Returns a value that changes when a member is restarted.
+    fn process(&self, member: &MemberStatus) -> String;
+
+    /// Returns whether a member has its directory or volume.
+    fn has_storage(&self, member: &MemberStatus) -> bool;
+
+    /// Destroys the data of these members at once, and returns when `quorate recover` may run.
+    fn lose(&mut self, members: &[&MemberStatus]);
+
+    /// Does and checks what the platform's user does after `quorate recover` has printed `output`.
+    fn after_recovery(&mut self, survivor: &MemberStatus, output: &str);
+
+    /// Returns logs that help to explain a failure.
+    fn diagnostics(&self) -> String;
+}
+
+/// Runs the scenario.
+pub fn run(platform: &mut dyn Platform, setup: Setup) {
+    let mut scenario = Scenario {
+        platform,
+        setup,
+        status: ClusterStatus::default(),
+        keys: Keys::new(),
+        backed_up: Keys::new(),
+        admin: Login::None,
+        user: None,
+    };
+    let steps: [(&str, Step); 9] = [
+        ("create", |scenario| scenario.create()),
+        ("add-user", |scenario| scenario.add_user()),
+        ("scale-out", |scenario| scenario.scale(5)),
+        ("scale-in", |scenario| scenario.scale(3)),
+        ("replace", |scenario| scenario.replace()),
+        ("restart", |scenario| scenario.restart()),
+        ("back-up", |scenario| scenario.back_up()),
+        ("restore", |scenario| scenario.restore()),
+        ("recover", |scenario| scenario.recover()),
+    ];
+    for (name, step) in steps {
+        let start = Instant::now();
+        println!("--- step {name}");
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            step(&mut scenario);
+            scenario.write(name);
+            scenario.check();
+        }));
+        if let Err(panic) = outcome {
+            let status = printed(&scenario.command(&["status", "-o", "wide"]));
+            eprintln!("{}\n{status}\nstep {name} failed with {setup:?}", scenario.platform.diagnostics());
+            resume_unwind(panic);
+        }
+        println!("--- step {name} took {:.1?}", start.elapsed());
+    }
+}
+
+type Step = fn(&mut Scenario<'_>);
+
+/// A cluster, and what it must contain.
+struct Scenario<'p> {
+    platform: &'p mut dyn Platform,
+    setup: Setup,
+    /// The status after the last step.
+    status: ClusterStatus,
+    keys: Keys,
+    backed_up: Keys,
+    /// Credentials are read only once, because no operation may invalidate them.
+    admin: Login,
+    user: Option<Login>,
+}
+
+impl Scenario<'_> {
+    fn create(&mut self) {
+        self.platform.create(&self.fields());
+        self.status = self.wait_ready(3, |_| true);
+        self.admin = eventually("the admin credentials", || self.login(&self.platform.admin_files()));
+    }
+
+    fn add_user(&mut self) {
+        self.platform.add_user(&self.fields(), &user(USER, &format!("{{prefix: {PREFIX}, may: ReadWrite}}")));
+        self.user = Some(eventually("the user's credentials", || {
+            let files = self.platform.user_files();
+            files.get("username").ok_or("the user has no files")?;
+            self.login(&files)
+        }));
+        self.expect_members(3, 3);
+    }
+
+    fn scale(&mut self, size: usize) {
+        let output = self.request(&["scale", &size.to_string()], size);
+        let confirmation = format!("cluster demo: size {} → {size}\n", self.status.size);
+        assert!(output.starts_with(&confirmation), "expected {confirmation:?}");
+        self.expect_members(size, 3);
+    }
+
+    fn replace(&mut self) {
+        let leader = self.leader().name;
+        let output = self.request(&["replace", &leader], 3);
+        assert!(output.starts_with(&format!("member {leader} will be replaced by a new member\n")));
+        self.expect_members(3, 2);
+        assert!(self.status.members.iter().all(|member| member.name != leader), "{leader} is still a member");
+    }
+
+    fn restart(&mut self) {
+        let leader = self.leader();
+        let before = self.platform.process(&leader);
+        self.request(&["restart", &leader.name], 3);
+        assert_ne!(self.platform.process(&leader), before, "{} was not restarted", leader.name);
+        self.expect_members(3, 3);
+    }
+
+    fn back_up(&mut self) {
+        assert!(self.succeed(&["backup"]).contains("verified  yes"));
+        self.backed_up = self.keys.clone();
+        self.expect_members(3, 3);
+    }
+
+    /// The restore must undo the write that follows the backup.
+    fn restore(&mut self) {
+        assert_ne!(self.keys, self.backed_up);
+        self.succeed(&["restore", "--yes"]);
+        self.keys = self.backed_up.clone();
+        self.expect_new_cluster();
+    }
+
+    /// The survivor is a follower. It has every key, because [`Self::check`] has read them from it.
+    fn recover(&mut self) {
+        let (leader, members) = (self.leader(), self.status.members.clone());
+        let survivor = members.iter().find(|member| member.name != leader.name).unwrap();
+        self.platform.lose(&Vec::from_iter(members.iter().filter(|member| member.name != survivor.name)));
+        let output = self.succeed(&["recover", "--yes"]);
+        self.platform.after_recovery(survivor, &output);
+        self.expect_new_cluster();
+    }
+
+    /// Expects the same cluster with `size` members, of which `retained` have their earlier name and ID. Members
+    /// that left must not keep their storage.
+    fn expect_members(&mut self, size: usize, retained: usize) {
+        let now = self.wait_ready(size, |_| true);
+        assert_eq!(now.cluster_id, self.status.cluster_id, "the cluster ID changed");
+        let (before, after) = (identities(&self.status), identities(&now));
+        let same = after.iter().filter(|(name, id)| before.get(*name) == Some(id)).count();
+        assert_eq!(same, retained, "the number of members that stayed: {before:?} → {after:?}");
+        for gone in self.status.members.iter().filter(|member| !after.contains_key(&member.name)) {
+            eventually(&format!("the storage of {} is deleted", gone.name), || {
+                if self.platform.has_storage(gone) { Err("it still exists".into()) } else { Ok(()) }
+            });
+        }
+        self.status = now;
+    }
+
+    /// Expects a new cluster ID and three new members.
+    fn expect_new_cluster(&mut self) {
+        let now = self.wait_ready(3, |status| status.cluster_id != self.status.cluster_id);
+        let (before, after) = (identities(&self.status), identities(&now));
+        assert!(after.keys().all(|name| !before.contains_key(name)), "{before:?} → {after:?}");
+        self.status = now;
+    }
+
+    /// Writes one more key, as the user once it exists.
+    fn write(&mut self, step: &str) {
+        let (key, value) = (format!("{PREFIX}{step}"), format!("written after {step}"));
+        let (login, endpoint) =
+            (self.user.as_ref().unwrap_or(&self.admin), self.platform.endpoint(&self.leader()));
+        eventually(&format!("a put to {}", endpoint.url), || login.put(&endpoint, &key, &value));
+        self.keys.insert(key, value);
+    }
+
+    /// Checks the data, the membership and the access rules as each member serves them.
+    fn check(&self) {
+        let Setup { tls, auth } = self.setup;
+        let expected = Contents {
+            cluster_id: self.status.cluster_id.clone().unwrap(),
+            members: BTreeSet::from_iter(identities(&self.status).into_keys()),
+            keys: self.keys.clone(),
+        };
+        for member in &self.status.members {
+            let (name, endpoint) = (&member.name, self.platform.endpoint(member));
+            assert_eq!(endpoint.url.starts_with("https://"), tls, "{name} serves {}", endpoint.url);
+            let found =
+                eventually(&format!("the admin reads {name}"), || self.admin.contents(&endpoint, PREFIX));
+            assert_eq!(found, expected, "the contents of {name} (left) are not as expected (right)");
+            // The member has just answered, so a closed TLS connection is a refusal and not an outage.
+            let refusal = if tls { Some("") } else { auth.then_some("user name is empty") };
+            let anonymous = self.admin.anonymous();
+            expect_read(&format!("a client without credentials on {name}"), refusal, || {
+                anonymous.get(&endpoint, PREFIX)
+            });
+        }
+        // One member is enough for the user, because each password check costs 100 ms of CPU time.
+        let Some(user) = &self.user else { return };
+        let endpoint = self.platform.endpoint(self.status.members.last().unwrap());
+        assert_eq!(eventually("the user reads its prefix", || user.get(&endpoint, PREFIX)), self.keys);
+        let refusal = auth.then_some("permission denied");
+        expect_read("the user outside its prefix", refusal, || user.get(&endpoint, "/other/"));
+    }
+
+    fn fields(&self) -> Vec<&'static str> {
+        let tls = if self.setup.tls {
+            "tls: {}"
+        } else {
+            "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}"
+        };
+        [tls].into_iter().chain(self.setup.auth.then_some("auth: {mode: Enabled}")).collect()
+    }
+
+    fn login(&self, files: &Files) -> Result<Login, String> {
+        match self.setup {
+            Setup { tls: true, .. } => Login::certificate(files),
+            Setup { auth: true, .. } => Login::password(files),
+            // etcd rejects a login while authentication is disabled.
+            _ => Ok(Login::None),
+        }
+    }
+
+    fn leader(&self) -> MemberStatus {
+        let leads = |one: &&MemberStatus| Some(&one.name) == self.status.leader.as_ref();
+        self.status.members.iter().find(leads).expect("the leader is a member").clone()
+    }
+
+    /// Waits until `quorate status` shows `size` ready members and satisfies `also`.
+    fn wait_ready(&self, size: usize, also: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+        eventually(&format!("the expected cluster is ready with {size} members"), || {
+            let output = self.command(&["status", "-o", "json"]);
+            let status: ClusterStatus =
+                serde_json::from_slice(&output.stdout).map_err(|_| printed(&output))?;
+            let complete = status.members.len() == size && status.members.iter().all(|member| member.ready);
+            match complete && status.is("Ready") && status.leader.is_some() && also(&status) {
+                true => Ok(status),
+                false => Err(printed(&output)),
+            }
+        })
+    }
+
+    /// Runs a command with `--wait`, which must end with `size` ready members.
+    fn request(&self, arguments: &[&str], size: usize) -> String {
+        let output = self.succeed(&[arguments, &["--wait"]].concat());
+        let done = format!("done: {size} of {size} members are ready\n");
+        assert!(output.ends_with(&done), "expected {done:?}");
+        output
+    }
+
+    /// Runs a command that must succeed, shows all of its output, and returns its stdout.
+    fn succeed(&self, arguments: &[&str]) -> String {
+        let output = self.command(arguments);
+        println!("$ quorate {}\n{}", arguments.join(" "), printed(&output));
+        assert!(output.status.success(), "{arguments:?}: {} (124 is a timeout)", output.status);
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn command(&self, arguments: &[&str]) -> Output {
+        command(self.platform, arguments)
+    }
+}
+
+/// Runs `quorate` on the cluster.
+fn command(platform: &dyn Platform, arguments: &[&str]) -> Output {
+    let mut command = Command::new("timeout");
+    command.arg(TIMEOUT.to_string()).arg(quorate_path()).args(arguments).args(platform.flags(arguments[0]));
+    command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()
+}
+
+/// Returns the ID of each member by name.
+fn identities(status: &ClusterStatus) -> BTreeMap<String, Option<String>> {
+    status.members.iter().map(|member| (member.name.clone(), member.id.clone())).collect()
+}
+
+fn printed(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+/// Expects a read to fail with an error that contains `refusal`, or to succeed if that is `None`.
+fn expect_read(who: &str, refusal: Option<&str>, read: impl Fn() -> Result<Keys, String>) {
+    eventually(who, || match (read(), refusal) {
+        (Ok(keys), Some(_)) => panic!("{who} was not refused, and read {keys:?}"),
+        (Err(error), Some(words)) if error.contains(words) && error != client::NO_RESPONSE => Ok(()),
+        (result, _) => result.map(drop),
+    });
+}
+
+/// Repeats `attempt` until it succeeds. On a timeout, panics with its last error.
+fn eventually<T>(description: &str, attempt: impl Fn() -> Result<T, String>) -> T {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(error) => assert!(start.elapsed() < SECONDS(TIMEOUT), "timed out: {description}\n{error}"),
+        }
+        sleep(MILLIS(400));
+    }
+}

@@ -1,0 +1,146 @@
+//! Runs the code blocks of a manual page in one shell and compares their output with the page.
+
+use std::{
+    ffi::OsString,
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::pages::{Block, Page};
+
+/// The environment in which a page runs.
+pub struct Shell {
+    /// The initial working directory.
+    pub dir: PathBuf,
+    /// Directories to prepend to `PATH`.
+    pub path_dirs: Vec<PathBuf>,
+    /// Text replacements to apply to the page, such as ports.
+    pub replacements: Vec<(String, String)>,
+    /// The timeout for all blocks together. A busy machine takes several times as long as an idle one.
+    pub limit: Duration,
+    /// Additional environment variables.
+    pub variables: Vec<(&'static str, OsString)>,
+}
+
+/// Marks the beginning of a block in the output.
+const MARK: &str = "=== block at line ";
+
+impl Shell {
+    /// Runs the page's `sh run` blocks, then kills every process that they started.
+    pub fn run(&self, page: &Page) {
+        let blocks = page.blocks();
+        let (script, log) = (self.dir.join("page.sh"), self.dir.join("page.log"));
+        fs::write(&script, self.script(&blocks)).unwrap();
+        let output = File::create(&log).unwrap();
+        let mut path = self.path_dirs.clone();
+        path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+        let mut child = Command::new("setsid");
+        child.args(["--wait", "bash", "-euo", "pipefail"]).arg(&script).current_dir(&self.dir);
+        child.env("PATH", std::env::join_paths(path).unwrap());
+        let etcdctl = ["ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"];
+        for name in ["QUORATE_DIR", "QUORATE_ETCD", "RUST_LOG"].into_iter().chain(etcdctl) {
+            child.env_remove(name);
+        }
+        child.envs(self.variables.iter().map(|(name, value)| (name, value)));
+        child.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
+        let mut child = child.spawn().unwrap();
+        let start = Instant::now();
+        let status = loop {
+            if let Some(status) = child.try_wait().unwrap() {
+                break Some(status);
+            }
+            if start.elapsed() > self.limit {
+                break None;
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        };
+        self.kill_all();
+        let _ = child.wait();
+        let transcript = fs::read_to_string(&log).unwrap_or_default();
+        let name = page.path.display();
+        assert!(
+            status.is_some_and(|status| status.success()),
+            "{name}: exit status {status:?}\n{transcript}"
+        );
+        self.compare(page, &blocks, &transcript);
+    }
+
+    /// Joins the blocks into one script. Each block first prints its line number to delimit its output.
+    fn script(&self, blocks: &[Block]) -> String {
+        // The shell leads its own process group, so its PID identifies everything that it starts.
+        let mut script = "echo $$ >page.pid\n".to_owned();
+        for block in blocks.iter().filter(|block| block.info == "sh run") {
+            let text = self.replaced(&block.text);
+            script += &format!("echo; echo '{MARK}{}'\n{text}\n", block.line);
+        }
+        script
+    }
+
+    fn replaced(&self, text: &str) -> String {
+        self.replacements.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+    }
+
+    /// Kills the processes that the page left running.
+    fn kill_all(&self) {
+        let pid = fs::read_to_string(self.dir.join("page.pid")).unwrap_or_default();
+        if let Some(group) = pid.trim().parse().ok().and_then(Pid::from_raw) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+        for pid in crate::up::processes_below(&self.dir) {
+            if let Some(pid) = Pid::from_raw(pid) {
+                let _ = rustix::process::kill_process(pid, Signal::KILL);
+            }
+        }
+    }
+
+    fn compare(&self, page: &Page, blocks: &[Block], transcript: &str) {
+        let mut compared = blocks.iter();
+        while let Some(block) = compared.next() {
+            if block.info != "sh run" {
+                continue;
+            }
+            let Some(shown) = compared.clone().next().filter(|next| next.info == "text output") else {
+                continue;
+            };
+            let begin = format!("{MARK}{}\n", block.line);
+            let printed = transcript.split(&begin).nth(1).unwrap().split(MARK).next().unwrap();
+            let lines: Vec<String> = printed.lines().map(normalize_spaces).collect();
+            for expected in
+                self.replaced(&shown.text).lines().map(normalize_spaces).filter(|item| !item.is_empty())
+            {
+                let found = lines.iter().any(|line| matches_pattern(line, &expected));
+                assert!(found, "{}:{}: {expected:?} is not in\n{printed}", page.path.display(), shown.line);
+            }
+        }
+    }
+}
+
+fn normalize_spaces(line: &str) -> String {
+    line.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Returns whether a line contains the parts of a pattern in order. `…` matches any text.
+fn matches_pattern(line: &str, expected: &str) -> bool {
+    let mut rest = line;
+    expected.split('…').map(str::trim).all(|part| match rest.find(part) {
+        Some(at) => {
+            rest = &rest[at + part.len()..];
+            true
+        }
+        None => false,
+    })
+}
+
+/// Creates a directory of symlinks to binaries, under the names that the page uses.
+pub fn link_binaries(dir: &Path, all: &[(&str, &Path)]) -> PathBuf {
+    let binaries = dir.join("programs");
+    fs::create_dir_all(&binaries).unwrap();
+    for (name, binary) in all {
+        std::os::unix::fs::symlink(binary, binaries.join(name)).unwrap();
+    }
+    binaries
+}

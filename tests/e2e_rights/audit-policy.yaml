@@ -1,8 +1,0 @@
-# What the API server writes down for tests/e2e_rights: every request of the operator, without bodies.
-apiVersion: audit.k8s.io/v1
-kind: Policy
-omitStages: [RequestReceived]
-rules:
-- level: Metadata
-  users: ["system:serviceaccount:quorate-system:quorate"]
-- level: None

@@ -1,0 +1,50 @@
+//! The state on three hosts that lost power, and their admin directory. The fixture's CAs expire in December
+//! 2036.
+
+use std::{collections::BTreeMap, fs};
+
+use quorate_test::{
+    contents,
+    hosts::{Hosts, MEMBERS},
+};
+
+use crate::{fixture, members, unpack};
+
+/// The third byte of the addresses in the fixture.
+const NET: u8 = 139;
+
+#[test]
+fn hosts_of_cfcb24f_open_with_every_key_and_the_same_members() {
+    let hosts = Hosts::bare_in(NET..NET + 1, 3).with_binaries();
+    for host in 1..=3 {
+        // A host cannot see this machine's temporary files, so the archive goes straight onto its disk.
+        let disk = format!("/run/quorate-hosts/10.9.{NET}/{host}/root/state.tar.gz");
+        fs::copy(fixture(&format!("cfcb24f/host{host}.tar.gz")), disk).unwrap();
+        // Without the script of an earlier installation, `up` assumes that the agent runs in a container.
+        hosts.sh(
+            host,
+            "useradd --system --user-group --home-dir /var/lib/quorate quorate
+             mkdir /var/lib/quorate
+             tar xzf /root/state.tar.gz -C /var/lib/quorate
+             chown -R quorate: /var/lib/quorate
+             mkdir -p /usr/local/lib/quorate
+             touch /usr/local/lib/quorate/agent",
+        );
+    }
+    unpack("cfcb24f/admin.tar.gz", &hosts.dir());
+    let directories = || [1, 2, 3].map(|host| hosts.sh(host, &format!("ls {MEMBERS}")));
+    let before = directories();
+
+    // Installs and starts the agents.
+    hosts.up("size: 3", 3);
+
+    hosts.wait_healthy();
+    let status = hosts.wait("all members are ready", |status| status.ready_members == 3);
+    let ids: BTreeMap<_, _> = status.members.into_iter().map(|member| (member.name, member.id)).collect();
+    assert_eq!(ids, members(fixture("cfcb24f/hosts-members.json")), "the members are unchanged");
+    assert_eq!(directories(), before, "no member was created");
+    let written = contents::written(&fixture("cfcb24f/hosts-keys.json"));
+    assert_eq!(written.len(), 20);
+    assert_eq!(contents::parse(&hosts.etcdctl(&["get", "a", "z", "--write-out=json"])), written);
+    hosts.etcdctl(&["put", "written", "later"]);
+}

@@ -1,0 +1,5 @@
+//! Each module holds this binary's tests of the long suite with the same name. See `tests/suites.txt`.
+
+mod hosts;
+mod mixed_versions;
+mod upgrades;

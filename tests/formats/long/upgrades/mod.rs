@@ -1,0 +1,4 @@
+//! The long suite `upgrades`.
+
+mod registrator;
+pub mod running;

@@ -1,0 +1,31 @@
+//! The cases of [`crate::registrator`] that run in the suite `upgrades`.
+
+use std::{env, fs};
+
+use quorate_test::registrator::eventually;
+
+use crate::{
+    registrator::{Host, SIGNATURES, fixture, path},
+    released,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_fixture_is_what_38b947e_writes() {
+    let released = released();
+    let host = Host::new().await;
+    let _binary = host.run(released.join("quorate-registrator").to_str().unwrap());
+    eventually("all keys are written", async || {
+        let keys = host.keys().await;
+        ["/registrator/", "traefik/", SIGNATURES]
+            .iter()
+            .all(|item| keys.keys().any(|key| key.starts_with(item)))
+    })
+    .await;
+    let found = host.keys().await;
+    let lease = host.registry.lease_of(found.keys().next().unwrap()).await;
+    if env::var_os("QUORATE_WRITE_FORMATS").is_some() {
+        let lines = found.iter().map(|(key, value)| format!("{key} = {value}\n"));
+        fs::write(path(), format!("lease {lease}\n{}", lines.collect::<String>())).unwrap();
+    }
+    assert_eq!((lease, found), fixture());
+}

@@ -1,0 +1,91 @@
+//! Planned changes: adding and removing hosts, address changes, CA rotation and agent restarts.
+
+use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
+
+use crate::{RATE, finish_planned_load};
+
+#[test]
+fn a_fourth_host_joins_a_member_moves_and_an_address_changes() {
+    let hosts = Hosts::prepare(4);
+    hosts.up("size: 3", 3);
+    hosts.begin_load(RATE);
+    let wrong = hosts.command(&["host", "add", &format!("host2={}", hosts.address(4))]);
+    assert_refused(&wrong, 3, "host host2 already exists at");
+    hosts.sh(4, "[ ! -e /var/lib/quorate/agents.pem ]");
+    hosts.add(4);
+    let engine = hosts.engine();
+    let moved = hosts.member_on(engine).name;
+    let voters = hosts.watch_voters();
+    hosts.run_and_wait(&["host", "remove", &format!("host{engine}")]);
+    assert_eq!(voters.finish().fewest, 3, "the successor joins first");
+    hosts.wait_on(
+        engine,
+        &format!("[ -d {MEMBERS}/.removed/{moved} ] && [ ! -e /var/lib/quorate/agents.pem ]"),
+    );
+    hosts.add(engine);
+    assert_eq!(hosts.succeed(&["host", "list"]).matches("spare").count(), 1);
+    finish_planned_load(&hosts, "a member moves");
+
+    // Change the address of the leading agent's host, which commands then cannot reach. Forget the spare
+    // first, so that the leading agent is on a host with a member.
+    hosts.switch("off", &[engine]);
+    assert_refused(&hosts.command(&["down", "--wipe", "--yes"]), 3, "so no member was stopped");
+    hosts.run_and_wait(&["host", "forget", &format!("host{engine}")]);
+    let (members, engine) = (hosts.wait_healthy(), hosts.engine());
+    let (old, new) = (hosts.address(engine), hosts.address(14));
+    hosts.begin_load(RATE);
+    hosts.sh(engine, &format!("ip addr del {old}/24 dev eth0; ip addr add {new}/24 dev eth0"));
+    hosts.succeed(&["host", "add", &format!("host{engine}={new}")]);
+    hosts.wait("the member is ready at its new address", |status| {
+        status.is("Ready") && status.members.iter().any(|member| member.client_url.contains(&new))
+    });
+    assert_eq!(hosts.wait_healthy(), members);
+    assert!(hosts.etcdctl(&["member", "list"]).contains(&format!("https://{new}:2380, https://{new}:2379")));
+    hosts.finish_load("address change");
+}
+
+#[test]
+fn cas_are_rotated() {
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, tls: {rotationWindow: 5s}", 3);
+    let keys = |host| hosts.sh(host, "ls /var/lib/quorate/tls/authorities/*/*.key");
+    let before = keys(1);
+    hosts.begin_load(RATE);
+    assert!(
+        hosts.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]).contains("clients have 5 s")
+    );
+    let (_, status) = hosts.leader_status().unwrap();
+    assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");
+    finish_planned_load(&hosts, "rotation");
+    let after = keys(1);
+    assert!(
+        after.lines().count() == 2 && after.lines().all(|key| !before.contains(key)),
+        "{before}\n{after}"
+    );
+    assert!(keys(2) == after && keys(3) == after);
+}
+
+/// Mimics containers: etcd exits with its agent, and `up` finds the agents already running.
+#[test]
+fn agents_with_stop_member_stop_without_failing_writes() {
+    let hosts = Hosts::prepare(3);
+    let start = |host| {
+        hosts.sh(
+            host,
+            "mkdir -p /var/lib/quorate; setsid -f quorate host run --stop-member >>/var/log/quorate.log 2>&1",
+        );
+        hosts.wait_on(host, "[ -e /var/lib/quorate/agent.yaml ]");
+    };
+    (1..=3).for_each(start);
+    hosts.up("size: 3", 3);
+    hosts.sh(1, "[ ! -e /usr/local/lib/quorate/agent ]");
+    let members = hosts.wait_healthy();
+    hosts.begin_load(RATE);
+    for host in [hosts.leader(), hosts.engine()] {
+        hosts.sh(host, "pkill -x quorate");
+        hosts.wait_on(host, "! pgrep -x 'quorate|etcd'");
+        start(host);
+        assert_eq!(hosts.wait_healthy(), members);
+    }
+    finish_planned_load(&hosts, "agent restarts");
+}

@@ -1,0 +1,146 @@
+//! Backup, restore and recovery from quorum loss on hosts.
+
+use quorate_test::{
+    age::{Key, SECRET},
+    hosts::{Hosts, MEMBERS, assert_refused, etcds, succeeded},
+    users::app,
+};
+
+use crate::RATE;
+
+#[test]
+fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
+    let hosts = Hosts::prepare(3);
+    hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
+    hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
+    let store = hosts.temp_dir.path().join("store").display().to_string();
+    let value = || hosts.etcdctl(&["get", "key", "--print-value-only"]);
+    hosts.etcdctl(&["put", "key", "kept"]);
+    assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
+    hosts.etcdctl(&["put", "key", "spoilt"]);
+
+    assert_refused(&hosts.command(&["restore", "--from", &store]), 3, "again with --yes");
+    (1..=3).for_each(|host| {
+        _ = hosts.sh(host, &format!("rm -r {MEMBERS}/.disk {MEMBERS}/*; pkill -KILL -x etcd || true"))
+    });
+    hosts.succeed(&["restore", "--from", &store, "--yes"]);
+    hosts.wait_healthy();
+    assert_eq!(value(), "kept\n", "the restore works on empty disks");
+
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+    assert_eq!(hosts.sh(2, &format!("find {MEMBERS} -name db")), "");
+    hosts.succeed(&["restore", "-f", &hosts.manifest("size: 3", 3), "--from", &store, "--etcd", &etcds()]);
+    hosts.wait_healthy();
+    assert_eq!(value(), "kept\n");
+
+    assert!(
+        succeeded(hosts.try_up("size: 3, asleep: true", 3, 120)).contains("the cluster is asleep; to wake")
+    );
+    ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[2]));
+    (1..=3).for_each(|host| hosts.wait_on(host, "pgrep -x quorate && sleep 1 && ! pgrep -x etcd"));
+    hosts.up("size: 3", 3);
+    assert_eq!(value(), "kept\n");
+}
+
+#[test]
+fn an_encrypted_backup_restores_the_cas_and_the_login() {
+    let hosts = Hosts::prepare(3);
+    let (dir, own) = (hosts.temp_dir.path(), "/var/lib/quorate/store");
+    let (key, store) = (Key::generate(&dir.join("key.txt"), &[]), dir.join("store").display().to_string());
+    let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
+    let backup =
+        format!("backup: {{store: {{url: {own}}}, schedule: 0 0 29 2 *, continuous: true, {encryption}}}");
+    hosts.up(&format!("size: 3, auth: {{mode: Enabled}}, {backup}"), 3);
+    hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
+    let engine = hosts.engine();
+    hosts.etcdctl(&["put", "key", SECRET]);
+    assert!(hosts.succeed(&["backup", "--to", &store]).contains("verified  yes"));
+    hosts.wait_on(engine, &format!("grep -r age-encryption.org {own}/_/demo/*/log"));
+    hosts.sh(engine, &format!("ls {own}/_/demo/*/*/snapshot.db.age && ! grep -r {SECRET} {own}"));
+    let verify = ["backup", "verify", "--from", &store, "--etcd", &etcds()];
+    assert_refused(&hosts.command(&verify), 3, "a private key is missing or wrong");
+    hosts.succeed(&[&verify[..], &["--identity", &key.file]].concat());
+    assert_refused(&hosts.command(&["restore", "--from", &store, "--yes"]), 3, "no private key was given");
+
+    let read = |file: &str| std::fs::read_to_string(hosts.dir().join(file)).unwrap();
+    let files = ["tls/ca.crt", "tls/client.crt", "tls/client.key", "login/password"];
+    let before = files.map(read);
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+    std::fs::remove_dir_all(hosts.dir()).unwrap();
+    std::fs::write(dir.join("password"), "my own").unwrap();
+    let user = app("app", &format!("password: {{file: {}}}", dir.join("password").display()));
+    let manifest = hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| text + &user);
+    let output = hosts.succeed(&[
+        "restore",
+        "-f",
+        &manifest,
+        "--from",
+        &store,
+        "--etcd",
+        &etcds(),
+        "--identity",
+        &key.file,
+    ]);
+    assert!(output.contains("taken from the backup: peer CA, client CA, admin password"), "{output}");
+    hosts.wait_healthy();
+    assert_eq!((read(files[0]), read(files[3])), (before[0].clone(), before[3].clone()));
+    hosts.wait_on(1, "grep -qx 'my own' /var/lib/quorate/users/app/password");
+    // Connect with the certificate of the lost cluster.
+    files.iter().zip(&before).for_each(|(file, text)| std::fs::write(hosts.dir().join(file), text).unwrap());
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]).trim(), SECRET);
+}
+
+#[test]
+fn the_writes_just_before_a_shutdown_are_restored() {
+    let hosts = Hosts::prepare(3);
+    let spec = |added: &str| {
+        let store = "store: {url: 'file:///var/lib/quorate/store'}";
+        format!("size: 3, backup: {{{store}, schedule: 0 0 29 2 *, continuous: true, testOnly: {added}}}")
+    };
+    hosts.up(&spec("first"), 3);
+    hosts.wait("the store has been checked", |status| {
+        status.is("Recording") && status.backup.as_ref().is_some_and(|backup| backup.restorable.is_some())
+    });
+    let (engine, former) = (hosts.engine(), hosts.leader_status().unwrap().1.cluster_id.unwrap());
+    let written = hosts.etcdctl(&["put", "key", "last", "--write-out=json"]);
+    let revision = &serde_json::from_str::<serde_json::Value>(&written).unwrap()["header"]["revision"];
+    hosts.succeed(&["down", "--yes"]);
+    hosts.wait_on(
+        engine,
+        &format!("quorate restore --at {revision} 2>&1 </dev/null | grep 'will be REPLACED'"),
+    );
+    assert!(hosts.sh(engine, "quorate backup list").contains("restorable"));
+    assert!(hosts.sh(engine, "quorate restore --yes").contains(&format!("replaces  timeline {former}")));
+    hosts.wait_healthy();
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "last\n");
+
+    let listed = hosts.sh(engine, &format!("quorate backup list | grep 'earlier timeline' | grep {former}"));
+    let location = listed.split_whitespace().last().unwrap();
+    assert!(hosts.sh(engine, &format!("quorate backup keep --backup {location}")).contains("is kept"));
+
+    // The cluster state keeps the lineage and an added field, which `up` can change.
+    let output = hosts.up(&spec("second"), 3);
+    assert!(output.contains("spec.backup.testOnly: first → second"), "{output}");
+    let state = hosts.sh(hosts.engine(), "cat /var/lib/quorate/register.json");
+    let extras = &serde_json::from_str::<serde_json::Value>(&state).unwrap()["register"]["extras"];
+    assert_eq!(extras["added"]["spec"]["backup"]["testOnly"], "second");
+    assert_eq!([&extras["lineage"]["parent"]["timeline"], &extras["lineage"]["replaces"]], [&former; 2]);
+}
+
+#[test]
+fn the_last_host_recovers_and_the_others_rejoin_as_new_members() {
+    let hosts = Hosts::start(3);
+    let members = hosts.wait_healthy();
+    hosts.begin_load(RATE);
+    assert_refused(&hosts.command(&["recover", "--yes"]), 3, "it still has a quorum");
+    // The leader has every acknowledged write.
+    let leader = hosts.leader();
+    let others: Vec<_> = (1..=3).filter(|host| *host != leader).collect();
+    hosts.switch("off", &others);
+    assert_refused(&hosts.command(&["recover"]), 3, "are powered OFF, not just disconnected");
+    hosts.sh(leader, "quorate recover --yes");
+    hosts.wait_for_message("no spare host is available");
+    hosts.switch("on", &others);
+    assert!(hosts.wait_healthy().iter().all(|name| !members.contains(name)));
+    hosts.finish_load("recovered");
+}

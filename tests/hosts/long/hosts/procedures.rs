@@ -1,0 +1,70 @@
+//! The manual's emergency procedures for hosts, with TLS, authentication and encrypted backups.
+
+use quorate_test::{
+    age::Key,
+    hosts::{Hosts, MEMBERS},
+    terminal::Terminal,
+};
+
+fn start(count: usize) -> (Hosts, Terminal) {
+    let (hosts, terminal) = (Hosts::prepare(count), Terminal::open(&[]));
+    let spec = format!(
+        "size: 3, auth: {{mode: Enabled}}, tls: {{rotationWindow: 5s}}, backup: {{store: {{url: /var/lib/quorate/store}}, \
+         schedule: 0 0 29 2 *, continuous: true, encryption: {{recipients: [{}], includeCredentials: true}}}}",
+        Key::generate(&terminal.path("key.txt"), &[]).recipient
+    );
+    hosts.up(&spec, count);
+    hosts.etcdctl(&["put", "key", "kept"]);
+    std::fs::copy(hosts.manifest(&spec, count), terminal.path("cluster.yaml")).unwrap();
+    let dir = hosts.dir().display().to_string();
+    terminal.set("DIRECTORY", &dir).export("QUORATE_DIR", &dir);
+    (hosts, terminal)
+}
+
+fn assert_recovered(hosts: &Hosts) {
+    hosts.wait_healthy();
+    hosts.wait("changes are recorded", |status| status.is("AuthReady") && status.is("Recording"));
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "kept\n");
+}
+
+#[test]
+fn the_credentials_of_a_compromised_host_stop_working() {
+    let (hosts, terminal) = start(4);
+    terminal.export("ETCDCTL_ENDPOINTS", &hosts.member_on(1).client_url);
+    terminal.sh("cp -rL DIRECTORY/tls old");
+    let read = "etcdctl --cacert DIRECTORY/tls/ca.crt --cert old/client.crt --key old/client.key get key";
+    terminal.sh(read);
+    hosts.switch("cut", &[3]);
+    terminal.set("HOST", "host3");
+    for command in ["host forget", "host rekey", "rotate-certificates", "rotate-password", "restart --all"] {
+        terminal.step("guides/hosts#respond-to-a-compromised-host-or-workstation", command);
+    }
+    assert_recovered(&hosts);
+    terminal.sh(&format!("! {read}"));
+}
+
+#[test]
+fn reinstalled_hosts_are_restored_from_a_data_disk() {
+    let (hosts, terminal) = start(3);
+    let leader = hosts.leader();
+    let others: Vec<_> = (1..=3).filter(|host| *host != leader).collect();
+    hosts.switch("off", &others);
+    terminal.sh("until [[ $(quorate status) = *MajorityDown* ]]; do sleep 1; done");
+    terminal.diagnose("QuorateNoLeadingAgent", "MajorityDown");
+    hosts.switch("on", &others);
+    assert_recovered(&hosts);
+
+    let ca = || hosts.sh(1, "cat /var/lib/quorate/tls/ca.crt");
+    let former_ca = ca();
+    for host in 1..=3 {
+        hosts.sh(host, ": >/etc/rc.local");
+        ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[host]));
+        hosts.sh(host, "find /var/lib/quorate -mindepth 1 -maxdepth 1 ! -name members -exec rm -r {} +");
+    }
+    terminal.sh(&format!("ssh {} 'tar -cC {MEMBERS}/*/ data' | tar -x", hosts.address(leader)));
+    terminal
+        .set("COPY", "data")
+        .step("troubleshooting/disaster-recovery#reinstalled-hosts", "quorate restore");
+    assert_recovered(&hosts);
+    assert_ne!(ca(), former_ca);
+}

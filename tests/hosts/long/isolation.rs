@@ -1,0 +1,73 @@
+//! The isolation table on hosts. The suite `systemd` has the rows that depend on systemd, such as a share that is
+//! down at boot.
+
+use quorate_test::{
+    hosts::{Hosts, assert_refused},
+    scenario::{
+        USER,
+        isolation::{
+            Cluster, Isolated, MISTYPED_KEY, enables_authentication_despite_a_long_password,
+            hosts::{HOSTS, manifest, set},
+        },
+    },
+};
+
+quorate_test::test_isolation!(hosts());
+
+#[test]
+fn a_new_cluster_enables_authentication_despite_a_password_that_is_too_long() {
+    enables_authentication_despite_a_long_password(hosts());
+}
+
+fn hosts() -> Hosts {
+    Hosts::prepare(HOSTS.len())
+}
+
+fn restart_agents(hosts: &Hosts) {
+    HOSTS.iter().for_each(|host| _ = hosts.sh(*host, "kill $(cat /run/quorate-agent.pid)"));
+}
+
+#[test]
+fn a_mistyped_recipient_is_refused() {
+    let mut cluster = Cluster::healthy(hosts());
+    let backup = format!(
+        "backup: {{schedule: '@daily', store: {{url: /a}}, encryption: {{recipients: [{MISTYPED_KEY}]}}}}"
+    );
+    let output = cluster.platform.apply(&manifest(&cluster.platform, &[&backup], ""), &[]);
+    assert_refused(&output, 3, "recipient 1");
+    cluster.survives();
+}
+
+#[test]
+fn an_object_store_behind_a_proxy_that_is_down() {
+    let mut cluster = Cluster::healthy(hosts());
+    ["HTTP_PROXY", "HTTPS_PROXY"]
+        .iter()
+        .for_each(|name| set(&cluster.platform, (name, "http://127.0.0.1:1")));
+    cluster.edit_backup("schedule: '@daily', store: {url: 's3://backups/etcd'}");
+    cluster.reports("Recording", "").survives();
+}
+
+#[test]
+fn a_metrics_address_that_is_invalid() {
+    let mut cluster = Cluster::healthy(hosts());
+    set(&cluster.platform, ("QUORATE_HTTP", "9180"));
+    restart_agents(&cluster.platform);
+    cluster.reports("MetricsReady", "9180").survives();
+    set(&cluster.platform, ("QUORATE_HTTP", "0.0.0.0:9180"));
+    restart_agents(&cluster.platform);
+    cluster.recovers();
+}
+
+#[test]
+fn a_hook_that_fails() {
+    let mut cluster = Cluster::healthy(hosts());
+    let hook = format!("/etc/quorate/hooks/{USER}");
+    let install = format!(
+        "umask 022; mkdir -p /etc/quorate/hooks; printf '#!/bin/sh\\nexit 7' >{hook}; chmod 755 {hook}"
+    );
+    cluster.platform.sh(2, &install);
+    cluster.reports("HooksReady", "host2: ").survives();
+    cluster.platform.sh(2, &format!("sed -i s/7/0/ {hook}"));
+    cluster.recovers();
+}

@@ -1,0 +1,7 @@
+//! Each module holds this binary's tests of the long suite with the same name. See `tests/suites.txt`.
+
+mod hosts;
+mod isolation;
+mod monitoring;
+mod scenarios;
+mod systemd;

@@ -1,0 +1,21 @@
+//! The cases of [`crate::scenario`] that run in the suite `scenarios`.
+
+use quorate_test::{
+    hosts::Hosts,
+    scenario::{Setup, hosts::HOSTS, run},
+};
+
+#[test]
+fn plain_text_without_authentication() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: false, auth: false });
+}
+
+#[test]
+fn tls_with_authentication() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: true });
+}
+
+#[test]
+fn tls_without_authentication() {
+    run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: false });
+}

@@ -1,0 +1,24 @@
+//! Clusters on several hosts, tested under a continuous write load.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "tests report failure by panicking"
+)]
+
+mod long;
+mod scenario;
+mod setup;
+
+use quorate_test::hosts::Hosts;
+
+/// Puts per second. The rate is low because the benchmarks, not these tests, measure write gaps.
+const RATE: u32 = 20;
+
+/// Stops the load and asserts that no put failed after its retry, as planned changes require.
+fn finish_planned_load(hosts: &Hosts, description: &str) {
+    let outcome = hosts.finish_load(description);
+    assert_eq!(outcome.rejected, 0, "{description}: {outcome}");
+}

@@ -1,0 +1,129 @@
+//! Adoption of the volumes of a deleted cluster, manual edits, and conflicts with objects that the operator
+//! does not manage.
+
+use std::{
+    fmt::Debug,
+    time::{Duration, Instant},
+};
+
+use quorate_test::{HANG_TIMEOUT, SECONDS, kubernetes::namespace::TestNamespace, load::connect};
+
+use crate::tls::{DISABLED, TLS_MIGRATION_TIMEOUT};
+
+/// Runs etcdctl in a follower's Pod, without connection flags, and returns its output.
+pub fn etcdctl(namespace: &TestNamespace, args: &[&str]) -> String {
+    let member = namespace.follower();
+    let exec = ["exec", &member, "--container=etcd", "--", "etcdctl"];
+    namespace.kubectl.must(&[&exec[..], args].concat(), "").trim().to_owned()
+}
+
+/// Polls `observe` until `done` accepts the result, and returns that result.
+pub fn until<T: Debug>(description: &str, observe: impl Fn() -> T, done: impl Fn(&T) -> bool) -> T {
+    let start = Instant::now();
+    loop {
+        let seen = observe();
+        if done(&seen) {
+            println!("{description} after {:.1} s", start.elapsed().as_secs_f64());
+            return seen;
+        }
+        assert!(
+            start.elapsed() < HANG_TIMEOUT,
+            "{description}: timed out after {HANG_TIMEOUT:?}, last value: {seen:?}"
+        );
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Returns whether a client that connects through the Service finds the key.
+pub fn has_key(namespace: &TestNamespace, key: &str) -> bool {
+    let urls = namespace.endpoints("demo");
+    let ask = || namespace.wait_for(async { connect(urls().first()?).await?.get(key, None).await.ok() });
+    let response = until("a member responded", ask, Option::is_some);
+    response.is_some_and(|response| !response.kvs().is_empty())
+}
+
+pub fn delete(namespace: &TestNamespace) {
+    namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");
+    until("the Pods were deleted", || namespace.pods(), Vec::is_empty);
+    until("the EtcdMembers were deleted", || namespace.members(), Vec::is_empty);
+}
+
+#[test]
+fn a_recreated_cluster_adopts_its_data_only_on_request() {
+    // TLS is enabled by default.
+    let namespace = TestNamespace::new("quorate-again");
+    namespace.apply_spec("demo", "size: 3");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");
+    let (id, names) = (namespace.status("demo").cluster_id, namespace.names());
+    delete(&namespace);
+    assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");
+
+    namespace.apply("demo", DISABLED);
+    namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
+        status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
+    });
+    std::thread::sleep(SECONDS(3));
+    assert!(namespace.members().is_empty(), "no member may be created while old volumes exist");
+
+    // The stored peer URLs use TLS, so the members restart with TLS and then migrate to plain text.
+    namespace.apply("demo", &format!("{DISABLED}\nbootstrap: {{adopt: true}}"));
+    let elapsed = namespace.wait("demo", "the adopted cluster is available", SECONDS(60), |status| {
+        status.is("Available") && status.cluster_id.is_some()
+    });
+    println!("adopted the volumes after {:.1} s", elapsed.as_secs_f64());
+    assert_eq!(namespace.status("demo").cluster_id, id);
+    assert_eq!(namespace.names(), names);
+    let elapsed = namespace.wait("demo", "migrated to plain text", TLS_MIGRATION_TIMEOUT, |status| {
+        status.is("Ready")
+            && status.is("SpecApplied")
+            && status.updated_members == 3
+            && status.members.iter().all(|member| member.peer_url.starts_with("http://"))
+            && status.members.iter().all(|member| member.client_url.starts_with("http://"))
+    });
+    println!("migrated to plain text after another {:.1} s", elapsed.as_secs_f64());
+    assert_eq!(namespace.names(), names, "no member may be replaced");
+    assert_eq!(etcdctl(&namespace, &["get", "before", "--print-value-only"]), "kept");
+    assert!(has_key(&namespace, "before"));
+}
+
+/// The operator reverts manual edits of the fields that it sets, and keeps edits of other fields.
+#[test]
+fn manual_edits_are_reverted() {
+    let namespace = TestNamespace::with_cluster("quorate-edited", 3);
+    let pods = namespace.pod_uids();
+    let patch = |kind: &str, name: &str, change: &str| {
+        namespace.kubectl.must(&["patch", kind, name, "--type=merge", &format!("--patch={change}")], "");
+    };
+    let field = |kind: &str, name: &str, path: &str| {
+        namespace.kubectl.must(&["get", kind, name, &format!("--output=jsonpath={{.{path}}}")], "")
+    };
+    let wait_reverted = |kind: &str, name: &str, path: &str, value: &str| {
+        let description = format!("{kind} {name}: {path} was reverted to {value}");
+        until(&description, || field(kind, name, path), |now| now == value);
+    };
+    patch("pdb", "demo", r#"{"spec":{"minAvailable":0}}"#);
+    wait_reverted("pdb", "demo", "spec.minAvailable", "2");
+    patch("service", "demo-peers", r#"{"spec":{"publishNotReadyAddresses":false}}"#);
+    wait_reverted("service", "demo-peers", "spec.publishNotReadyAddresses", "true");
+    patch("service", "demo", r#"{"spec":{"selector":{"app":"other"}}}"#);
+    wait_reverted("service", "demo", "spec.selector.app", "");
+    patch("service", "demo", r#"{"spec":{"sessionAffinity":"ClientIP"}}"#);
+    namespace.kubectl.must(&["delete", "pdb", "demo"], "");
+    let budget = || namespace.kubectl.run(&["get", "pdb", "demo"], "").ok;
+    until("the PodDisruptionBudget was recreated", budget, |exists| *exists);
+    assert_eq!(field("service", "demo", "spec.sessionAffinity"), "ClientIP", "unmanaged fields must be kept");
+    assert_eq!(namespace.pod_uids(), pods);
+}
+
+#[test]
+fn evictions_never_break_quorum() {
+    let namespace = TestNamespace::with_cluster("quorate-evict", 3);
+    let names = namespace.names();
+    // The PodDisruptionBudget's count of healthy Pods lags slightly behind their readiness.
+    until("an eviction was allowed", || namespace.evict(&names[0]).ok, |allowed| *allowed);
+    let second = namespace.evict(&names[1]);
+    assert!(!second.ok && second.err.contains("disruption budget"), "{}", second.err);
+    namespace.wait_ready("demo", 3);
+    assert_eq!(namespace.names(), names);
+}

@@ -1,0 +1,44 @@
+//! The cases of [`crate::backup`] that run in the suite `e2e-changes`.
+
+use kube::ResourceExt;
+use quorate_api::EtcdBackup;
+use quorate_kubernetes::labels;
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+
+use crate::{
+    adoption::{etcdctl, until},
+    backup::s3,
+};
+
+#[test]
+fn a_backup_in_s3_is_restored_in_another_namespace() {
+    let (home, other) =
+        (TestNamespace::with_cluster("quorate-s3", 3), TestNamespace::new("quorate-s3-other"));
+    let buckets = tempfile::tempdir().unwrap();
+    let (_cloud, secret) = s3(&home, buckets.path());
+    let store = "store: {url: s3://backups/etcd, secretName: s3}";
+
+    etcdctl(&home, &["put", "kept", "yes"]);
+    let backup = format!(
+        "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: now}}\nspec: {{cluster: demo, {store}}}"
+    );
+    home.kubectl.must(&["apply", "--filename", "-"], &format!("{secret}---\n{backup}"));
+    home.wait("demo", "a verified backup", SECONDS(60), |status| status.backup.is_some());
+    // Velero restores an object without its status, and the backup must not run again.
+    let read = || home.wait_for(home.api::<EtcdBackup>().get("now")).unwrap();
+    let finished =
+        until("the result is annotated", read, |item| item.annotations().contains_key(labels::RESULT));
+    home.kubectl.must(&["delete", "etcdbackup", "now"], "");
+    let mut copy = EtcdBackup::new("now", finished.spec.clone());
+    copy.annotations_mut().clone_from(finished.annotations());
+    home.kubectl.must(&["create", "--filename", "-"], &serde_json::to_string(&copy).unwrap());
+    home.kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Ready", "--timeout=90s"], "");
+    assert_eq!(read().status, finished.status);
+    let from = format!("{{{store}, cluster: {}/demo}}", home.kubectl.name());
+    drop(home);
+
+    other.kubectl.must(&["apply", "--filename", "-"], &secret);
+    other.apply("demo", &format!("size: 3\nbootstrap: {{from: {from}}}"));
+    other.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&other, &["get", "kept", "--print-value-only"]), "yes");
+}

@@ -1,0 +1,121 @@
+//! The cases of [`crate::rolling_change`] that run in the suite `e2e-changes`.
+
+use quorate_api::EtcdCluster;
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::connect};
+
+use crate::{endpoints::EndpointWatch, load_report::planned, rolling_change::ROLLOUT_TIMEOUT};
+
+/// The raft terms that a rolling update may use: one leadership transfer and possibly one election.
+const TERMS: u64 = 2;
+
+/// Returns the leader's raft term.
+fn term(namespace: &TestNamespace) -> u64 {
+    let url = format!("http://{}:2379", namespace.address(&namespace.leader()));
+    namespace.wait_for(async {
+        connect(&url).await.unwrap().status().await.expect("the request succeeds").raft_term()
+    })
+}
+
+/// Runs rolling updates on a cluster while watching the endpoints of its client Service.
+struct Rolled<'a> {
+    namespace: &'a TestNamespace,
+    served: EndpointWatch,
+}
+
+impl Rolled<'_> {
+    /// Applies a spec under load, and checks that the members are updated one at a time.
+    fn to(&self, description: &str, spec: &str, done: impl Fn(&TestNamespace) -> bool) {
+        self.through(description, spec, |_| {}, done);
+    }
+
+    /// Like `to`, but calls `meanwhile` right after applying the spec.
+    fn through(
+        &self,
+        description: &str,
+        spec: &str,
+        meanwhile: impl FnOnce(&TestNamespace),
+        done: impl Fn(&TestNamespace) -> bool,
+    ) {
+        let namespace = self.namespace;
+        let load = namespace.load(50);
+        let before = term(namespace);
+        self.served.wait_for(3);
+        self.served.min_ready();
+        namespace.apply("demo", spec);
+        meanwhile(namespace);
+        let elapsed = namespace.wait("demo", description, ROLLOUT_TIMEOUT, |status| {
+            status.updated_members == 3 && status.is("Ready") && status.is("SpecApplied") && done(namespace)
+        });
+        std::thread::sleep(SECONDS(1));
+        let (fewest, terms) = (self.served.min_ready(), term(namespace) - before);
+        println!(
+            "{description}: {:.1} s, {terms} terms, at least {fewest} ready endpoints",
+            elapsed.as_secs_f64()
+        );
+        planned(description, &load.finish());
+        assert!(fewest >= 2, "{description}: the client Service had only {fewest} ready endpoints");
+        assert!(terms <= TERMS, "{description}: used {terms} raft terms");
+    }
+}
+
+/// Returns how many members have the changed `snapshotCount`.
+fn flagged(namespace: &TestNamespace) -> usize {
+    namespace.members().iter().filter(|member| member.spec.options.snapshot_count == Some(5000)).count()
+}
+
+/// Pauses a rolling update after it has reached a member, and then resumes it.
+fn paused(namespace: &TestNamespace, spec: &str) {
+    let started =
+        namespace.wait("demo", "the first member is updated", ROLLOUT_TIMEOUT, |_| flagged(namespace) > 0);
+    namespace.apply("demo", &format!("{spec}\npaused: true"));
+    let reported = namespace.wait("demo", "paused", SECONDS(10), |status| status.is("Paused"));
+    let (changed, pods) = (flagged(namespace), namespace.pod_uids());
+    println!("paused {:.1} s after {started:.1?}, {changed} members updated", reported.as_secs_f64());
+    assert!((1..3).contains(&changed), "{changed} members are updated");
+    // Without the pause, the next member would be updated within this time.
+    std::thread::sleep(SECONDS(8));
+    assert_eq!(flagged(namespace), changed, "a member was updated during the pause");
+    assert!(
+        namespace.pod_uids().iter().flatten().all(|uid| pods.contains(&Some(uid.clone()))),
+        "a Pod was created during the pause"
+    );
+    namespace.apply("demo", spec);
+}
+
+/// Removes `spec.version` and checks that the version stays the same and no member is restarted.
+fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
+    let before = (namespace.pod_uids(), namespace.status("demo").version);
+    namespace.apply("demo", &format!("size: 3\n{flags}"));
+    let cluster =
+        namespace.wait_for(namespace.api::<EtcdCluster>().get("demo")).expect("the request succeeds");
+    assert_eq!(cluster.spec.version, None);
+    namespace.wait("demo", "a spec without a version", SECONDS(10), |status| {
+        status.observed_generation == cluster.metadata.generation && status.is("Ready")
+    });
+    let status = namespace.status("demo");
+    assert!(status.is("SpecApplied"), "{status:?}");
+    assert_eq!((namespace.pod_uids(), status.version), before);
+}
+
+#[test]
+fn flags_and_versions_roll_under_load() {
+    let namespace = TestNamespace::new("quorate-roll");
+    let served = EndpointWatch::watch(&namespace);
+    namespace.apply("demo", "size: 3\nversion: 3.5.35");
+    namespace.wait_ready("demo", 3);
+    let (names, rolled) = (namespace.names(), Rolled { namespace: &namespace, served });
+    let flags = "etcd: {snapshotCount: 5000}";
+    let spec = format!("size: 3\nversion: 3.5.35\n{flags}");
+    rolled.through(
+        "a flag, with a pause",
+        &spec,
+        |namespace| paused(namespace, &spec),
+        |namespace| flagged(namespace) == 3,
+    );
+    for version in ["3.6.16", "3.7.3", "3.6.16"] {
+        let runs = |namespace: &TestNamespace| namespace.status("demo").version.as_deref() == Some(version);
+        rolled.to(&format!("to {version}"), &format!("size: 3\nversion: {version}\n{flags}"), runs);
+        assert_version_kept_when_unset(&namespace, flags);
+    }
+    assert_eq!(namespace.names(), names, "no member may be replaced");
+}

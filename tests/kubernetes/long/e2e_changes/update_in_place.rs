@@ -1,0 +1,25 @@
+//! The cases of [`crate::update_in_place`] that run in the suite `e2e-changes`.
+
+use quorate_test::kubernetes::namespace::TestNamespace;
+
+use crate::update_in_place::{UPDATE_TIMEOUT, memory, pods};
+
+#[test]
+fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
+    let namespace = TestNamespace::new("quorate-limit");
+    // The ResourceQuota requires a CPU limit on every container, including the one that installs the guard.
+    namespace.kubectl.must(&["create", "quota", "limits", "--hard=limits.cpu=20"], "");
+    let limits = |limits: &str| {
+        format!(
+            "size: 3\npodTemplate: {{spec: {{containers: [{{name: etcd, resources: {{limits: {{{limits}}}}}}}]}}}}"
+        )
+    };
+    namespace.apply("demo", &limits("cpu: 1, memory: 512Mi"));
+    namespace.wait_ready("demo", 3);
+    namespace.apply("demo", &limits("cpu: 1"));
+    namespace.wait("demo", "no Pod has a memory limit", UPDATE_TIMEOUT, |status| {
+        status.is("Ready")
+            && status.is("SpecApplied")
+            && pods(&namespace).iter().all(|pod| memory(pod).is_none())
+    });
+}

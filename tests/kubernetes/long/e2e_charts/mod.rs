@@ -1,0 +1,5 @@
+//! The long suite `e2e-charts`.
+
+mod cluster_chart;
+mod gitops;
+mod operator_chart;

@@ -1,0 +1,53 @@
+//! The cases of [`crate::operator_chart`] that run in the suite `e2e-charts`.
+
+use quorate_test::{kubectl::Namespace, volumes};
+
+use crate::operator_chart::{
+    BACKUP_CRD, USER_CRD, etcdctl, name, pods,
+    release::{self, Release, RemovedOperator},
+    wait_recreated,
+};
+
+#[test]
+fn a_chart_from_git_is_installed_upgraded_rolled_back_and_reinstalled() {
+    volumes::keep_open();
+    let (clusters, _other) = (Namespace::create("quorate-helm-git"), RemovedOperator::remove());
+    let (release, copy) = (Release::new(release::helm()), release::chart_without_links());
+    let chart = copy.path().to_str().unwrap();
+    clusters.must(&["delete", BACKUP_CRD, USER_CRD], "");
+    release.run(&[
+        "install",
+        "quorate",
+        chart,
+        "--create-namespace",
+        "--take-ownership",
+        "--force-conflicts",
+        "--set=replicas=1",
+    ]);
+    clusters.must(&["get", BACKUP_CRD, USER_CRD], "");
+    clusters.must(&["apply", "--filename", "-"], include_str!("../../../../examples/demo.yaml"));
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    let before = pods(&clusters);
+    etcdctl(&clusters, &before[0], &["put", "kept", "through it all"]);
+
+    let spec = || {
+        clusters.must(
+            &["get", "deployment/quorate", "--namespace", release.namespace(), "--output=jsonpath={.spec}"],
+            "",
+        )
+    };
+    let installed = spec();
+    let alone = format!("--set=replicas=2,log.format=json,watchNamespaces={{{}}}", clusters.name());
+    release.run(&["upgrade", "quorate", chart, &alone]);
+    assert_ne!(spec(), installed);
+    release.run(&["rollback", "quorate"]);
+    assert_eq!((spec(), pods(&clusters)), (installed, before.clone()));
+    clusters.must(&["delete", "pod", name(&before[0]), "--timeout=60s"], "");
+    let before = wait_recreated(&clusters, &before);
+
+    release.run(&["uninstall", "quorate"]);
+    clusters.must(&["delete", "pod", name(&before[0]), "--timeout=60s"], "");
+    release.run(&["install", "quorate", chart]);
+    let after = wait_recreated(&clusters, &before);
+    assert!(etcdctl(&clusters, &after[0], &["get", "kept"]).contains("through it all"));
+}

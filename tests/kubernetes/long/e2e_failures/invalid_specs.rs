@@ -1,0 +1,71 @@
+//! The cases of [`crate::invalid_specs`] that run in the suite `e2e-failures`.
+
+use std::time::Duration;
+
+use quorate_test::kubernetes::namespace::TestNamespace;
+
+use crate::{
+    invalid_specs::{CONDITION_TIMEOUT, LATE_CORRECTION, assert_reported_and_recovers},
+    storage,
+};
+
+const EARLY_CORRECTION: Duration = Duration::from_secs(15);
+
+#[test]
+fn a_version_that_has_no_image() {
+    let (wrong, right) = ("size: 3\nversion: 3.6.99", "size: 3\nversion: 3.6.16");
+    assert_reported_and_recovers("quorate-version", wrong, &["v3.6.99"], right, LATE_CORRECTION);
+}
+
+#[test]
+fn a_storage_class_that_does_not_exist() {
+    let [wrong, right] = ["no-such-class", "standard"].map(|class| storage::spec(class, "1Gi"));
+    assert_reported_and_recovers("quorate-class", &wrong, &["unbound"], &right, EARLY_CORRECTION);
+}
+
+#[test]
+fn a_pod_that_cannot_be_scheduled() {
+    assert_reported_and_recovers(
+        "quorate-unschedulable",
+        "size: 3\npodTemplate: {spec: {nodeSelector: {disk: made-of-cheese}}}",
+        &["scheduled"],
+        "size: 3",
+        EARLY_CORRECTION,
+    );
+}
+
+#[test]
+fn a_pod_template_that_is_invalid() {
+    assert_reported_and_recovers(
+        "quorate-template",
+        "size: 3\npodTemplate: {spec: {containers: [{name: etcd, resources: {requests: {cpu: plenty}}}]}}",
+        &["Pod cannot be created", "quantities"],
+        "size: 3",
+        EARLY_CORRECTION,
+    );
+}
+
+/// One more than the number of clusters that the operator reconciles concurrently.
+const STUCK: usize = 17;
+
+#[test]
+fn clusters_that_are_stuck_do_not_block_other_clusters() {
+    let namespace = TestNamespace::with_cluster("quorate-stuck", 3);
+    let stuck: Vec<_> = (1..=STUCK).map(|number| format!("stuck-{number}")).collect();
+    for name in &stuck {
+        let nowhere =
+            "size: 3\nstorage: {emptyDir: {}}\npodTemplate: {spec: {nodeSelector: {disk: made-of-cheese}}}";
+        namespace.apply(name, nowhere);
+    }
+    for name in &stuck {
+        namespace.wait(name, "the unschedulable Pod is reported", CONDITION_TIMEOUT, |status| {
+            status.conditions.iter().any(|condition| condition.message.contains("scheduled"))
+        });
+    }
+    namespace.scale(5);
+    let noticed = namespace.wait("demo", "scaling starts", Duration::from_secs(2), |status| {
+        status.operation.as_ref().is_some_and(|operation| operation.member.is_some())
+    });
+    namespace.wait_ready("demo", 5);
+    println!("with {STUCK} stuck clusters, scaling started after {:.1} s", noticed.as_secs_f64());
+}

@@ -1,0 +1,11 @@
+//! The long suite `e2e-failures`.
+
+mod adoption;
+mod authority;
+mod free_node;
+mod invalid_specs;
+mod lifecycle;
+mod loss;
+mod storage;
+mod tls;
+mod velero;

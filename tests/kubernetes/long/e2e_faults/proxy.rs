@@ -1,0 +1,86 @@
+//! A proxy that forwards calls to the real API server and injects the faults in each process's script.
+//!
+//! Each process has its own path prefix (`http://address/3/apis/…`), so that a call that was in flight when
+//! its process exited is not attributed to the next process.
+
+use std::{
+    net::SocketAddr,
+    panic::resume_unwind,
+    sync::{Arc, Mutex},
+};
+
+use axum::{Router, body::Body, extract::State, response::Response, routing::any};
+use hyper::http::{Request, header};
+use kube::{Client, Config, config::KubeConfigOptions};
+use tokio::runtime::Runtime;
+
+use super::{
+    connection::Connection,
+    script::{Call, Script},
+};
+
+/// The maximum size of a request body.
+const LIMIT: usize = 16 << 20;
+
+pub struct Proxy {
+    address: SocketAddr,
+    connections: Connections,
+    _runtime: Runtime,
+}
+
+type Connections = Arc<Mutex<Vec<Arc<Connection>>>>;
+
+impl Proxy {
+    pub fn start() -> Self {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let connections = Connections::default();
+        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+        let address = listener.local_addr().unwrap();
+        let client = runtime.block_on(client());
+        let app = Router::new().fallback(any(forward)).with_state((client, Arc::clone(&connections)));
+        runtime.spawn(async move { axum::serve(listener, app).await });
+        Self { address, connections, _runtime: runtime }
+    }
+
+    /// Creates the connection for one process, and returns it with the server URL for that process.
+    pub fn connect(&self, script: Script) -> (Arc<Connection>, String) {
+        let mut connections = self.connections.lock().unwrap();
+        let number = connections.len();
+        let connection = Arc::new(Connection::new(number as u64, script));
+        connections.push(Arc::clone(&connection));
+        (connection, format!("http://{}/{number}", self.address))
+    }
+}
+
+/// Returns a client that does not retry, so that the operator also sees the real server's errors.
+async fn client() -> Client {
+    let mut config =
+        Config::from_kubeconfig(&KubeConfigOptions::default()).await.expect("KUBECONFIG selects a cluster");
+    config.default_retry = false;
+    config.read_timeout = None;
+    Client::try_from(config).unwrap()
+}
+
+async fn forward(
+    State((client, connections)): State<(Client, Connections)>,
+    request: Request<Body>,
+) -> Response {
+    let (parts, body) = request.into_parts();
+    let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+    let (number, rest) = path[1..].split_once('/').unwrap_or_else(|| panic!("{path} names no process"));
+    let connection = connections.lock().unwrap()[number.parse::<usize>().unwrap()].clone();
+    let path = format!("/{rest}");
+    let body = axum::body::to_bytes(body, LIMIT).await.unwrap_or_default();
+    let mut onward = Request::builder().method(parts.method.clone()).uri(&path);
+    for (name, value) in &parts.headers {
+        if ![header::HOST, header::CONNECTION, header::CONTENT_LENGTH].contains(name) {
+            onward = onward.header(name, value);
+        }
+    }
+    let onward = onward.body(kube::client::Body::from(body)).unwrap();
+    let call = Call { method: parts.method, path };
+    // Use a separate task, so that the call completes even if the caller disconnects.
+    let carried = tokio::spawn(connection.forward(call, async move { client.send(onward).await }));
+    carried.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+}

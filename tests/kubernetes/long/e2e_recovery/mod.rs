@@ -1,0 +1,108 @@
+//! `quorate recover` and `quorate restore` with stopped survivors and with quotas. Each test follows the given advice.
+
+mod other_site;
+
+use std::process::Command;
+
+use quorate_test::{
+    SECONDS,
+    kubernetes::{PVC, namespace::TestNamespace},
+};
+
+use crate::{
+    adoption::{etcdctl, until},
+    long::e2e_nodes::{follow, reported},
+};
+
+/// Runs `quorate`, and returns its exit code and its standard error.
+pub fn run(namespace: &TestNamespace, args: &[&str]) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let output = command.args(args).args(["--namespace", namespace.kubectl.name()]).output().unwrap();
+    (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// Waits until `quorate recover` prints each of `expected`, and asserts that it does not proceed without `--yes`.
+pub fn wait_for_prompt(namespace: &TestNamespace, expected: &[&str]) -> String {
+    let prompt = || {
+        std::thread::sleep(SECONDS(1));
+        run(namespace, &["recover"])
+    };
+    let (code, text) =
+        until("the prompt is complete", prompt, |(_, text)| expected.iter().all(|part| text.contains(part)));
+    assert_eq!(code, Some(3), "{text}");
+    text
+}
+
+fn limit(namespace: &TestNamespace, resource: &str, count: u32) {
+    namespace.kubectl.must(&["create", "quota", "team", &format!("--hard={resource}={count}")], "");
+    let enforced = format!("--for=jsonpath={{.status.hard.{resource}}}={count}");
+    namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, "--timeout=120s"], "");
+}
+
+fn follow_advice(namespace: &TestNamespace, command: &str) {
+    let reason = || namespace.status("demo").operation.map(|operation| operation.reason).unwrap_or_default();
+    follow(namespace, &until("the status names the command", reason, |reason| reason.contains(command)));
+}
+
+#[test]
+fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
+    let namespace = TestNamespace::with_cluster("quorate-survivors", 5);
+    let (kubectl, names) = (&namespace.kubectl, namespace.names());
+    let (behind, ahead) = (&names[0], &names[1]);
+    let stop = |member: &str| {
+        limit(&namespace, "pods", 0);
+        kubectl.must(&["delete", "pod", member], "");
+    };
+    stop(behind);
+    kubectl
+        .eventually(&["exec", ahead, "--container=etcd", "--", "etcdctl", "put", "key", "late"], SECONDS(60));
+    namespace.delete_all_with_data(&names[2..]);
+    reported(&namespace, "QuorumLost", "True MajorityDataLost", "3 of 5");
+    namespace.wait("demo", "no member leads", SECONDS(60), |status| status.leader.is_none());
+    kubectl.must(&["delete", "quota", "team"], "");
+    let compared = [format!("{behind} (revision 1)"), format!("from the data of member {ahead}")];
+    wait_for_prompt(&namespace, &[&compared[0], &compared[1]]);
+
+    stop(ahead);
+    wait_for_prompt(&namespace, &[&compared[0], &format!("{ahead} has its data but does not report")]);
+    let (_, prompt) = run(&namespace, &["recover", "--member", behind]);
+    let lost = prompt.lines().find(|line| line.contains("lost members")).expect(&prompt);
+    assert!(names.iter().all(|name| lost.contains(name) == names[2..].contains(name)), "{prompt}");
+    kubectl.must(&["delete", "quota", "team"], "");
+    wait_for_prompt(&namespace, &[&compared[0], &compared[1]]);
+
+    namespace.scale(3);
+    let (code, progress) = run(&namespace, &["recover", "--yes", "--timeout=5m"]);
+    assert_eq!(code, Some(0), "{progress}");
+    // On a slow machine, a stage that was normal at first may be reported as a problem later.
+    assert!(!progress.split("is starting: ").next().unwrap().contains("it cannot start"), "{progress}");
+    let (members, pods) = (namespace.names(), namespace.pod_uids());
+    kubectl.must(&["delete", "pvc", "--selector=quorate.dev/former-data-of=demo", "--timeout=180s"], "");
+    namespace.wait_ready("demo", 3);
+    let unchanged = namespace.pod_uids().iter().filter(|uid| pods.contains(uid)).count();
+    assert_eq!((namespace.names(), unchanged), (members, 2));
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "late");
+}
+
+#[test]
+fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
+    let namespace = TestNamespace::with_cluster("quorate-pvc-quota", 3);
+    namespace.kubectl.must(&["apply", "--filename", "-"], PVC);
+    etcdctl(&namespace, &["put", "key", "kept"]);
+    namespace.quorate(&["backup", "--claim=backups"]);
+    limit(&namespace, "persistentvolumeclaims", 5);
+    assert_eq!(run(&namespace, &["restore", "--claim=backups", "--yes", "--timeout=1s"]).0, Some(5));
+    follow_advice(&namespace, "`kubectl delete pvc");
+    namespace.wait_ready("demo", 3);
+
+    // Now the last member needs the room of the PVC that the first member has mounted.
+    namespace.kubectl.must(&["delete", "quota", "team"], "");
+    namespace.delete_all_with_data(&namespace.names()[1..]);
+    limit(&namespace, "persistentvolumeclaims", 4);
+    wait_for_prompt(&namespace, &["will be recovered"]);
+    assert_eq!(run(&namespace, &["recover", "--yes", "--timeout=1s"]).0, Some(5));
+    follow_advice(&namespace, "`kubectl delete pvc");
+    follow_advice(&namespace, "`kubectl delete pod");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
+}

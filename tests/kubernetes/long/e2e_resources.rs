@@ -1,0 +1,282 @@
+//! The status names a lack of CPU or memory, and correcting the spec is the only step that a recovery needs.
+
+use jiff::Timestamp;
+use quorate_plan::status::{ConditionType, Reason};
+use quorate_test::{
+    SECONDS,
+    kubernetes::{
+        namespace::{IN_PLAIN_TEXT, TestNamespace},
+        pressure::{WITH_BACKUPS, create_backup_volume, leader_client, metric, with_resources, write_values},
+    },
+};
+use serde_json::{Value, json};
+
+use crate::adoption::{etcdctl, until};
+
+const MIB: f64 = (1 << 20) as f64;
+
+fn apply(namespace: &TestNamespace, resources: &str) {
+    namespace.apply("demo", &format!("size: 3\n{}", with_resources(resources)));
+}
+
+fn cluster(prefix: &str, resources: &str) -> TestNamespace {
+    let namespace = TestNamespace::new(prefix);
+    apply(&namespace, resources);
+    namespace.wait_applied();
+    assert_eq!(etcdctl(&namespace, &["put", "key", "kept"]), "OK");
+    namespace
+}
+
+/// Waits for a condition with this reason, whose message names `field`.
+pub fn wait_for_reason(namespace: &TestNamespace, kind: ConditionType, reason: Reason, field: &str) {
+    namespace.wait("demo", reason.name(), SECONDS(90), |status| {
+        status.get(kind).is_some_and(|found| found.reason() == Some(reason) && found.message.contains(field))
+    });
+}
+
+fn wait_until_all_are_down(namespace: &TestNamespace) {
+    namespace.wait("demo", "all members are down", SECONDS(60), |status| {
+        !status.holds(ConditionType::Available)
+            && status.members.iter().all(|member| !namespace.pod_ready(&member.name))
+    });
+}
+
+/// Applies a spec with `resources`, and checks that the same members return with their data.
+fn assert_recovers(namespace: &TestNamespace, resources: &str) {
+    let members = namespace.names();
+    apply(namespace, resources);
+    println!("recovered after {:?}", namespace.wait_applied());
+    assert_eq!(namespace.names(), members);
+    assert_eq!(etcdctl(namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+fn go_memory_limits(namespace: &TestNamespace) -> Vec<f64> {
+    let in_mib = |name: &String| (metric(namespace, name, "go_gc_gomemlimit_bytes") / MIB).round();
+    namespace.names().iter().map(in_mib).collect()
+}
+
+#[test]
+fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
+    let namespace = TestNamespace::new("quorate-oom");
+    let apply = |limit: &str| {
+        let resources = with_resources(&format!("limits: {{memory: {limit}}}"));
+        namespace.apply(
+            "demo",
+            &format!("size: 3\ntls: {{}}\nauth: {{mode: Enabled}}\n{WITH_BACKUPS}\n{resources}"),
+        );
+        namespace.wait_applied();
+    };
+    let back_up = || {
+        assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
+        namespace.wait("demo", "authentication and backups work", SECONDS(90), |status| {
+            ["AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
+        });
+    };
+    create_backup_volume(&namespace);
+    apply("200Mi");
+    back_up();
+    let members = namespace.names();
+    assert_eq!(go_memory_limits(&namespace), [150.0; 3]);
+    let written = write_values(&namespace, 400, 1_000_000);
+    assert!(written < 400, "the values must not fit");
+    namespace.wait("demo", "the members keep running out of memory", SECONDS(90), |status| {
+        // After the first kill, the data may still fit.
+        write_values(&namespace, 400, 1_000_000);
+        let lost = status.get(ConditionType::QuorumLost);
+        lost.is_some_and(|lost| {
+            lost.is_true() && lost.message.contains("times in a row; it ran out of memory")
+        })
+    });
+    wait_for_reason(
+        &namespace,
+        ConditionType::MemoryPressure,
+        Reason::OutOfMemory,
+        "resources.limits.memory",
+    );
+    apply("1Gi");
+    assert_eq!(namespace.names(), members);
+    let mut client = leader_client(&namespace).unwrap();
+    let last = namespace.wait_for(client.get(format!("large/{}", written - 1), None)).unwrap();
+    assert_eq!(last.count(), 1);
+    back_up();
+}
+
+#[test]
+fn a_limit_range_below_the_default_requests_lowers_them() {
+    let namespace = TestNamespace::with_default_requests("quorate-limit-range");
+    let restrict = |limits: Value| {
+        let range = json!({
+            "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"}, "spec": {"limits": [limits]},
+        });
+        namespace.kubectl.must(&["apply", "--filename", "-"], &range.to_string());
+    };
+    let requests = |pod: &str| {
+        let path = "--output=jsonpath={.spec.containers[0].resources.requests}";
+        serde_json::from_str::<Value>(&namespace.kubectl.must(&["get", "pod", pod, path], "")).unwrap()
+    };
+    let (max, small) = (json!({"cpu": "90m", "memory": "120Mi"}), json!({"cpu": "20m", "memory": "32Mi"}));
+    restrict(json!({"type": "Container", "max": max, "defaultRequest": small}));
+    create_backup_volume(&namespace);
+    namespace.apply("demo", &format!("size: 3\n{WITH_BACKUPS}"));
+    namespace.wait_applied();
+    for member in namespace.names() {
+        assert_eq!(requests(&member), max);
+    }
+    assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
+    namespace.wait("demo", "changes are recorded", SECONDS(60), |status| status.is("Recording"));
+
+    // The init container's default request is below this minimum, so the namespace's own defaults apply.
+    restrict(json!({"type": "Container", "max": max, "defaultRequest": small, "min": small}));
+    let follower = namespace.follower();
+    namespace.kubectl.must(&["delete", "pod", &follower], "");
+    until("the Pod is recreated", || namespace.pod_ready(&follower), |ready| *ready);
+    assert_eq!(requests(&follower), small);
+    assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
+    let recorder = "--selector=quorate.dev/records";
+    namespace.kubectl.must(&["delete", "pods", recorder], "");
+    let ready = "--output=jsonpath={.items[*].status.containerStatuses[0].ready}";
+    let ready = || namespace.kubectl.must(&["get", "pods", recorder, ready], "");
+    until("the recorder is recreated", ready, |ready| ready == "true");
+}
+
+#[test]
+fn a_heap_that_outgrows_gomemlimit_is_reported_before_the_container_is_full() {
+    let namespace = cluster("quorate-heap", "limits: {memory: 400Mi}");
+    // etcd keeps all these raft entries in memory.
+    assert_eq!(write_values(&namespace, 1200, 200_000), 1200);
+    let member = namespace.leader();
+    while metric(&namespace, &member, "go_memstats_next_gc_bytes") < 300.0 * MIB {
+        assert_eq!(write_values(&namespace, 20, 200_000), 20);
+    }
+    wait_for_reason(&namespace, ConditionType::MemoryPressure, Reason::NearMemoryLimit, &member);
+    assert!(metric(&namespace, &member, "go_memstats_sys_bytes") < 0.9 * 400.0 * MIB);
+    apply(&namespace, "limits: {memory: 2Gi}");
+    namespace.wait("demo", "etcd has the new limit", SECONDS(90), |status| {
+        status.is("Ready")
+            && !status.holds(ConditionType::MemoryPressure)
+            && go_memory_limits(&namespace) == [1536.0; 3]
+    });
+}
+
+#[test]
+fn members_near_their_memory_limit_are_reported_until_it_is_raised() {
+    let namespace = TestNamespace::new("quorate-near");
+    // With the user's own GOMEMLIMIT, only the container's memory counts.
+    let apply = |limit: &str| {
+        let resources = with_resources(&format!("limits: {{memory: {limit}}}"));
+        let etcd = "etcd: {extraEnv: {GOMAXPROCS: '1', GOMEMLIMIT: 300MiB}}";
+        namespace.apply_spec("demo", &format!("size: 3\n{IN_PLAIN_TEXT}\n{etcd}\n{resources}"));
+    };
+    apply("400Mi");
+    namespace.wait_applied();
+    // etcd keeps all these raft entries in memory.
+    assert_eq!(write_values(&namespace, 1500, 200_000), 1500);
+    namespace.wait("demo", "memory gets scarce", SECONDS(180), |status| {
+        // At this rate, the last tenth of the limit lasts longer than the guard needs to report it.
+        write_values(&namespace, 3, 200_000);
+        namespace.kubectl.must(
+            &["annotate", "etcd", "demo", "--overwrite", &format!("reconcile={}", Timestamp::now())],
+            "",
+        );
+        std::thread::sleep(SECONDS(1));
+        status.holds(ConditionType::MemoryPressure)
+    });
+    wait_for_reason(
+        &namespace,
+        ConditionType::MemoryPressure,
+        Reason::NearMemoryLimit,
+        "resources.limits.memory",
+    );
+    apply("2Gi");
+    namespace.wait("demo", "the shortage has ended", SECONDS(90), |status| {
+        status.is("Ready") && !status.holds(ConditionType::MemoryPressure)
+    });
+}
+
+#[test]
+fn a_limit_that_the_containers_do_not_have_is_not_reported_as_applied() {
+    let namespace = cluster("quorate-shrink", "limits: {memory: 512Mi}");
+    assert_eq!(write_values(&namespace, 100, 1_000_000), 100);
+    // The kubelet does not lower a limit below the memory in use.
+    apply(&namespace, "limits: {memory: 64Mi}");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RollingOut, "below current usage");
+    assert_recovers(&namespace, "limits: {memory: 512Mi}");
+}
+
+#[test]
+fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_removed() {
+    let namespace = cluster("quorate-throttled", "limits: {cpu: 1}");
+    let load = namespace.load(200);
+    apply(&namespace, "limits: {cpu: 30m}");
+    wait_for_reason(&namespace, ConditionType::CpuPressure, Reason::CpuThrottled, "resources.limits.cpu");
+    apply(&namespace, "requests: {cpu: 1m}, limits: {cpu: 1m}");
+    wait_until_all_are_down(&namespace);
+    load.abandon();
+    // Kubernetes cannot remove a limit in place.
+    assert_recovers(&namespace, "");
+    assert!(!namespace.status("demo").holds(ConditionType::CpuPressure));
+}
+
+#[test]
+fn an_eviction_is_reported_with_the_resource() {
+    let namespace = cluster("quorate-evicted", "");
+    apply(&namespace, "limits: {ephemeral-storage: 1Mi}");
+    wait_for_reason(&namespace, ConditionType::Evicted, Reason::Evicted, "ephemeral");
+    assert_recovers(&namespace, "");
+}
+
+/// Gives the cluster and all its members a setting with which no Pod works, and then corrects the spec. A rolling
+/// update would stop at one member, but a setting can also break later, as when an image or a node label is deleted.
+fn assert_outage_is_corrected(prefix: &str, spec: &str, of_member: &Value) {
+    let namespace = cluster(prefix, "");
+    namespace.apply("demo", &format!("size: 3\npaused: true\n{spec}"));
+    namespace.wait("demo", "paused", SECONDS(30), |status| status.holds(ConditionType::Paused));
+    for name in namespace.names() {
+        let patch = json!({ "spec": of_member }).to_string();
+        namespace.kubectl.must(&["patch", "etcdmember", &name, "--type=merge", "--patch", &patch], "");
+    }
+    namespace.kubectl.must(&["delete", "pods", "--all"], "");
+    namespace.apply("demo", &format!("size: 3\n{spec}"));
+    until("the Pods are recreated", || namespace.pods(), |pods| pods.len() == 3);
+    wait_until_all_are_down(&namespace);
+    assert_recovers(&namespace, "");
+}
+
+#[test]
+fn a_bad_node_selector_is_corrected_without_quorum() {
+    let template = json!({"spec": {"nodeSelector": {"pool": "deleted"}}});
+    assert_outage_is_corrected(
+        "quorate-selector",
+        &format!("podTemplate: {template}"),
+        &json!({"podTemplate": template}),
+    );
+}
+
+#[test]
+fn a_bad_image_is_corrected_without_quorum() {
+    let image = "localhost:1/etcd:v3.6.16";
+    assert_outage_is_corrected("quorate-no-image", &format!("image: {image}"), &json!({"image": image}));
+}
+
+#[test]
+fn a_bad_flag_is_corrected_without_quorum() {
+    let options = json!({"options": {"extraArgs": {"max-txn-ops": "many"}}});
+    assert_outage_is_corrected("quorate-flag", "etcd: {extraArgs: {max-txn-ops: many}}", &options);
+}
+
+#[test]
+fn a_cluster_of_an_earlier_release_keeps_its_requests_and_is_told_what_to_set() {
+    let namespace = TestNamespace::with_default_requests("quorate-legacy");
+    namespace.apply("demo", "size: 3");
+    namespace.wait_applied();
+    let (members, pods) = (namespace.names(), namespace.pod_uids());
+    namespace.kubectl.must(&["annotate", "etcdmembers", "--all", "quorate.dev/resource-defaults-"], "");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::Applied, "resources.requests");
+    namespace.scale(5);
+    namespace.wait_applied();
+    assert_eq!(members.iter().map(|name| namespace.pod_uid(name)).collect::<Vec<_>>(), pods);
+    for new in namespace.names().iter().filter(|name| !members.contains(name)) {
+        let cpu = "--output=jsonpath={.spec.containers[0].resources.requests.cpu}";
+        assert_eq!(namespace.kubectl.must(&["get", "pod", new, cpu], ""), "10m");
+    }
+}

@@ -1,0 +1,3 @@
+//! The long suite `upgrades`.
+
+mod operator_chart;

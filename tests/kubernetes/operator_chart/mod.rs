@@ -1,0 +1,46 @@
+//! The operator's chart on a real Kubernetes cluster, while an etcd cluster keeps serving. Each test removes the operator
+//! of `deploy/quorate.yaml` for its duration, so the tests belong to different suites.
+
+pub mod cluster_snapshot;
+pub mod release;
+
+use std::time::Duration;
+
+use quorate_test::kubectl::Namespace;
+
+/// Generous, so that a slow machine does not fail the test.
+const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(120);
+pub const USER_CRD: &str = "crd/etcdusers.quorate.dev";
+pub const BACKUP_CRD: &str = "crd/etcdbackups.quorate.dev";
+
+/// Returns the name and UID of each Pod of the cluster `demo`, sorted by name.
+pub fn pods(namespace: &Namespace) -> Vec<String> {
+    let path = "jsonpath={range .items[*]}{.metadata.name} {.metadata.uid}{\"\\n\"}{end}";
+    let list =
+        ["get", "pods", "--selector=quorate.dev/cluster=demo", "--sort-by=.metadata.name", "--output", path];
+    namespace.must(&list, "").lines().map(str::to_owned).collect()
+}
+
+/// Returns the name in a line from `pods`.
+pub fn name(pod: &str) -> &str {
+    pod.split(' ').next().unwrap()
+}
+
+/// Runs etcdctl in a member's Pod, retrying in case a leader election is in progress.
+pub fn etcdctl(namespace: &Namespace, pod: &str, arguments: &[&str]) -> String {
+    let exec = ["exec", name(pod), "--container=etcd", "--", "/usr/local/bin/etcdctl"];
+    namespace.eventually(&[&exec[..], arguments].concat(), EVENTUALLY_TIMEOUT)
+}
+
+/// Waits until the first Pod is recreated and the cluster is ready, and asserts that the other Pods are
+/// unchanged.
+pub fn wait_recreated(clusters: &Namespace, before: &[String]) -> Vec<String> {
+    clusters.eventually(&["get", "pod", name(&before[0])], EVENTUALLY_TIMEOUT);
+    // The cluster's status may be stale, so wait for the Pod first.
+    clusters.must(&["wait", "pod", name(&before[0]), "--for=condition=Ready", "--timeout=120s"], "");
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    let after = pods(clusters);
+    assert_eq!(after[1..], before[1..], "the healthy members must not be restarted");
+    assert!(after[0] != before[0] && name(&after[0]) == name(&before[0]), "{after:?}");
+    after
+}

@@ -1,0 +1,86 @@
+//! Rolling updates and restarts: changed flags and versions, and wrong images and flags.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
+
+use crate::load_report::planned;
+
+/// The time within which three Pods must be recreated, one at a time.
+pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time within which the cluster must recover after the spec is reverted.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A sidecar that satisfies the restricted Pod Security Standard, but whose image cannot be pulled.
+const BAD_SIDECAR: &str = "size: 3
+podTemplate:
+  spec:
+    containers:
+    - name: beside
+      image: localhost:1/beside:v0.0.0
+      securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
+
+/// Applies a spec that cannot work and checks that the rolling update stops at one member, with that member's
+/// name and `expected` in the condition. Then reverts the spec.
+fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expected: &[&str]) {
+    let previous = namespace.pod_uids();
+    let untouched =
+        || namespace.pod_uids().iter().filter(|uid| uid.is_some() && previous.contains(uid)).count();
+    namespace.apply("demo", spec);
+    // Keep the matching status, because a crash-looping container runs briefly at each restart.
+    let seen = std::cell::RefCell::default();
+    let stopped = namespace.wait(
+        "demo",
+        &format!("{description}: the rolling update stopped"),
+        ROLLOUT_TIMEOUT,
+        |status| {
+            seen.replace(status.clone());
+            let stopped =
+                status.condition("Progressing").filter(|condition| condition.reason == "RolloutStopped");
+            stopped
+                .is_some_and(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)))
+        },
+    );
+    let status = seen.into_inner();
+    let output = &status.condition("Progressing").unwrap().message;
+    assert!(status.is("Available") && status.ready_members >= 2, "{description}: {status:?}");
+    assert_eq!(untouched(), 2, "{description}: two members must be unchanged");
+    let uids = namespace.pod_uids();
+    let at = namespace.names().into_iter().zip(&uids).find(|(_, uid)| !previous.contains(uid)).unwrap().0;
+    for word in expected.iter().copied().chain([at.as_str()]) {
+        assert!(output.contains(word), "{description}: {word:?} is not in {output:?}");
+    }
+    namespace.apply("demo", "size: 3");
+    let recovered =
+        namespace.wait("demo", &format!("{description}: recovered"), RECOVERY_TIMEOUT, |status| {
+            status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
+        });
+    println!(
+        "{description}: the rolling update stopped after {:.1} s, recovered {:.1} s after the revert",
+        stopped.as_secs_f64(),
+        recovered.as_secs_f64()
+    );
+    assert_eq!(untouched(), 2, "{description}: two members must be unchanged");
+}
+
+#[test]
+fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
+    let namespace = TestNamespace::with_cluster("quorate-again", 3);
+    let previous = namespace.pod_uids();
+    let load = namespace.load(RATE);
+    let now = format!("quorate.dev/restartedAt={}", Timestamp::now());
+    namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
+    let elapsed = namespace.wait("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !previous.contains(uid))
+    });
+    println!("quorate.dev/restartedAt: {:.1} s", elapsed.as_secs_f64());
+    planned("all restarted", &load.finish());
+
+    let crashes = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}";
+    stops_at_one(&namespace, "a flag that makes etcd exit", crashes, &["auth: invalid auth options"]);
+    let nowhere = "size: 3\nimage: localhost:1/etcd:v0.0.0";
+    stops_at_one(&namespace, "a wrong image", nowhere, &["localhost:1/etcd:v0.0.0"]);
+    // etcd itself keeps serving in this Pod.
+    stops_at_one(&namespace, "a sidecar image that cannot be pulled", BAD_SIDECAR, &["[beside]"]);
+}

@@ -1,0 +1,81 @@
+//! Pod template changes that are applied to running Pods, and changes that the API server rejects.
+
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
+
+use crate::load_report::planned;
+
+pub const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn template(label: &str, memory: &str) -> String {
+    format!(
+        "size: 3\npodTemplate:\n  metadata: {{labels: {{team: {label}}}, annotations: {{note: {memory}}}}}\n  spec:\n    \
+         containers: [{{name: etcd, resources: {{limits: {{memory: {memory}}}}}}}]"
+    )
+}
+
+pub fn pods(namespace: &TestNamespace) -> Vec<Pod> {
+    namespace
+        .names()
+        .iter()
+        .map(|name| namespace.wait_for(namespace.api::<Pod>().get(name)).unwrap())
+        .collect()
+}
+
+/// Returns the memory limit that the kubelet has applied, which lags behind the Pod's spec.
+pub fn memory(pod: &Pod) -> Option<String> {
+    let status =
+        pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "etcd")?;
+    Some(status.resources.as_ref()?.limits.as_ref()?.get("memory")?.0.clone())
+}
+
+#[test]
+fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member() {
+    let namespace = TestNamespace::new("quorate-soft");
+    namespace.apply("demo", &template("red", "512Mi"));
+    namespace.wait_ready("demo", 3);
+    let uids = |pods: &[Pod]| pods.iter().map(|pod| pod.uid()).collect::<Vec<_>>();
+    let before = uids(&pods(&namespace));
+    let load = namespace.load(RATE);
+    namespace.apply("demo", &template("blue", "768Mi"));
+    let elapsed = namespace.wait("demo", "labels and resources", UPDATE_TIMEOUT, |status| {
+        let all = pods(&namespace);
+        status.is("Ready")
+            && status.is("SpecApplied")
+            && all.iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "blue"))
+            && all.iter().all(|pod| pod.annotations().get("note").is_some_and(|note| note == "768Mi"))
+            && all.iter().all(|pod| memory(pod).as_deref() == Some("768Mi"))
+    });
+    planned("labels and resources", &load.finish());
+    let after = pods(&namespace);
+    assert_eq!(uids(&after), before, "no Pod may be recreated");
+    let restarts = after.iter().flat_map(|pod| pod.status.clone().unwrap().container_statuses.unwrap());
+    assert_eq!(
+        restarts.map(|container| container.restart_count).sum::<i32>(),
+        0,
+        "no container may be restarted"
+    );
+    println!("labels, annotations and memory of three Pods changed in place: {:.1} s", elapsed.as_secs_f64());
+
+    // Kubernetes rejects this label value, so no Pod can be created with it.
+    namespace.apply("demo", &template("'not a label'", "768Mi"));
+    namespace.wait("demo", "the rolling update stops at one member", UPDATE_TIMEOUT, |status| {
+        status.condition("Progressing").is_some_and(|condition| condition.reason == "RolloutStopped")
+            && status.ready_members == 2
+    });
+    let is_kept = pods_left(&namespace).iter().filter(|uid| before.contains(*uid)).count();
+    assert_eq!(is_kept, 2, "two members must be unchanged");
+    namespace.apply("demo", &template("green", "768Mi"));
+    namespace.wait("demo", "recovered", UPDATE_TIMEOUT, |status| {
+        status.is("Ready")
+            && status.is("SpecApplied")
+            && pods(&namespace).iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))
+    });
+}
+
+fn pods_left(namespace: &TestNamespace) -> Vec<Option<String>> {
+    namespace.names().iter().map(|name| namespace.pod_uid(name)).collect()
+}

@@ -1,0 +1,70 @@
+//! A backup that fails verification is reported, does not trigger retention, and is never restored.
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use quorate_backup::{EtcdBinaries, Job, layout::Owner, store::Store};
+use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_plan::version::Minor;
+use quorate_test::{
+    etcd::binary,
+    in_process::runtime,
+    output::{assert_contains_all, assert_exit_code},
+    up::Up,
+};
+
+use super::{manifests, put, restore, restored, retention::backdated_copy};
+
+#[test]
+fn a_backup_that_differs_from_the_cluster_is_never_used() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster_with = |key: &str| {
+        let (up, store) = (Up::start(&binary(Minor::V3_6), 3), dir.path().join(key));
+        up.wait_ready(3);
+        put(&up, key);
+        up.succeed(&["backup", "--to", store.to_str().unwrap()]);
+        (up, manifests(&store).remove(0).0, store)
+    };
+    let (_, other, _) = cluster_with("other");
+    let (up, good, path) = cluster_with("own");
+    let (url, old) = (path.to_str().unwrap(), backdated_copy(&good, 1));
+
+    // This etcdutl ignores the requested snapshot and restores the other cluster's data.
+    let mut binaries = EtcdBinaries::locate(&up.binary.path).unwrap();
+    let script = format!(
+        "#!/bin/sh\nshift 3\nexec {:?} snapshot restore {:?} \"$@\"\n",
+        binaries.etcdutl,
+        other.snapshot()
+    );
+    binaries.etcdutl = dir.path().join("etcdutl");
+    fs::write(&binaries.etcdutl, script).unwrap();
+    fs::set_permissions(&binaries.etcdutl, fs::Permissions::from_mode(0o755)).unwrap();
+    let member = up.status().members.remove(0);
+    let outcome = runtime().block_on(async {
+        let endpoint =
+            Endpoint { client_url: member.client_url, peer_url: member.peer_url, metrics_url: None };
+        let (store, owner) = (&Store::open(url, &[]).unwrap(), Owner::named("demo"));
+        let job = Job { store, owner, programs: Some(binaries), scratch: dir.path(), keep: Some("1h") };
+        job.run(&MemberClient::new(endpoint, Http::new(), None), &|_, _, _| {}).await.unwrap()
+    });
+    assert_contains_all(
+        &outcome.proven().unwrap_err(),
+        &["NOT VERIFIED", "does not match the cluster's data"],
+    );
+    assert_eq!(manifests(&path).len(), 3, "nothing was deleted");
+    assert_contains_all(
+        &restored(&up, url, "latest").1,
+        &[&good.folder, "skipped the backup of", "because it failed verification"],
+    );
+
+    // A damaged manifest does not prevent listing or restoring the other backups.
+    fs::write(good.manifest(), "{").unwrap();
+    assert_contains_all(&up.succeed(&["backup", "list", "--from", url]), &["FAILED", &old.folder]);
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, url, &[]), 3),
+        &["manifest.json is damaged", "--nearest"],
+    );
+    assert_contains_all(
+        &assert_exit_code(&restore(&up, url, &["--nearest"]), 3),
+        &["will be REPLACED", &old.folder],
+    );
+}

@@ -1,0 +1,73 @@
+//! The requests that APISIX sends to etcd's JSON gateway. APISIX itself is not run.
+//!
+//! The requests follow `apisix/cli/etcd.lua` and `apisix/core/config_etcd.lua` in APISIX, and its library
+//! lua-resty-etcd.
+
+use std::{
+    io::{BufRead, BufReader},
+    process::Stdio,
+};
+
+use quorate_plan::version::Minor;
+use quorate_test::{
+    clients::{AUTHENTICATION, start},
+    etcd::binary,
+    guide::Guide,
+    up::Up,
+};
+use serde_json::{Value, json};
+
+use super::gateway::{Gateway, encode};
+
+/// The whole configuration, which APISIX reads at startup.
+pub fn full_config() -> Value {
+    json!({ "key": encode("/apisix"), "range_end": encode("/apisiy") })
+}
+
+/// Sends the requests of APISIX's startup and of a change through its Admin API. Then restarts the member,
+/// and returns the client with its old token.
+pub fn use_and_restart(up: &Up) -> Gateway {
+    let mut gateway = Gateway::new(up, "apisix");
+    assert_eq!(gateway.succeed("/version", &Value::Null)["etcdserver"], up.binary.version.to_string());
+    let (status, body) = gateway.send("/v3/kv/range", &full_config());
+    assert!(matches!(status, 400 | 403), "a client that has not logged in got {status}: {body}");
+
+    gateway.log_in();
+    gateway.succeed("/v3/kv/put", &json!({ "key": encode("/apisix/routes/"), "value": encode("init_dir") }));
+    let loaded = gateway.succeed("/v3/kv/range", &full_config());
+    assert_eq!(loaded["kvs"][0]["value"], encode("init_dir"));
+    assert_eq!(gateway.send("/v3/kv/put", &json!({ "key": encode("/other") })).0, 403);
+
+    let revision: i64 = loaded["header"]["revision"].as_str().unwrap().parse().unwrap();
+    let watch = json!({ "create_request": {
+        "key": encode("/apisix/"), "range_end": encode("/apisix0"), "start_revision": revision + 1,
+    }});
+    let mut watch = gateway.request("/v3/watch", &watch).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let mut next =
+        || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap()["result"].take();
+    let created = next();
+    assert!(created["created"] == true && created["canceled"] != true, "{created}");
+    let (key, value) = (encode("/apisix/routes/1"), encode(r#"{"uri":"/shop"}"#));
+    gateway.succeed("/v3/kv/put", &json!({ "key": key, "value": value, "prev_kv": true }));
+    assert_eq!(next()["events"][0]["kv"]["value"], value);
+    gateway.succeed("/v3/kv/deleterange", &json!({ "key": key }));
+    assert_eq!(next()["events"][0]["type"], "DELETE");
+    watch.kill().unwrap();
+    watch.wait().unwrap();
+
+    let member = up.status().members.into_iter().find(|member| member.client_url == gateway.url).unwrap();
+    up.succeed(&["restart", &member.name, "--wait"]);
+    gateway
+}
+
+#[test]
+fn apisix_works_with_a_password_and_needs_a_new_login_after_a_restart() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    start(&mut up, AUTHENTICATION, &Guide::read("apisix").users());
+    let mut gateway = use_and_restart(&up);
+    let (status, body) = gateway.send("/v3/kv/range", &full_config());
+    assert!(status == 401 && body.contains("invalid auth token"), "{status}: {body}");
+    gateway.log_in();
+    assert_eq!(gateway.succeed("/v3/kv/range", &full_config())["count"], "1");
+}

@@ -1,0 +1,9 @@
+//! The command line, as used interactively and from scripts.
+
+mod etcdctl;
+mod kubernetes;
+mod live;
+mod offline;
+mod proxy;
+mod requests;
+mod running;

@@ -1,0 +1,95 @@
+//! Data divergence: the status names the members, and a diverged member is replaced if a quorum agrees.
+
+use std::time::Duration;
+
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
+use quorate_plan::version::Minor;
+use quorate_test::{
+    corruption::{WRITTEN, corrupt},
+    etcd::binary,
+    in_process::runtime,
+    load::{connect, endpoints},
+    up::Up,
+};
+use rustix::process::Signal;
+
+pub fn write_value(up: &Up) {
+    runtime().block_on(async {
+        let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
+        client.put("truth", WRITTEN, None).await.unwrap();
+    });
+}
+
+/// Corrupts a value in the database file of a stopped follower, and returns the follower's name.
+pub fn tamper(up: &mut Up) -> String {
+    write_value(up);
+    // Wait for the backend commit (every 100 ms). Otherwise etcd would replay the value from the WAL.
+    std::thread::sleep(Duration::from_secs(1));
+    let victim = up.follower();
+    up.kill();
+    up.signal_member(&victim, Signal::TERM);
+    std::thread::sleep(Duration::from_secs(2));
+    corrupt(&up.member_dir(&victim).join("data"), "wrong");
+    up.run();
+    victim
+}
+
+/// Starts a cluster that does not replace corrupt members automatically.
+pub fn start(minor: Minor) -> Up {
+    let mut up = Up::prepare(&binary(minor), 3);
+    up.write_manifest(&format!(
+        "{{size: 3, version: {}, maintenance: {{replaceCorrupt: Never}}}}",
+        up.binary.version
+    ));
+    up.run();
+    up.wait_ready(3);
+    up
+}
+
+/// etcd 3.5's startup check misses the corruption, but the operator's hash comparison finds it.
+#[test]
+fn divergence_is_reported_and_repaired_only_if_the_spec_allows_it() {
+    let mut up = start(Minor::V3_5);
+    let names = up.names();
+    let victim = tamper(&mut up);
+    let elapsed = up.wait("the divergence to be reported", Duration::from_secs(60), |status| {
+        status.condition("Degraded").is_some_and(|condition| condition.reason == "DataDiverged")
+    });
+    println!("reported after {elapsed:.1?}");
+    let message = up.status().condition("Degraded").unwrap().message.clone();
+    assert!(names.iter().all(|name| message.contains(name.as_str())), "{message}");
+    // The membership does not change, even if the desired size does.
+    up.succeed(&["scale", "5"]);
+    std::thread::sleep(Duration::from_secs(8));
+    assert_eq!(up.names(), names);
+    let output = up.succeed(&["explain"]);
+    assert!(output.contains("the members have different data") && !output.contains("Reserve"), "{output}");
+    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
+    up.wait("recovery", Duration::from_secs(60), |status| status.is("Ready") && !status.is("Degraded"));
+    assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
+}
+
+/// With a CORRUPT alarm, all members reject writes, although they are otherwise ready.
+#[test]
+fn a_member_for_which_an_alarm_is_raised_can_be_replaced() {
+    let up = Up::start(&binary(Minor::V3_6), 3);
+    up.wait_ready(3);
+    let victim = up.follower();
+    let id = u64::from_str_radix(&up.member(&victim).unwrap().id.unwrap(), 16).unwrap();
+    runtime().block_on(async {
+        let mut options = AlarmOptions::new();
+        options.with_member(id);
+        let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
+        client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(options)).await.unwrap();
+    });
+    up.wait("the alarm to be reported", Duration::from_secs(30), |status| {
+        let available = status.condition("Available").unwrap();
+        (&*available.status, &*available.reason) == ("False", "AlarmActive") && status.ready_members == 3
+    });
+    // An alarm stays active after its member is removed, so the operator must disarm it.
+    up.succeed(&["replace", &victim, "--wait"]);
+    runtime().block_on(async {
+        let mut client = connect(&endpoints(&up.dir())[0]).await.unwrap();
+        client.put("let in", "again", None).await.unwrap();
+    });
+}

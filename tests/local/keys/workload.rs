@@ -1,0 +1,151 @@
+//! Checks `diff` and the partial restore against the recorded states of a seeded random workload.
+
+use std::collections::BTreeSet;
+
+use etcd_client::{DeleteOptions, Txn, TxnOp};
+use quorate_keys::text::escaped;
+use quorate_plan::version::Minor;
+use quorate_test::{
+    output::{assert_contains_all, assert_exit_code, undo},
+    up::Up,
+};
+use serde_json::{Value, json};
+
+use super::{State, restore, start, state, with_client};
+
+/// Some of these are prefixes of others, and the last one has no keys.
+const PREFIXES: [&str; 5] = ["/a/", "/a/b/", "/ab", "/c/", "/none/"];
+
+/// Draws the keys and values of a workload.
+pub struct Random(pub fastrand::Rng);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0.usize(..bound)
+    }
+
+    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())].clone()
+    }
+
+    fn key(&mut self) -> Vec<u8> {
+        let bytes = b"abcdef/ \n\x00\x1b\\\xff";
+        let (prefix, length) = (self.pick(&PREFIXES[..4]), self.below(4));
+        prefix.bytes().chain((0..length).map(|_| self.pick(bytes))).collect()
+    }
+
+    /// Few distinct values, so that keys often get their old value back.
+    fn value(&mut self) -> Vec<u8> {
+        vec![self.pick(b"xy\x07\xfe"); self.pick(&[0, 1, 1, 2000])]
+    }
+}
+
+/// Runs the workload, and returns each revision with the state that the operations should have produced.
+pub fn run(up: &Up, random: &mut Random) -> Vec<(i64, State)> {
+    let (mut model, mut recorded) = (State::new(), Vec::new());
+    with_client(up, async |client| {
+        for _ in 0..120 {
+            let operations: Vec<_> = match random.below(10) {
+                0 => {
+                    let prefix = random.key();
+                    model.retain(|key, _| !key.starts_with(&prefix));
+                    vec![TxnOp::delete(prefix, Some(DeleteOptions::new().with_prefix()))]
+                }
+                _ => {
+                    let keys: BTreeSet<_> = (0..=random.below(60)).map(|_| random.key()).collect();
+                    let operation = |key: Vec<u8>| match random.below(4) {
+                        0 => {
+                            model.remove(&key);
+                            TxnOp::delete(key, None)
+                        }
+                        _ => {
+                            let value = random.value();
+                            model.insert(key.clone(), value.clone());
+                            TxnOp::put(key, value, None)
+                        }
+                    };
+                    keys.into_iter().map(operation).collect()
+                }
+            };
+            let response = client.txn(Txn::new().and_then(operations)).await.unwrap();
+            recorded.push((response.header().unwrap().revision(), model.clone()));
+        }
+    });
+    recorded
+}
+
+/// Asserts that `quorate diff` with these flags reports exactly the differences between two states. Returns its output.
+pub fn check_diff(up: &Up, flags: &[&str], prefix: &str, (before, after): (&State, &State)) -> Value {
+    let output = up.succeed(&[&["diff", "--prefix", prefix, "--values", "-o", "json"], flags].concat());
+    let found: Value = serde_json::from_str(&output).unwrap();
+    let keys: BTreeSet<_> = before.keys().chain(after.keys()).collect();
+    let differing = keys
+        .into_iter()
+        .filter(|key| key.starts_with(prefix.as_bytes()) && before.get(*key) != after.get(*key));
+    let expected = differing.map(|key| {
+        let [old, new] = [before, after].map(|state| state.get(key).map(|value| escaped(value)));
+        let change = if old.is_none() { "created" } else { new.as_ref().map_or("deleted", |_| "changed") };
+        json!([change, escaped(key), old, new])
+    });
+    let shown = |value: &Value| {
+        json!([value["change"], value["key"], value["before"]["value"], value["after"]["value"]])
+    };
+    let changes: Vec<_> = found["changes"].as_array().unwrap().iter().map(shown).collect();
+    assert!(changes == expected.collect::<Vec<_>>(), "{flags:?} {prefix}: {output}");
+    found
+}
+
+/// Restores a prefix, checks all keys, and undoes the restore. Returns the output of the restore.
+pub fn check_restore(up: &Up, prefix: &str, (revision, past): &(i64, State), delete_newer: bool) -> String {
+    let before = state(up);
+    let is_inside = |key: &[u8]| key.starts_with(prefix.as_bytes());
+    let mut expected = before.clone();
+    expected.retain(|key, _| !(delete_newer && is_inside(key)));
+    expected.extend(past.clone().into_iter().filter(|(key, _)| is_inside(key)));
+    let output = restore(up, prefix, *revision, if delete_newer { &["--delete-newer"] } else { &[] });
+    assert!(state(up) == expected, "{output}");
+    if expected != before {
+        assert_exit_code(&undo(&output), 0);
+        assert!(state(up) == before, "after the undo of {output}");
+    }
+    output
+}
+
+/// Makes random comparisons and restores. Returns the outputs of the restores.
+pub fn check(up: &Up, recorded: &[(i64, State)], random: &mut Random, rounds: usize) -> String {
+    let mut outputs = String::new();
+    for round in 0..rounds {
+        let (from, to) = (random.pick(recorded), random.pick(recorded));
+        let prefixes: [&str; 2] = [(); 2].map(|()| PREFIXES[random.below(PREFIXES.len())]);
+        let flags = ["--from", &from.0.to_string(), "--to", &to.0.to_string()];
+        check_diff(up, &flags, if round == 0 { "" } else { prefixes[0] }, (&from.1, &to.1));
+        check_diff(up, &flags[..2], prefixes[1], (&from.1, &state(up)));
+        outputs += &check_restore(up, PREFIXES[round % PREFIXES.len()], &to, round % 2 == 0);
+    }
+    outputs
+}
+
+fn within_the_history(minor: Minor, seed: u64) {
+    let (up, mut random) =
+        (start(minor, "tls: {}, auth: {mode: Enabled}"), Random(fastrand::Rng::with_seed(seed)));
+    let recorded = run(&up, &mut random);
+    assert_contains_all(
+        &check(&up, &recorded, &mut random, 10),
+        &["in etcd's history", "create  ", "update  ", "delete  "],
+    );
+}
+
+#[test]
+fn v3_5_history_matches_the_recorded_states() {
+    within_the_history(Minor::V3_5, 35);
+}
+
+#[test]
+fn v3_6_history_matches_the_recorded_states() {
+    within_the_history(Minor::V3_6, 36);
+}
+
+#[test]
+fn v3_7_history_matches_the_recorded_states() {
+    within_the_history(Minor::V3_7, 37);
+}

@@ -1,0 +1,124 @@
+//! What must hold after every action.
+
+use std::fs;
+
+use quorate_backup::{EtcdBinaries, TemporaryEtcd};
+use quorate_etcd::KeyRange;
+use quorate_plan::MemberName;
+use quorate_test::{HANG_TIMEOUT, SECONDS, etcd::binary};
+
+use super::{
+    actions::Target,
+    clients::{Caller, Published, RUNTIME},
+    failure::{Checked, Kind},
+    model::Data,
+    play::Administrator,
+    restores::newest_timeline,
+    site::{Manifest, PREFIX, Site, VERSIONS, copy},
+};
+
+impl Administrator {
+    pub fn check(&mut self) -> Checked {
+        let (_, data) = self.production.settle()?;
+        if data != self.model.now().data {
+            return Kind::WrongData.fail(self.model.mismatch(&data, &self.model.now().data));
+        }
+        self.cluster_ids.extend(self.production.ready.cluster_id.clone());
+        self.cluster_ids.dedup();
+        self.model.action_ended();
+        copy(&self.production.up.dir().join("login"), &self.safe("login"));
+        self.check_clients()?;
+        if self.production.manifest.change_log {
+            self.production.wait("changes are recorded", |status| status.is("Recording"))?;
+        }
+        if self.model.logged.is_none() {
+            self.catch_up()?;
+        }
+        self.check_backed_up()
+    }
+
+    /// Under `Ready`, each user can read and write at every published endpoint.
+    fn check_clients(&mut self) -> Checked {
+        let dir = self.production.up.dir();
+        for &user in self.production.manifest.users() {
+            let work = |client: &mut Caller| {
+                let ((credentials, endpoints), key) =
+                    (Published::of_user(&dir, user), format!("{PREFIX}absent"));
+                let at = |url| {
+                    // This write adds no revision, so that idle clusters are tested too.
+                    client.call(url, &credentials, async |etcd| {
+                        etcd.delete(&*key, None).await?;
+                        etcd.get(&*key, None).await.map(drop)
+                    })
+                };
+                endpoints.trim().split(',').try_for_each(at).map_err(|error| format!("user {user}: {error}"))
+            };
+            let (running, mut new) = (self.running.entry(user).or_default(), Caller::default());
+            Kind::RunningClient.unless_within(SECONDS(45), || work(running))?;
+            Kind::NewClient.unless_within(SECONDS(45), || work(&mut new))?;
+            // The newest token is the one that a restore is most likely to break.
+            running.adopt_token(&new);
+        }
+        Ok(())
+    }
+
+    /// Under `BackedUp`, a restore of the latest state into a new directory returns production's data.
+    fn check_backed_up(&mut self) -> Checked {
+        // Quorate learns of a lost store only at its next check.
+        let backed_up = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
+            match self.production.status().is("BackedUp") {
+                true if !self.model.protected && !self.listing().contains("restorable") => {
+                    Err("the store has no backup".to_owned())
+                }
+                holds => Ok(holds),
+            }
+        })?;
+        if !backed_up {
+            return Ok(());
+        }
+        let mut meant = self.model.meant(Target::Latest);
+        meant.in_store = true;
+        let site = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
+        let outcome = self.restore_new(&site, &meant, None)?.expect("a reachable state is restored");
+        self.identify(&meant, &read_stopped(&site), &outcome).map(drop)
+    }
+
+    pub fn listing(&self) -> String {
+        self.production.run(&["backup", "list", "--from", self.safe("store").to_str().unwrap()]).stdout
+    }
+
+    /// With a change log, waits until `quorate backup list` shows the current revision as restorable.
+    pub fn catch_up(&mut self) -> Checked {
+        if !self.production.manifest.change_log {
+            return Ok(());
+        }
+        let revision = self.model.now().revision.to_string();
+        Kind::NotRecorded.unless_within(SECONDS(150), || {
+            let listing = self.listing();
+            let timeline = newest_timeline(&self.cluster_ids, &listing);
+            let mut own =
+                listing.lines().filter(|line| line.split_whitespace().nth(1) == timeline.as_deref());
+            let reaches = |line: &str| {
+                let range = line.split_whitespace().skip_while(|word| *word != "restorable").nth(1);
+                range.and_then(|range| range.rsplit('-').next()) == Some(&revision)
+            };
+            own.any(reaches).then_some(()).ok_or_else(|| format!("revision {revision} is not restorable"))
+        })?;
+        self.model.stored(true);
+        Ok(())
+    }
+}
+
+/// Reads the data of a restored directory with a single etcd, which is much cheaper than starting its cluster.
+fn read_stopped(site: &Site) -> Data {
+    let member = fs::read_dir(site.up.dir().join("members")).unwrap().next().unwrap().unwrap();
+    let name = MemberName(member.file_name().into_string().unwrap());
+    let binaries = EtcdBinaries::locate(&binary(VERSIONS[site.manifest.version]).path).unwrap();
+    RUNTIME.block_on(async {
+        let flags = ["--heartbeat-interval=20", "--election-timeout=100"];
+        let etcd = TemporaryEtcd::start(&binaries, &name, &member.path(), &flags).await.unwrap();
+        let (.., page) = etcd.client().page(&KeyRange::of_prefix(PREFIX.as_bytes()), 0, 1000).await.unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        page.entries.into_iter().map(|entry| (text(entry.key), (text(entry.value), entry.lease))).collect()
+    })
+}

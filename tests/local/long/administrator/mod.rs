@@ -1,0 +1,76 @@
+//! Plays an administrator against real etcd in local mode, through the command line, and compares each result with a
+//! model of what the administrator meant. See docs/development/administrator.md.
+
+mod actions;
+mod checks;
+mod clients;
+mod failure;
+mod model;
+mod play;
+mod restores;
+mod rng;
+mod site;
+
+use std::{
+    env,
+    time::{Duration, Instant},
+};
+
+use serde_json::json;
+
+use self::actions::Action;
+use crate::shrink;
+
+/// Returns the value of `QUORATE_ADMIN_{name}`, which is in JSON.
+fn setting<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
+    let text = env::var(format!("QUORATE_ADMIN_{name}")).ok()?;
+    Some(serde_json::from_str(&text).unwrap_or_else(|error| panic!("QUORATE_ADMIN_{name}: {error}")))
+}
+
+/// Plays a sequence, and returns whether it passed. Prints a failure, and the shortest sequence that fails alike.
+fn passes(name: &str, actions: &[Action]) -> bool {
+    println!("{name}: {}", json!(actions));
+    let start = Instant::now();
+    let Err((played, failure)) = play::run(actions) else {
+        println!("{name} passed after {} s", start.elapsed().as_secs());
+        return true;
+    };
+    println!("{name} failed after {} s: {failure}", start.elapsed().as_secs());
+    let deadline = Instant::now() + Duration::from_mins(setting("SHRINK_MINUTES").unwrap_or(8));
+    let shortest = shrink::shrink(actions[..played].to_vec(), |candidate| {
+        if Instant::now() >= deadline {
+            return None;
+        }
+        println!("{name}: trying {}", json!(candidate));
+        play::run(candidate).err().filter(|(_, other)| other.kind == failure.kind).map(|(played, _)| played)
+    });
+    println!("{name}: shortest sequence for {:?}: QUORATE_ADMIN_ACTIONS='{}'", failure.kind, json!(shortest));
+    false
+}
+
+fn seed_passes(seed: u64) -> bool {
+    passes(&format!("seed {seed}"), &actions::draw(seed, setting("LENGTH").unwrap_or(12)))
+}
+
+/// Plays what the environment selects, or else seed 2.
+#[test]
+fn selected_seeds() {
+    if let Some(actions) = setting::<Vec<Action>>("ACTIONS") {
+        return assert!(passes("the given sequence", &actions));
+    }
+    let deadline = Instant::now() + Duration::from_mins(setting("MINUTES").unwrap_or(0));
+    let (first, count) = (setting("SEED").unwrap_or(2_u64), setting("SEEDS").unwrap_or(1));
+    let seeds = (first..).take_while(|seed| seed - first < count || Instant::now() < deadline);
+    let failed: Vec<_> = seeds.filter(|seed| !seed_passes(*seed)).collect();
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+}
+
+#[test]
+fn seed_9() {
+    assert!(seed_passes(9));
+}
+
+#[test]
+fn seed_11() {
+    assert!(seed_passes(11));
+}

@@ -1,0 +1,5 @@
+//! The long suite `clients`.
+
+mod api_server;
+mod apisix;
+mod patroni;

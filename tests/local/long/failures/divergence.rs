@@ -1,0 +1,56 @@
+//! The cases of [`crate::divergence`] that run in the suite `failures`.
+
+use std::time::Duration;
+
+use quorate_plan::version::Minor;
+use quorate_test::{HANG_TIMEOUT, corruption::corrupt, etcd::binary, load::Load, up::Up};
+
+use crate::divergence::{start, tamper, write_value};
+
+/// Since etcd 3.6, a member refuses to start if its data differs from that of its peers.
+#[test]
+fn a_member_that_fails_its_corruption_check_is_replaced_only_if_the_spec_allows_it() {
+    [Minor::V3_6, Minor::V3_7].into_iter().for_each(fails_its_corruption_check);
+}
+
+fn fails_its_corruption_check(minor: Minor) {
+    let mut up = start(minor);
+    let names = up.names();
+    let victim = tamper(&mut up);
+    up.wait("the crash loop to be reported", Duration::from_secs(60), |status| {
+        status
+            .condition("Degraded")
+            .is_some_and(|condition| condition.status == "True" && condition.message.contains(&victim))
+            && status.members.iter().any(|member| {
+                member.name == victim && member.message.as_ref().is_some_and(|m| m.contains("times in a row"))
+            })
+    });
+    println!("{}", up.member(&victim).unwrap().message.unwrap());
+    assert_eq!(up.names(), names);
+    assert!(up.member_dir(&victim).join("data/member/snap/db").exists(), "the member's data is kept");
+    up.write_manifest(&format!("{{size: 3, version: {}}}", up.binary.version));
+    up.wait_ready(3);
+    assert!(names.iter().all(|name| up.names().contains(name) == (*name != victim)));
+}
+
+/// Under load, the new member receives a snapshot and is restarted once.
+#[test]
+fn a_member_is_replaced_while_another_one_has_different_data() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    let etcd = "{snapshotCount: 100, extraArgs: {snapshot-catchup-entries: '10'}}";
+    let version = up.binary.version;
+    up.write_manifest(&format!(
+        "{{size: 3, version: {version}, etcd: {etcd}, maintenance: {{replaceCorrupt: Never}}}}"
+    ));
+    up.run();
+    up.wait_ready(3);
+    write_value(&up);
+    up.names().iter().for_each(|name| corrupt(&up.member_dir(name).join("data"), name));
+    let (load, replaced) = (Load::start(&up.dir(), 200), up.follower());
+    up.succeed(&["replace", &replaced]);
+    up.wait("the new member to vote", HANG_TIMEOUT, |status| {
+        status.ready_members == 3
+            && status.members.iter().all(|member| member.name != replaced && member.role != "learner")
+    });
+    assert_eq!(load.finish().lost, 0);
+}

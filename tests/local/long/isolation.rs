@@ -1,0 +1,69 @@
+//! The cases of [`crate::isolation`] that run in the suite `isolation`.
+
+use std::{fs, net::TcpListener};
+
+use quorate_test::scenario::isolation::{
+    Cluster, Isolated, PASSWORD,
+    local::{metrics_address, start},
+};
+
+use crate::isolation::local;
+
+quorate_test::test_isolation!(local());
+
+#[test]
+fn a_manifest_that_cannot_be_parsed() {
+    let mut cluster = Cluster::healthy(local());
+    cluster.edit(&["etcd: {"], "").reports("SpecApplied", "cluster.yaml").survives();
+    cluster.wait("the change log continues", |status| status.is("Recording"));
+    cluster.recovers();
+}
+
+#[test]
+fn an_object_store_that_is_down() {
+    let mut cluster = Cluster::healthy(local());
+    cluster.edit_backup("schedule: '@daily', store: {url: 's3://backups/etcd'}");
+    cluster.reports("Recording", "").survives().reports("BackedUp", "").recovers();
+}
+
+#[test]
+fn a_password_file_that_is_missing() {
+    let mut cluster = Cluster::healthy(local());
+    fs::remove_file(cluster.platform.dir().with_file_name("password")).unwrap();
+    cluster.reports("AuthReady", "cannot read the passwords").survives();
+    cluster.platform.store_password(PASSWORD);
+    cluster.recovers();
+}
+
+#[test]
+fn a_metrics_port_that_is_taken() {
+    let mut cluster = Cluster::healthy(local());
+    cluster.platform.kill();
+    let other = TcpListener::bind(metrics_address(&cluster.platform)).unwrap();
+    start(&mut cluster.platform);
+    cluster.reports("MetricsReady", "in use").survives();
+    drop(other);
+    cluster.recovers();
+    assert!(cluster.platform.metrics().is_some());
+}
+
+#[test]
+fn a_proxy_that_is_down() {
+    let mut up = local();
+    up.environment
+        .extend(["HTTP_PROXY", "HTTPS_PROXY"].map(|name| (name.into(), "http://127.0.0.1:1".into())));
+    Cluster::healthy(up).survives();
+}
+
+#[test]
+fn backups_that_keep_crashing_are_suspended() {
+    let mut cluster = Cluster::healthy(local());
+    // The first process may have run long enough for its crash not to count.
+    while !cluster.platform.log().contains("backups are suspended") {
+        start(&mut cluster.platform);
+        cluster.wait("the backups have started or are suspended", |status| {
+            status.condition("Recording").is_some_and(|item| item.status().is_some())
+        });
+    }
+    cluster.reports("BackedUp", "crashed 3 times").reports("Recording", "crashed 3 times").recovers();
+}

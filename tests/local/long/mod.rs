@@ -1,0 +1,12 @@
+//! Each module holds this binary's tests of the long suite with the same name. See `tests/suites.txt`.
+
+mod administrator;
+mod clients;
+mod crashes;
+mod failures;
+mod isolation;
+mod restored_clients;
+mod restores;
+mod scenarios;
+mod stores;
+mod versions;

@@ -1,0 +1,12 @@
+//! The long suite `restores`.
+
+mod confirmation;
+mod continuous;
+mod deletions;
+mod encryption;
+mod recover;
+mod replay;
+mod restorable;
+mod restore;
+mod succession;
+mod timelines;

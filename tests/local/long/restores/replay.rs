@@ -1,0 +1,5 @@
+//! The cases of [`crate::backup::replay`] that run in the suite `restores`.
+
+use crate::backup::replay::no_lease_expires_in_a_suspended_replay;
+
+quorate_test::test_each_version!(no_lease_expires_in_a_suspended_replay: v3_6 V3_6);

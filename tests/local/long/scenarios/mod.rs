@@ -1,0 +1,6 @@
+//! The long suite `scenarios`.
+
+mod passwords;
+mod repair;
+mod scenario;
+mod users;

@@ -1,0 +1,23 @@
+//! The cases of [`crate::scenario`] that run in the suite `scenarios`.
+
+use quorate_plan::version::Minor;
+use quorate_test::{
+    etcd::binary,
+    scenario::{Setup, run},
+    up::Up,
+};
+
+#[test]
+fn plain_text_without_authentication() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: false, auth: false });
+}
+
+#[test]
+fn tls_with_authentication() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: true, auth: true });
+}
+
+#[test]
+fn tls_without_authentication() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: true, auth: false });
+}

@@ -1,0 +1,5 @@
+//! The cases of [`crate::users`] that run in the suite `scenarios`.
+
+use crate::users::without_tls_users_have_passwords_and_the_cluster_is_still_managed;
+
+quorate_test::test_each_version!(without_tls_users_have_passwords_and_the_cluster_is_still_managed: v3_6 V3_6);

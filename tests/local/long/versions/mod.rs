@@ -1,0 +1,3 @@
+//! The long suite `versions`.
+
+mod v2;

@@ -1,0 +1,13 @@
+//! The scenario in local mode.
+
+use quorate_plan::version::Minor;
+use quorate_test::{
+    etcd::binary,
+    scenario::{Setup, run},
+    up::Up,
+};
+
+#[test]
+fn plain_text_with_passwords() {
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: false, auth: true });
+}

@@ -1,0 +1,168 @@
+//! Tests of leader election: there is never more than one leader, and a leader is elected promptly.
+
+pub mod fake;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use quorate_kubernetes::leader_election::{DEADLINE, Elector, LeadershipLost, TERM};
+use quorate_telemetry::metrics::Metrics;
+use tokio::time::{Instant, sleep};
+
+use self::fake::{Link, Mode, Server};
+
+/// Counts the current leaders and the terms that have started.
+#[derive(Debug, Clone, Default)]
+pub struct Leaders {
+    leading: Arc<AtomicUsize>,
+    terms: Arc<AtomicUsize>,
+}
+
+pub struct Term(Leaders);
+
+impl Leaders {
+    pub fn enter(&self) -> Term {
+        assert_eq!(self.leading.fetch_add(1, Ordering::SeqCst), 0, "two leaders at once");
+        self.terms.fetch_add(1, Ordering::SeqCst);
+        Term(self.clone())
+    }
+
+    pub fn has_leader(&self) -> bool {
+        self.leading.load(Ordering::SeqCst) > 0
+    }
+
+    pub fn terms(&self) -> usize {
+        self.terms.load(Ordering::SeqCst)
+    }
+}
+
+impl Drop for Term {
+    fn drop(&mut self) {
+        self.0.leading.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+pub fn elector(server: &Server, link: &Link, name: &str) -> (Elector, Arc<Metrics>) {
+    let metrics = Arc::new(Metrics::of_operator());
+    (Elector::new(server.client(link), "default", "quorate", name, Arc::clone(&metrics)), metrics)
+}
+
+fn is_leader(metrics: &Metrics) -> bool {
+    metrics.render().unwrap().contains("\nquorate_leader 1\n")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_released_lease_is_acquired_within_two_seconds() {
+    for round in 0..200 {
+        let (server, leaders) = (Server::default(), Leaders::default());
+        let (mut first, metrics) = elector(&server, &Link::new(round), "a");
+        first.acquire().await;
+        assert!(is_leader(&metrics));
+        let (mut second, _) = elector(&server, &Link::new(round + 1000), &format!("b{round}"));
+        let waiting = tokio::spawn(async move {
+            second.acquire().await;
+            second
+        });
+        let work = async {
+            let _term = leaders.enter();
+            sleep(Duration::from_millis(30_000 + 7 * round)).await;
+        };
+        assert_eq!(first.lead(work).await, Ok(()));
+        assert!(!waiting.is_finished());
+        let start = Instant::now();
+        first.release().await;
+        assert!(!is_leader(&metrics));
+        let _second = waiting.await.unwrap();
+        assert!(start.elapsed() <= Duration::from_secs(2), "{:?}", start.elapsed());
+        let spec = &server.lease()["spec"];
+        assert_eq!(spec["leaseTransitions"], 1, "{spec}");
+        assert_eq!(spec["leaseDurationSeconds"], 15, "{spec}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_renew_stops_before_another_starts() {
+    let (server, leaders, link) = (Server::default(), Leaders::default(), Link::new(1));
+    let (mut first, metrics) = elector(&server, &link, "a");
+    first.acquire().await;
+    let (mut second, _) = elector(&server, &Link::new(2), "b");
+    let other = leaders.clone();
+    let waiting = tokio::spawn(async move {
+        second.acquire().await;
+        let _term = other.enter();
+        Instant::now()
+    });
+    let cut = Instant::now() + Duration::from_secs(30);
+    let switch = link.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep_until(cut).await;
+        switch.set(Mode::Unreachable);
+    });
+    let term = leaders.enter();
+    let lost = first.hold().await;
+    drop(term);
+    assert!(
+        matches!(&lost, LeadershipLost::NotRenewed { why, .. } if why.contains("did not respond")),
+        "{lost}"
+    );
+    assert!(!is_leader(&metrics));
+    let stopped = Instant::now();
+    assert!(stopped - cut <= DEADLINE, "{:?}", stopped - cut);
+    let started = waiting.await.unwrap();
+    let gap = started - stopped;
+    assert!(gap >= Duration::from_secs(4) && started - cut <= TERM + Duration::from_secs(2), "{gap:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_steps_down_when_another_replica_holds_the_lease() {
+    let server = Server::default();
+    let (mut first, _) = elector(&server, &Link::new(1), "a");
+    first.acquire().await;
+    // After a manual deletion of the Lease, the first replica finds another holder and steps down.
+    server.delete();
+    let (mut second, _) = elector(&server, &Link::new(2), "b");
+    second.acquire().await;
+    let start = Instant::now();
+    let lost = first.hold().await;
+    assert_eq!(lost, LeadershipLost::Taken { lease: "default/quorate".into(), by: "b".into() });
+    assert!(start.elapsed() < Duration::from_secs(3));
+    // A replica does not release a Lease that another replica holds.
+    first.release().await;
+    assert_eq!(server.lease()["spec"]["holderIdentity"], "b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_candidate_waits_out_the_term_even_if_the_lease_is_deleted() {
+    let server = Server::default();
+    let (link, start) = (Link::new(1), Instant::now());
+    let (mut first, _) = elector(&server, &link, "a");
+    first.acquire().await;
+    let (mut second, _) = elector(&server, &Link::new(2), "b");
+    let waiting = tokio::spawn(async move { second.acquire().await });
+    sleep(Duration::from_secs(3)).await;
+    server.delete();
+    waiting.await.unwrap();
+    assert!(start.elapsed() >= TERM, "{:?}", start.elapsed());
+    assert_eq!(server.lease()["spec"]["leaseTransitions"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_recreates_a_deleted_lease() {
+    let server = Server::default();
+    let (mut first, metrics) = elector(&server, &Link::new(1), "a");
+    first.acquire().await;
+    let deleting = server.clone();
+    let work = async {
+        sleep(Duration::from_secs(5)).await;
+        deleting.delete();
+        sleep(Duration::from_secs(60)).await;
+    };
+    assert_eq!(first.lead(work).await, Ok(()));
+    assert!(is_leader(&metrics));
+    assert_eq!(server.lease()["spec"]["holderIdentity"], "a");
+}

@@ -1,0 +1,3 @@
+//! The long suite `simulation`.
+
+mod leader_election;

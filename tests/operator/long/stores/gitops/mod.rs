@@ -1,0 +1,111 @@
+//! How Argo CD, Flux and Helm judge the health of the custom resources. The program in `assert_health` runs the health
+//! checks of `examples/gitops` with Argo CD's Lua interpreter, and the kstatus library that Flux and Helm use.
+
+use std::{fs, process::Command};
+
+use quorate_test::{hosts::succeeded, tree};
+use quorate_util::yaml;
+use serde_json::{Value, json};
+
+/// Returns a status for `generation`. Each condition is written as `Type=Status/Reason`.
+fn status(generation: i64, conditions: &str) -> Value {
+    let condition = |text: &str| {
+        let (kind, rest) = text.split_once('=').unwrap();
+        let (status, reason) = rest.split_once('/').unwrap();
+        json!({ "type": kind, "status": status, "reason": reason, "message": reason, "observedGeneration": generation })
+    };
+    let conditions: Vec<_> = conditions.split_whitespace().map(condition).collect();
+    json!({ "observedGeneration": generation, "conditions": conditions })
+}
+
+/// Returns the status that the API server gives a new object, according to the CRD.
+fn default_status(kind: &str) -> Value {
+    let text = fs::read_to_string(tree::path("deploy/crds.yaml")).unwrap();
+    let mut all =
+        yaml::documents(&text).into_iter().map(|document| yaml::from_str::<Value>(&document).unwrap());
+    let crd = all.find(|crd| crd["spec"]["names"]["kind"] == kind).unwrap();
+    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]["default"].clone()
+}
+
+/// Asserts the verdicts on objects of generation 2, each as `KSTATUS ARGO: MESSAGE`.
+fn assert_health(kind: &str, cases: &[(Value, &str)]) {
+    let patch = fs::read_to_string(tree::path("examples/gitops/argocd-cm.yaml")).unwrap();
+    let patch: Value = yaml::from_str(&patch).unwrap();
+    let script = &patch["data"][format!("resource.customizations.health.quorate.dev_{kind}")];
+    let input = cases.iter().map(|(status, _)| {
+        let metadata = json!({ "name": "demo", "generation": 2 });
+        let object =
+            json!({ "apiVersion": "quorate.dev/v1alpha1", "kind": kind, "metadata": metadata, "status": status });
+        json!({ "script": script, "object": object })
+    });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, input.collect::<Value>().to_string()).unwrap();
+    let mut go = Command::new("go");
+    go.args(["run", "."])
+        .current_dir(tree::path("tests/operator/long/stores/gitops/judge"))
+        .stdin(file.reopen().unwrap());
+    let verdicts = succeeded(go.output().expect("this test needs go"));
+    let expected: Vec<_> = cases.iter().map(|(_, verdict)| *verdict).collect();
+    assert_eq!(verdicts.lines().collect::<Vec<_>>(), expected);
+}
+
+const UNOBSERVED: &str = "InProgress Progressing: waiting for the operator";
+
+#[test]
+fn a_new_object_is_not_healthy() {
+    for kind in ["EtcdCluster", "EtcdBackup", "EtcdUser"] {
+        assert_health(kind, &[(default_status(kind), UNOBSERVED)]);
+    }
+}
+
+#[test]
+fn the_health_of_a_cluster() {
+    let ready = "Ready=True/AllMembersReady Degraded=False/AsExpected Paused=False/NotPaused";
+    let cases = [
+        (status(2, ready), "Current Healthy: AllMembersReady"),
+        (status(1, ready), UNOBSERVED),
+        (status(2, "Ready=False/Forming"), "InProgress Progressing: Forming"),
+        (status(2, "Ready=False/Roll SpecApplied=False/RollingOut"), "InProgress Progressing: Roll"),
+        (
+            status(2, "Ready=False/Forming Degraded=True/MembersUnhealthy"),
+            "InProgress Degraded: MembersUnhealthy",
+        ),
+        (status(2, "Ready=False/Forming SpecApplied=False/VolumesLeft"), "InProgress Degraded: VolumesLeft"),
+        (
+            status(2, "Ready=False/MajorityDown QuorumLost=True/MajorityDown"),
+            "InProgress Degraded: MajorityDown",
+        ),
+        (
+            status(2, "Ready=False/ScaleOut Degraded=True/MissingVoters"),
+            "InProgress Progressing: MissingVoters",
+        ),
+        (status(2, "Ready=False/Asleep Asleep=True/Asleep"), "InProgress Suspended: Asleep"),
+        (status(2, "Ready=True/AllMembersReady Paused=True/SpecPaused"), "Current Suspended: SpecPaused"),
+    ];
+    assert_health("EtcdCluster", &cases);
+}
+
+#[test]
+fn the_health_of_a_backup() {
+    let cases = [
+        (
+            "Complete=False/Waiting Failed=False/Waiting Ready=False/Waiting",
+            "InProgress Progressing: Waiting",
+        ),
+        ("Complete=True/Verified Failed=False/Verified Ready=True/Verified", "Current Healthy: Verified"),
+        ("Complete=False/Failed Failed=True/Failed Stalled=True/Failed", "Failed Degraded: Failed"),
+    ];
+    assert_health("EtcdBackup", &cases.map(|(conditions, verdict)| (status(2, conditions), verdict)));
+}
+
+#[test]
+fn the_health_of_a_user() {
+    let cases = [
+        (status(2, "Ready=True/Granted"), "Current Healthy: Granted"),
+        (status(1, "Ready=True/Granted"), UNOBSERVED),
+        (status(2, "Ready=False/Updating"), "InProgress Progressing: Updating"),
+        (status(2, "Ready=False/NoCluster"), "InProgress Progressing: NoCluster"),
+        (status(2, "Ready=False/NameTaken"), "InProgress Degraded: NameTaken"),
+    ];
+    assert_health("EtcdUser", &cases);
+}

@@ -1,0 +1,3 @@
+//! The long suite `stores`.
+
+mod gitops;

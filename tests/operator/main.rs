@@ -1,0 +1,16 @@
+//! What needs no Kubernetes cluster: the CRDs, the charts, the rendered objects and leader election.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "tests report failure by panicking"
+)]
+
+mod chart;
+mod crds;
+mod leader_election;
+mod long;
+mod render;
+mod validation;

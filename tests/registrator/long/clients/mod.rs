@@ -1,0 +1,4 @@
+//! The long suite `clients`.
+
+mod consumers;
+mod real;

@@ -1,0 +1,5 @@
+//! The long suite `registrator`.
+
+mod endpoints;
+mod outages;
+mod succession;

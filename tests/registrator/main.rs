@@ -1,0 +1,28 @@
+//! Tests of the registrator: compatibility with gliderlabs/registrator ("the original"), the command line,
+//! templates, and runtime behavior with Docker and etcd.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "tests report failure by panicking"
+)]
+
+mod address;
+mod cases;
+mod command_line;
+mod endpoints;
+mod exits;
+mod faults;
+mod hostile;
+mod hosts;
+mod inspection;
+mod lifecycle;
+mod long;
+mod metadata;
+mod real;
+mod scenarios;
+mod succession;
+mod templates;
+mod writer;

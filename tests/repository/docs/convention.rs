@@ -1,0 +1,96 @@
+//! Every block of commands is run by a test, is a transcript, or states why it is not run.
+
+use quorate_test::{
+    pages::{self, Page},
+    terminal::sections,
+    tree,
+};
+
+/// The pages whose blocks are run.
+const RUN: [&str; 6] = [
+    // Run by run.rs.
+    "docs/concepts/manual-operation.md",
+    "docs/getting-started/local.md",
+    // Run by tests/kubernetes/documentation.rs.
+    "docs/getting-started/kubernetes.md",
+    // chinese.rs checks that these have the same commands as the pages above.
+    "docs/zh-CN/concepts/manual-operation.md",
+    "docs/zh-CN/getting-started/local.md",
+    "docs/zh-CN/getting-started/kubernetes.md",
+];
+
+/// The directories of the emergency procedures.
+const PROCEDURES: [&str; 2] = ["docs/troubleshooting", "docs/runbooks"];
+
+/// The tests that run the emergency procedures.
+const PROCEDURE_TESTS: [&str; 6] = [
+    "tests/kubernetes/long/e2e_procedures/alerts.rs",
+    "tests/kubernetes/long/e2e_procedures/database.rs",
+    "tests/kubernetes/long/e2e_procedures/disasters.rs",
+    "tests/kubernetes/long/e2e_procedures/site.rs",
+    "tests/hosts/long/hosts/procedures.rs",
+    "tests/registrator/long/registrator/outages/runbooks.rs",
+];
+
+/// The other languages that a block may have.
+const OTHERS: [&str; 6] = ["console", "text", "text output", "yaml", "json", "promql"];
+
+/// Returns every page of the manual.
+pub fn all_pages() -> Vec<Page> {
+    let mut all = pages::all_under("docs");
+    for entry in std::fs::read_dir(pages::ROOT).unwrap().flatten() {
+        let name = entry.file_name();
+        if name.to_string_lossy().ends_with(".md") {
+            all.push(Page::read(name));
+        }
+    }
+    all.push(Page::read("examples/README.md"));
+    all
+}
+
+#[test]
+fn every_block_of_commands_is_run_or_says_why_not() {
+    let mut wrong = Vec::new();
+    for page in all_pages() {
+        let path = page.path.to_string_lossy().into_owned();
+        for block in page.blocks() {
+            let at = format!("{path}:{}", block.line);
+            match (block.info.as_str(), &block.not_run) {
+                ("sh run", None) if RUN.contains(&path.as_str()) => {}
+                ("sh run", None) if PROCEDURES.iter().any(|dir| path.starts_with(dir)) => {}
+                ("sh run", None) => wrong.push(format!("{at}: no test runs the blocks of this page")),
+                ("sh run", Some(_)) => {
+                    wrong.push(format!("{at}: the block is run, but has a `not run` comment"))
+                }
+                ("sh", Some(reason)) if !reason.trim().is_empty() => {}
+                ("sh", _) => wrong.push(format!("{at}: use `sh run`, or add `<!-- not run: REASON -->`")),
+                (other, None) if OTHERS.contains(&other) => {}
+                (other, _) => wrong.push(format!("{at}: {other:?} is not sh, sh run or one of {OTHERS:?}")),
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_page_that_is_run_has_something_to_run() {
+    for path in RUN {
+        let blocks = Page::read(path).blocks();
+        assert!(blocks.iter().any(|block| block.info == "sh run"), "{path} has no block that is run");
+    }
+}
+
+/// A test that names a section must run all of its blocks, which its terminal checks.
+#[test]
+fn every_emergency_procedure_has_a_test() {
+    let tests = PROCEDURE_TESTS.map(tree::read).concat();
+    for (name, section) in PROCEDURES.into_iter().flat_map(pages::all_under).flat_map(|page| sections(&page))
+    {
+        let alert = name.strip_prefix("runbooks/").and_then(|rest| rest.strip_suffix("#diagnosis"));
+        let is_named = tests.contains(&format!("\"{}\"", alert.unwrap_or(&name)));
+        for block in section.blocks() {
+            assert!(!["sh", "console"].contains(&block.info.as_str()), "{name}: use `sh run`");
+            assert!(block.info != "sh run" || is_named, "{name} is in none of {PROCEDURE_TESTS:?}");
+        }
+    }
+}
