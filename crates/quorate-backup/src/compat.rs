@@ -1,10 +1,12 @@
-//! Reads what releases up to 08effe3 stored only as text, and keeps their method signatures.
+//! Reads what releases up to 08effe3 stored only as text, and keeps the signatures of released methods.
 
+mod expiring;
 mod renamed;
 mod undeclared;
 
 use std::path::Path;
 
+pub(crate) use self::expiring::StoreOptions;
 pub use self::undeclared::inventory;
 use crate::{
     ClientAccess, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, ToolError, restore_for,

@@ -26,6 +26,7 @@ use super::{
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
     recorder_state::RecorderState,
+    run_job,
     store::{Store, StoreError},
     supervise,
     timeline::{Intent, Lineage, Provenance},
@@ -106,7 +107,7 @@ impl PodWork {
         let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
         let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
         let protection = Protection { credentials, ..self.protection.clone() };
-        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection).expiring_after(extra);
+        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
         let owner = Owner::named(&self.cluster);
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let (member, others) = loop {
@@ -117,7 +118,8 @@ impl PodWork {
         };
         let job = Job { store, owner, programs: binaries, scratch: WORK.as_ref(), keep };
         let provenance = Provenance { lineage: self.lineage, intent };
-        Ok(job.run_on(LiveCluster { member: &member, others: &others, provenance }, on_progress).await?)
+        Ok(run_job(job, extra, LiveCluster { member: &member, others: &others, provenance }, on_progress)
+            .await?)
     }
 
     /// Records changes until `stop` resolves, and then flushes the change log. Follows changes to the store's

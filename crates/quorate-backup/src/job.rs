@@ -1,6 +1,6 @@
 //! Runs a complete backup on any platform: takes it, verifies it, and deletes expired backups.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -57,43 +57,41 @@ impl Outcome {
     }
 }
 
-impl Job<'_> {
-    /// Takes the backup, and records the cluster's provenance if the store does not have it yet.
-    ///
-    /// # Errors
-    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
-    pub async fn run_on(
-        self,
-        cluster: LiveCluster<'_>,
-        on_progress: OnProgress<'_>,
-    ) -> Result<Outcome, BackupError> {
-        let Self { store, owner, programs: binaries, scratch, keep } = self;
-        let store = &if binaries.is_some() { store.with_temporary_key() } else { store.clone() };
-        let facts = BackupFacts {
-            retention: keep.map(str::to_owned),
-            expires: store.expiry(),
-            ..BackupFacts::default()
-        };
-        let (location, manifest) =
-            take(cluster, store, (owner, facts), binaries.is_some(), on_progress).await?;
-        let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
-        let Some(binaries) = binaries else { return Ok(taken) };
-        let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await
-        {
-            Ok(verified) => verified,
-            Err(error) => {
-                let reason = format!("backup {} was stored but NOT VERIFIED: {error}", taken.place);
-                return Ok(Outcome { unproven: Some(reason), ..taken });
-            }
-        };
-        let oldest = keep.and_then(|keep| schedule::oldest(keep, Timestamp::now()));
-        // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
-        let expired = extra::expire(store, &location, oldest).await;
-        let deleted = retention::apply(store, &location, oldest).await;
-        let older = match expired.and(deleted) {
-            Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
-            Err(error) => Some(format!("not deleted: {error}")),
-        };
-        Ok(Outcome { manifest, older, ..taken })
-    }
+/// Takes the backup, and records the cluster's provenance if the store does not have it yet. `extra` is the
+/// retention period of an extra backup.
+///
+/// # Errors
+/// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
+pub async fn run_job(
+    job: Job<'_>,
+    extra: Option<Duration>,
+    cluster: LiveCluster<'_>,
+    on_progress: OnProgress<'_>,
+) -> Result<Outcome, BackupError> {
+    let Job { store, owner, programs: binaries, scratch, keep } = job;
+    let store = &if binaries.is_some() { store.with_temporary_key() } else { store.clone() };
+    let facts = BackupFacts {
+        retention: keep.map(str::to_owned),
+        expires: extra.and_then(|lifetime| Timestamp::now().checked_add(lifetime).ok()),
+        ..BackupFacts::default()
+    };
+    let (location, manifest) = take(cluster, store, (owner, facts), binaries.is_some(), on_progress).await?;
+    let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
+    let Some(binaries) = binaries else { return Ok(taken) };
+    let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await {
+        Ok(verified) => verified,
+        Err(error) => {
+            let reason = format!("backup {} was stored but NOT VERIFIED: {error}", taken.place);
+            return Ok(Outcome { unproven: Some(reason), ..taken });
+        }
+    };
+    let oldest = keep.and_then(|keep| schedule::oldest(keep, Timestamp::now()));
+    // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
+    let expired = extra::expire(store, &location, oldest).await;
+    let deleted = retention::apply(store, &location, oldest).await;
+    let older = match expired.and(deleted) {
+        Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
+        Err(error) => Some(format!("not deleted: {error}")),
+    };
+    Ok(Outcome { manifest, older, ..taken })
 }

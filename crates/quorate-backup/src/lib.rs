@@ -61,7 +61,7 @@ pub use self::{
     encoding::Encoding,
     find::{FindError, Source, meant_timeline},
     flusher::Flusher,
-    job::{Job, Outcome},
+    job::{Job, Outcome, run_job},
     keys::{Identities, KeyError},
     origin::{Fetched, Origin, RestoreError, SelectError},
     past_state::PastState,

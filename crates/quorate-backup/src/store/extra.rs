@@ -1,25 +1,11 @@
 //! The requests that extra backups need.
 
-use std::time::Duration;
-
 use futures::TryStreamExt;
-use jiff::Timestamp;
 
 use super::{LISTING, Store, StoreError, path};
 use crate::log::SegmentName;
 
 impl Store {
-    /// Makes the client write extra backups, which expire after `lifetime`, or ordinary backups if that is `None`.
-    #[must_use]
-    pub fn expiring_after(self, lifetime: Option<Duration>) -> Self {
-        Self { lifetime, ..self }
-    }
-
-    /// Returns when a backup that begins now expires, if it is an extra backup.
-    pub(crate) fn expiry(&self) -> Option<Timestamp> {
-        Timestamp::now().checked_add(self.lifetime?).ok()
-    }
-
     /// Lists the segments with changes after a revision, each with its size in the store.
     pub(crate) async fn segment_sizes(
         &self,

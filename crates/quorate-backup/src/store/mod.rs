@@ -113,8 +113,7 @@ pub struct Store {
     base: String,
     protection: Arc<Protection>,
     identities: Identities,
-    /// The retention period of new backups, if they are extra backups.
-    lifetime: Option<Duration>,
+    pub(crate) released: crate::compat::StoreOptions,
 }
 
 impl Store {

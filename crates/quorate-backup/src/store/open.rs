@@ -95,7 +95,7 @@ impl Store {
             base,
             protection: Arc::default(),
             identities: Identities::default(),
-            lifetime: None,
+            released: Default::default(),
         }
     }
 

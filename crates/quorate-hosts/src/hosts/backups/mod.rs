@@ -10,6 +10,7 @@ use quorate_api::{BackupStore, EtcdBackupSpec};
 use quorate_backup::{
     EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, announce_and_check,
     layout::Owner,
+    run_job,
     store::{Store, environment},
 };
 use quorate_engine::{Clients, observe_world};
@@ -51,7 +52,7 @@ async fn back_up_as(
 ) -> Result<Outcome, HostsError> {
     let work = WorkDir::begin_when_unlocked(cluster.scratch()).await?;
     let outcome = async {
-        let store = &open(&spec.store).await?.protected(cluster.protection().await?).expiring_after(extra);
+        let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let Voters { first, client, others } = voters(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
         let provenance = cluster.read_stored_record().await?.provenance();
@@ -66,7 +67,7 @@ async fn back_up_as(
             keep: spec.keep.as_deref(),
         };
         let live = LiveCluster { member: &client, others: &others, provenance };
-        job.run_on(live, on_progress).await?.proven().map_err(HostsError::Failed)
+        run_job(job, extra, live, on_progress).await?.proven().map_err(HostsError::Failed)
     }
     .await;
     if !is_elsewhere(cluster, &spec.store).await
