@@ -30,7 +30,9 @@ fn ancestry_until<'t>(
             line.push(timeline);
             let Lineage { parent, replaces } = timeline.lineage();
             let before = parent.map(|parent| parent.timeline).into_iter().chain(replaces);
-            pending.extend(before.filter(|_| !is_last(timeline)).filter_map(|id| get(timelines, id)));
+            if !is_last(timeline) {
+                pending.extend(before.filter_map(|id| get(timelines, id)));
+            }
         }
     }
     line
@@ -50,52 +52,92 @@ fn stands_alone(timeline: &StoredTimeline) -> bool {
     timeline.intent().is_some_and(Intent::stands_alone)
 }
 
+/// How a new timeline came about, which decides the histories that it ends.
+enum Succession {
+    /// A trial restore, which ends no history.
+    Drill,
+    /// A successor that was restored from another history than its own. The user has chosen among all histories, so
+    /// all of them end.
+    Choice,
+    /// A cluster got other data in place. Its own history ends, which says nothing about other histories.
+    Replacement,
+    /// A cluster that replaces none in the store, and ends no history.
+    Newcomer,
+}
+
+impl Succession {
+    /// `former` is the last timeline of the replaced cluster, and `parent` the timeline that the data came from.
+    fn of(
+        existing: &[StoredTimeline],
+        intent: Intent,
+        former: Option<&StoredTimeline>,
+        parent: Option<&StoredTimeline>,
+    ) -> Self {
+        match (intent, former, parent) {
+            (Intent::Drill, ..) => Self::Drill,
+            (Intent::Successor, None, Some(_)) => Self::Choice,
+            (Intent::Successor, Some(former), Some(parent)) if !is_own_past(existing, former, parent) => {
+                Self::Choice
+            }
+            (_, Some(_), _) => Self::Replacement,
+            (_, None, _) => Self::Newcomer,
+        }
+    }
+}
+
+/// Returns whether `head` descends from `past` and is the original cluster, not a copy.
+fn is_own_past(timelines: &[StoredTimeline], head: &StoredTimeline, past: &StoredTimeline) -> bool {
+    let is_copy = |step: &&StoredTimeline| stands_alone(step) && step.lineage().parent.is_some();
+    descends_from(timelines, head, past.id) && !ancestry(timelines, head).iter().any(is_copy)
+}
+
 /// Returns the header of the new timeline `id`, given the existing timelines with the ends of their logs.
 pub(crate) fn new_header(
     existing: &[StoredTimeline],
     id: TimelineId,
-    Provenance { mut lineage, intent }: Provenance,
+    Provenance { mut lineage, mut intent }: Provenance,
     started: Timestamp,
 ) -> StoredHeader {
-    // A restore knows only the ID of the cluster that it replaces, and not that cluster's last timeline.
-    let former_id = lineage.replaces.map(|former| former.cluster_id);
-    let is_former = |timeline: &&StoredTimeline| Some(timeline.id.cluster_id) == former_id;
-    let former = existing.iter().filter(is_former).max_by_key(|timeline| timeline.id);
-    lineage.replaces = former.map(|former| former.id).or(lineage.replaces);
-    let is_copy = |step: &&StoredTimeline| stands_alone(step) && step.lineage().parent.is_some();
-    // A restore along the original's own history says nothing about other histories. Any other has chosen among them.
-    let has_chosen = intent == Some(Intent::Successor)
-        && lineage.parent.and_then(|parent| get(existing, parent.timeline)).is_some_and(|parent| {
-            former.is_none_or(|former| {
-                !descends_from(existing, former, parent.id) || ancestry(existing, former).iter().any(is_copy)
-            })
-        });
-    let is_rollback = former_id == Some(id.cluster_id);
-    let declare = |intent| {
-        let ended =
-            existing.iter().filter(|timeline| has_chosen || (is_former(timeline) && intent != Intent::Drill));
-        let mut supersedes = Vec::from_iter(ended.map(|timeline| Superseded {
-            timeline: timeline.id,
-            revision: timeline.highest_revision().unwrap_or_default(),
-            stopped: is_former(&timeline) && !is_rollback,
-        }));
-        let intent = match intent {
-            Intent::Drill => Intent::Drill,
-            _ if is_rollback && former.and_then(StoredTimeline::intent) == Some(Intent::Drill) => {
-                Intent::Drill
-            }
-            _ if supersedes.is_empty() => Intent::Independent,
-            _ => Intent::Successor,
-        };
-        // Earlier declarations are repeated, so that they outlast the deletion of the timeline that made them.
-        let earlier = former.and_then(|former| former.declaration.as_ref()).filter(|_| !has_chosen);
-        let earlier = earlier.into_iter().flat_map(|declaration| &declaration.supersedes);
-        supersedes
-            .extend(earlier.filter(|ended| get(existing, ended.timeline).is_some_and(|t| !is_former(&t))));
-        Declaration { intent, supersedes }
+    if let Some(replaced) = &mut lineage.replaces {
+        // A restore knows only the ID of the cluster that it replaces, and not that cluster's last timeline.
+        let ids = existing.iter().map(|timeline| timeline.id);
+        *replaced = ids.filter(|id| id.cluster_id == replaced.cluster_id).max().unwrap_or(*replaced);
+    }
+    if lineage == Lineage::default() {
+        intent.get_or_insert(Intent::Independent);
+    }
+    let declaration = intent.map(|intent| declare(existing, id, lineage, intent));
+    StoredHeader { header: Header { started, lineage }, declaration }
+}
+
+/// Returns the intent of the new timeline `id`, and the histories that it ends.
+fn declare(existing: &[StoredTimeline], id: TimelineId, lineage: Lineage, requested: Intent) -> Declaration {
+    let former = lineage.replaces.and_then(|id| get(existing, id));
+    let parent = lineage.parent.and_then(|branch| get(existing, branch.timeline));
+    let is_former = |other: TimelineId| former.is_some_and(|former| former.id.cluster_id == other.cluster_id);
+    let is_rollback = is_former(id);
+
+    let all = existing.iter().map(|timeline| Superseded {
+        timeline: timeline.id,
+        revision: timeline.highest_revision().unwrap_or_default(),
+        stopped: is_former(timeline.id) && !is_rollback,
+    });
+    let own = all.clone().filter(|ended| is_former(ended.timeline));
+    // Earlier declarations are repeated, so that they outlast the deletion of the timeline that made them.
+    let earlier = former
+        .and_then(|former| former.declaration.as_ref())
+        .into_iter()
+        .flat_map(|declaration| declaration.supersedes.iter().copied())
+        .filter(|ended| !is_former(ended.timeline) && get(existing, ended.timeline).is_some());
+
+    let (intent, supersedes) = match Succession::of(existing, requested, former, parent) {
+        Succession::Drill => (Intent::Drill, earlier.collect()),
+        Succession::Choice => (Intent::Successor, all.collect()),
+        Succession::Replacement => (Intent::Successor, own.chain(earlier).collect()),
+        Succession::Newcomer => (Intent::Independent, Vec::new()),
     };
-    let intent = intent.or((lineage == Lineage::default()).then_some(Intent::Independent));
-    StoredHeader { header: Header { started, lineage }, declaration: intent.map(declare) }
+    let continues_drill = is_rollback && former.and_then(StoredTimeline::intent) == Some(Intent::Drill);
+    Declaration { intent: if continues_drill { Intent::Drill } else { intent }, supersedes }
 }
 
 /// Returns whether another timeline has declared the end of this one, and nothing was written to it since.
