@@ -1,5 +1,8 @@
 //! Validation of `spec.backup` and `spec.bootstrap.from`.
 
+use std::ops::RangeInclusive;
+
+use bech32::{Bech32, Checksum, Fe1024, primitives::decode::UncheckedHrpstring};
 use quorate_util::time::RestorePoint;
 
 use super::{Problem, Problems};
@@ -43,12 +46,15 @@ fn check_recipients(recipients: &[String]) -> Result<(), String> {
     for (number, key) in (1..).zip(recipients) {
         let (prefix, length) =
             if is_post_quantum(key) { ("age1pq", backup_rules::RECIPIENT_LENGTH) } else { ("age", 62) };
-        match bech32_checksum(prefix, key).filter(|_| key.len() == length) {
-            Some(1) => {}
-            Some(_) => {
-                return Err(format!("recipient {number} has a wrong checksum; copy the public key again"));
+        match UncheckedHrpstring::new(key) {
+            Ok(parsed) if key.len() == length && parsed.hrp().as_str() == prefix => {
+                if !parsed.has_valid_checksum::<RecipientChecksum>() {
+                    return Err(format!(
+                        "recipient {number} has a wrong checksum; copy the public key again"
+                    ));
+                }
             }
-            None => return Err(format!("recipient {number} is invalid: {}", backup_rules::RECIPIENT_FORMAT)),
+            _ => return Err(format!("recipient {number} is invalid: {}", backup_rules::RECIPIENT_FORMAT)),
         }
     }
     match (recipients.len(), recipients.iter().filter(|key| is_post_quantum(key)).count()) {
@@ -61,18 +67,19 @@ fn check_recipients(recipients: &[String]) -> Result<(), String> {
     }
 }
 
-/// Returns the checksum of BIP 173, which is 1 for a valid text, or `None` if `text` is not Bech32 with this prefix.
-fn bech32_checksum(prefix: &str, text: &str) -> Option<usize> {
-    const GENERATOR: [usize; 5] = [0x3b6a_57b2, 0x2650_8e6d, 0x1ea1_19fa, 0x3d42_33dd, 0x2a14_62b3];
-    let digits = text.strip_prefix(prefix)?.strip_prefix('1')?.chars();
-    let digits: Option<Vec<_>> = digits.map(|digit| "qpzry9x8gf2tvdw0s3jn54khce6mua7l".find(digit)).collect();
-    let prefix = || prefix.bytes().map(usize::from);
-    let values =
-        prefix().map(|byte| byte >> 5).chain([0]).chain(prefix().map(|byte| byte & 31)).chain(digits?);
-    Some(values.fold(1, |sum: usize, value| {
-        let terms = (25_u32..).zip(GENERATOR).filter(|(bit, _)| (sum >> *bit) & 1 == 1);
-        terms.fold(((sum & 0x1ff_ffff) << 5) ^ value, |sum, (_, term)| sum ^ term)
-    }))
+/// The Bech32 checksum, with a length limit that fits a post-quantum recipient.
+struct RecipientChecksum;
+
+impl Checksum for RecipientChecksum {
+    type MidstateRepr = u32;
+    type CorrectionField = Fe1024;
+
+    const CODE_LENGTH: usize = backup_rules::RECIPIENT_LENGTH;
+    const CHECKSUM_LENGTH: usize = Bech32::CHECKSUM_LENGTH;
+    const GENERATOR_SH: [u32; 5] = Bech32::GENERATOR_SH;
+    const ROOT_EXPONENTS: RangeInclusive<usize> = Bech32::ROOT_EXPONENTS;
+    const ROOT_GENERATOR: Fe1024 = Bech32::ROOT_GENERATOR;
+    const TARGET_RESIDUE: u32 = Bech32::TARGET_RESIDUE;
 }
 
 fn check_identity(BackupIdentity { secret_name, files }: &BackupIdentity) -> Result<(), String> {

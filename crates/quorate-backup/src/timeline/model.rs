@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use fastrand::Rng;
 use jiff::Timestamp;
 use quorate_plan::ClusterId;
 
@@ -52,7 +53,7 @@ impl Cluster {
 #[derive(Default)]
 struct Model {
     seed: u64,
-    random: u64,
+    random: Rng,
     now: i64,
     continuous: bool,
     clusters: Vec<Cluster>,
@@ -72,16 +73,8 @@ fn time(second: i64) -> Timestamp {
 }
 
 impl Model {
-    /// `SplitMix64`.
-    fn next(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
     fn below(&mut self, limit: usize) -> usize {
-        usize::try_from(self.next() % limit as u64).unwrap()
+        self.random.usize(..limit)
     }
 
     fn tick(&mut self) -> i64 {
@@ -92,7 +85,7 @@ impl Model {
     fn create(&mut self, data: Data, revision: i64, provenance: Provenance, production: bool) -> Cluster {
         let now = self.tick();
         let (past, revisions) = ([(now, data.clone())].into(), [(revision, (now, data))].into());
-        let id = ClusterId(self.next());
+        let id = ClusterId(self.random.u64(..));
         Cluster {
             id,
             provenance,
@@ -372,7 +365,7 @@ impl Model {
             }
             _ => {
                 let (revision, data) = cluster.current();
-                let data = [data.clone(), vec![self.next()]].concat();
+                let data = [data.clone(), vec![self.random.u64(..)]].concat();
                 let now = self.tick();
                 cluster.past.insert(now, data.clone());
                 cluster.revisions.insert(revision + 1, (now, data));
@@ -398,7 +391,13 @@ impl Model {
 fn a_restore_returns_what_the_cluster_held_or_refuses() {
     let mut outcomes = BTreeMap::new();
     for seed in 0..SEEDS {
-        let mut model = Model { seed, random: seed, continuous: seed % 4 != 0, outcomes, ..Model::default() };
+        let mut model = Model {
+            seed,
+            random: Rng::with_seed(seed),
+            continuous: seed % 4 != 0,
+            outcomes,
+            ..Model::default()
+        };
         let first = model.create(Vec::new(), 1, Provenance::default(), true);
         model.clusters.push(first);
         for step in 0..STEPS {
