@@ -202,10 +202,20 @@ pub(super) async fn unpack_copy(
     file: &Path,
     dir: &Path,
 ) -> Result<MemberName, ToolError> {
+    let name = unpack_database(binaries, file, dir).await?;
+    database::suspend_leases(&dir.join(DATABASE)).await?;
+    Ok(name)
+}
+
+/// Creates a data directory with a new WAL for a database that needs no checksum, and returns the name of its member.
+pub(super) async fn unpack_database(
+    binaries: &EtcdBinaries,
+    file: &Path,
+    dir: &Path,
+) -> Result<MemberName, ToolError> {
     let name = MemberName("copy".into());
     let seed = Seed { name: &name, peer_url: "http://127.0.0.1:2380", token: "copy", folder: dir };
     unpack(binaries, file, &seed, &["--skip-hash-check"]).await?;
-    database::suspend_leases(&dir.join(DATABASE)).await?;
     Ok(name)
 }
 

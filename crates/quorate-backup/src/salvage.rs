@@ -14,7 +14,14 @@ use quorate_etcd::snapshot::{SnapshotError, check_free_space};
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 
-use super::{EtcdBinaries, OnProgress, TemporaryEtcd, ToolError, restore::check_version};
+use super::{
+    EtcdBinaries, OnProgress, TemporaryEtcd, ToolError,
+    restore::{check_version, unpack_database},
+    temporary_etcd::failure_log,
+};
+
+/// What etcd logs when it refuses `--force-new-cluster` because the database is ahead of the WAL.
+const AHEAD_OF_WAL: &str = "exceeds the last WAL entry index";
 
 /// An error creating a snapshot from a data directory.
 #[derive(Debug, thiserror::Error)]
@@ -81,9 +88,7 @@ pub async fn salvage(
     copied.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())).map_err(failed)?;
     drop(locked);
     on_progress("reading", 0, 0);
-    let etcd =
-        TemporaryEtcd::start(binaries, &MemberName("salvaged".into()), &copy, &["--force-new-cluster"])
-            .await?;
+    let etcd = start_alone(binaries, &copy).await?;
     let file = work.join("salvaged.db");
     // Do this immediately, because an expiring lease would add a revision that the member did not have.
     let report = etcd.report().await.map_err(ToolError::from)?;
@@ -91,6 +96,20 @@ pub async fn salvage(
     etcd.stop().await?;
     files::remove_dir(&copy)?;
     Ok(Salvaged { file, revision: report.revision })
+}
+
+/// Starts etcd as the only member on the data in `copy`.
+async fn start_alone(binaries: &EtcdBinaries, copy: &Path) -> Result<TemporaryEtcd, ToolError> {
+    let name = MemberName("salvaged".into());
+    let forced = TemporaryEtcd::start(binaries, &name, copy, &["--force-new-cluster"]).await;
+    if forced.is_ok() || !failure_log(copy)?.contains(AHEAD_OF_WAL) {
+        return forced;
+    }
+    // A power loss can take entries from the WAL that a follower has already applied. The database then has everything.
+    let (data, rebuilt) = (copy.join("data"), copy.join("rebuilt"));
+    let name = unpack_database(binaries, &database(&data), &rebuilt).await?;
+    files::remove_dir(&data)?;
+    TemporaryEtcd::start(binaries, &name, &rebuilt, &[]).await
 }
 
 fn database(data: &Path) -> PathBuf {

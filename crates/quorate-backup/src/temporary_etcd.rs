@@ -36,6 +36,8 @@ const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(24 * 3600);
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The subdirectory with the certificates and logs of a temporary etcd.
+const PRIVATE_DIR: &str = "alone";
 
 /// An error running `etcdutl` or the temporary etcd.
 #[derive(Debug, thiserror::Error)]
@@ -127,6 +129,11 @@ fn error_line(output: &str) -> String {
     shorten(exit_cause(output).unwrap_or("no output")).trim_start_matches("Error: ").to_owned()
 }
 
+/// Returns the log of a temporary etcd that failed to start in `dir`.
+pub(super) fn failure_log(dir: &Path) -> Result<String, FileError> {
+    Ok(files::read(&dir.join(PRIVATE_DIR).join("etcd.log"))?.unwrap_or_default())
+}
+
 /// A temporary single-member etcd that listens on loopback. Dropping this value kills the process, and so does
 /// the death of this process.
 pub struct TemporaryEtcd {
@@ -163,7 +170,7 @@ impl TemporaryEtcd {
         extra_flags: &[&str],
         bulk: Option<&[(&str, &str)]>,
     ) -> Result<Self, ToolError> {
-        let private_dir = dir.join("alone");
+        let private_dir = dir.join(PRIVATE_DIR);
         let ca = Authority::generate("quorate", Timestamp::now(), CERTIFICATE_VALIDITY)?;
         let issue = |name: &str, names: &[&str]| {
             let names = names.iter().map(|&name| name.to_owned()).collect();
