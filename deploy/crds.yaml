@@ -1037,7 +1037,7 @@ spec:
                 x-kubernetes-validations:
                 - message: >-
                     must be an image reference of at most 512 characters without spaces, such as
-                    quay.io/coreos/etcd:v3.6.16
+                    quay.io/coreos/etcd:v3.6.18
                   rule: self.matches('^[!-~]+$')
               imagePullPolicy:
                 description: "Pull policy of the etcd image, as in a Pod: Always, IfNotPresent or Never. Changing this field starts a rolling update. Kubernetes only."
@@ -1641,7 +1641,7 @@ spec:
                 nullable: true
                 type: string
                 x-kubernetes-validations:
-                - message: "Quorate supports releases of etcd 3.5, 3.6 and 3.7: use a version like 3.6.16, without a leading v"
+                - message: "Quorate supports releases of etcd 3.5, 3.6 and 3.7: use a version like 3.6.18, without a leading v"
                   rule: self.matches('^3[.][567][.](0|[1-9][0-9]*)$')
                 - message: "etcd before 3.5.11 has no /readyz endpoint: use 3.5.11 or a later version"
                   rule: "!self.matches('^3[.]5[.]([0-9]|10)$')"

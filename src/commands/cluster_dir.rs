@@ -1,10 +1,10 @@
 //! Locks a cluster directory and applies a manifest to it: the first step of `up`, `restore` and `recover`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use quorate_api::{API_VERSION, KIND, manifest::Manifest};
+use quorate_api::{API_VERSION, KIND, defaults_among, manifest::Manifest};
 use quorate_hosts::process::{
-    cluster_dir::ClusterDir, lock::Lock, manifest::follow, setup, state::RecordFile,
+    binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, manifest::follow, setup, state::RecordFile,
 };
 use quorate_util::files;
 use serde_json::json;
@@ -14,22 +14,30 @@ use super::{
     manifest,
 };
 
-/// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec.
-pub(super) fn open(
+/// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec. `etcd` has the
+/// binaries from `--etcd`.
+pub(super) async fn open(
     dir: &ClusterDir,
     (text, manifest): &(String, Manifest),
     file: Option<&Path>,
+    etcd: &[PathBuf],
 ) -> Result<(Lock, RecordFile), CommandError> {
     let named = file.map_or_else(|| dir.manifest(), Path::to_owned);
     if !dir.record().exists() {
         manifest::check_new(text, manifest, &named)?;
     }
-    manifest::warn(manifest, &named);
     std::fs::create_dir_all(dir.root())
         .map_err(|source| CommandError::failed(files::FileError::io("creating", dir.root(), source)))?;
     let lock = Lock::take(dir)?;
-    let record = setup::prepare(dir, manifest)?;
-    Ok((lock, accept(dir, record, text, manifest, file)?))
+    let mut offered = Binaries::default();
+    if manifest.spec.version.is_none() && manifest.spec.join().is_none() && formed_record(dir).is_none() {
+        // The step that needs etcd reports an unusable binary.
+        offered = Binaries::find(etcd).await.unwrap_or_default();
+    }
+    let record = setup::prepare_with(dir, manifest, defaults_among(offered.versions()))?;
+    let record = accept(dir, record, text, manifest, file)?;
+    manifest::warn(&record.name, &record.spec, &named);
+    Ok((lock, record))
 }
 
 /// Reads the manifest in `file`, or else the manifest in the cluster directory. If that one is unusable, a formed

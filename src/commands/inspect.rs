@@ -235,6 +235,7 @@ impl Description {
             prefixes: old.client.prefixes().await?,
             advisories: advisories::warning(
                 old.reports().filter_map(|report| advisories::release(&report.version)),
+                true,
             ),
             v2_api: serves_v2.into_iter().any(|serves| serves.unwrap_or_default()),
             obstacles: old.obstacles.iter().cloned().chain(claimed).collect(),

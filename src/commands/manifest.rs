@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_api::{
-    added,
+    EtcdClusterSpec, added,
     manifest::{
         self, Manifest,
         hosts::{HostSettings, HostSpec},
@@ -63,7 +63,7 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
             .and(changes::check_manifest(&manifest, &settings, None))
             .map_err(|error| CommandError::refused(&[error]))?;
     }
-    warnings.extend(risks(&manifest));
+    warnings.extend(risks(&manifest.name, &manifest.spec));
     warnings.extend(render::not_applied(&manifest.spec));
     warnings.extend(render::warnings(&manifest.spec));
     Ok(manifest.name)
@@ -135,22 +135,22 @@ pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -
     CommandError::refused(&problems.iter().map(placed).collect::<Vec<_>>())
 }
 
-/// Warns about the [`risks`] of a manifest.
-pub(super) fn warn(manifest: &Manifest, file: &Path) {
-    risks(manifest).iter().for_each(|warning| note(warning, file));
+/// Warns about the [`risks`] of the spec in `file`, which is completed with the version that the cluster runs.
+pub(super) fn warn(name: &str, spec: &EtcdClusterSpec, file: &Path) {
+    risks(name, spec).iter().for_each(|warning| note(warning, file));
 }
 
 /// Describes the settings in a valid manifest that would prevent members from serving, or that the etcd version
 /// makes unsafe. These are not errors, because the manifest of an existing cluster must stay valid.
-fn risks(manifest: &Manifest) -> Vec<String> {
-    let Ok(desired) = validate::check(&manifest.name, &manifest.spec) else { return Vec::new() };
+pub(super) fn risks(name: &str, spec: &EtcdClusterSpec) -> Vec<String> {
+    let Ok(desired) = validate::check(name, spec) else { return Vec::new() };
     let mut risks = member::incompatibilities(&desired.options, desired.version);
     if let Some(reason) = server_only::refusal(desired.version).filter(|_| desired.server_only) {
         risks.push(format!(
             "{reason}; it is not turned on, and a cluster that already has it is open to anyone"
         ));
     }
-    risks.extend(advisories::warning([desired.version]).filter(|_| desired.auth == Some(true)));
+    risks.extend(advisories::warning([desired.version], desired.auth == Some(true)));
     risks
 }
 

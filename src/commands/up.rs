@@ -52,7 +52,7 @@ pub(super) async fn run(
     if is_new {
         check_logins(&desired)?;
     }
-    let (lock, mut record) = open(&dir, &desired, args.file.as_deref())?;
+    let (lock, mut record) = open(&dir, &desired, args.file.as_deref(), &args.etcd).await?;
     clear_abandoned(&dir);
     let (_, manifest) = desired;
     if manifest.spec.join().is_some() && record.record == Record::default() {

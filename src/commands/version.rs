@@ -68,6 +68,6 @@ mod tests {
     #[test]
     fn every_version_that_can_be_run_is_named() {
         let error = text(Build::default(), VersionOutput::Text).unwrap();
-        assert!(error.contains("\netcd    3.5, 3.6, 3.7 (default 3.6.16)\n"), "{error}");
+        assert!(error.contains("\netcd    3.5, 3.6, 3.7 (default 3.6.18)\n"), "{error}");
     }
 }

@@ -4,7 +4,11 @@
 //! cluster keeps the values of its members, so that neither removing a field from the manifest nor upgrading
 //! to a Quorate release with other defaults changes the cluster.
 
-use quorate_plan::{EtcdOptions, join::Join, version::DEFAULT_VERSION};
+use quorate_plan::{
+    EtcdOptions, EtcdVersion,
+    join::Join,
+    version::{DEFAULT_VERSION, default_among},
+};
 
 use super::{EtcdClusterSpec, options::EtcdSpec};
 
@@ -49,6 +53,15 @@ impl PinnedDefaults {
         let compaction = options.auto_compaction_mode.clone().zip(options.auto_compaction_retention.clone());
         Self { version: version.to_string(), compaction }
     }
+}
+
+/// Returns the defaults for a new cluster that can only run the `offered` versions of etcd.
+pub fn defaults_among(offered: impl IntoIterator<Item = EtcdVersion>) -> PinnedDefaults {
+    let mut defaults = PinnedDefaults::of_new_cluster();
+    if let Some(version) = default_among(offered) {
+        defaults.version = version.to_string();
+    }
+    defaults
 }
 
 impl EtcdClusterSpec {

@@ -143,7 +143,7 @@ pub(super) fn size_odd() -> Rule {
 pub(super) fn version_supported() -> Rule {
     rule(
         "self.matches('^3[.][567][.](0|[1-9][0-9]*)$')",
-        "Quorate supports releases of etcd 3.5, 3.6 and 3.7: use a version like 3.6.16, without a leading v",
+        "Quorate supports releases of etcd 3.5, 3.6 and 3.7: use a version like 3.6.18, without a leading v",
     )
 }
 
@@ -216,7 +216,7 @@ pub(super) fn image() -> Rule {
         "self.matches('^[!-~]+$')",
         format!(
             "must be an image reference of at most {IMAGE_LENGTH} characters without spaces, such as \
-             quay.io/coreos/etcd:v3.6.16"
+             quay.io/coreos/etcd:v3.6.18"
         ),
     )
 }

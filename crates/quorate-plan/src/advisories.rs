@@ -1,6 +1,6 @@
-//! etcd's security advisories about authentication, by version.
+//! The known faults of etcd that endanger authentication or data, by version.
 //!
-//! The warnings of `quorate validate` and `quorate inspect`, the `AtRisk` condition, the check in
+//! The warnings of `quorate up`, `validate` and `inspect`, the `AtRisk` condition, the check in
 //! [`server_only`](crate::server_only) and the table in the manual are all derived from [`ADVISORIES`].
 
 use crate::version::{
@@ -8,18 +8,29 @@ use crate::version::{
     Minor::{V3_5, V3_6, V3_7},
 };
 
-/// A vulnerability that lets a client bypass etcd's authorization.
+/// What a fault endangers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Threat {
+    /// A client that has not logged in can bypass authorization at any time.
+    AnonymousAccess,
+    /// A client can exceed its permissions, but only after a login or during an alarm.
+    ExcessAccess,
+    /// A member loses data, with or without authentication.
+    Durability,
+}
+
+/// A fault that a later release of etcd fixes.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Advisory {
-    /// The CVE or GHSA identifiers.
+    /// The CVE or GHSA identifiers. A fault without one has etcd's issue number or a short name.
     pub ids: &'static str,
-    /// What the vulnerability allows.
+    /// What can happen.
     pub effect: &'static str,
     /// The first fixed release of each affected minor version. Other minor versions were never affected.
     pub fixed: &'static [EtcdVersion],
-    /// Whether a client that has not logged in can use the vulnerability.
-    pub is_anonymous: bool,
+    /// What the fault endangers.
+    pub threat: Threat,
 }
 
 /// The known advisories, in the order in which they were fixed.
@@ -28,19 +39,37 @@ pub const ADVISORIES: &[Advisory] = &[
         ids: "CVE-2026-33343, CVE-2026-33413",
         effect: "any client that can connect can read and write all keys, even without a login",
         fixed: &[EtcdVersion::new(V3_5, 28), EtcdVersion::new(V3_6, 9)],
-        is_anonymous: true,
+        threat: Threat::AnonymousAccess,
     },
     Advisory {
         ids: "CVE-2026-44283",
         effect: "a transaction can read previous values and attach leases without permission",
         fixed: &[EtcdVersion::new(V3_5, 30), EtcdVersion::new(V3_6, 11)],
-        is_anonymous: false,
+        threat: Threat::ExcessAccess,
     },
     Advisory {
         ids: "GHSA-xg4h-6gfc-h4m8",
         effect: "a watch can read keys beyond the user's permissions",
         fixed: &[EtcdVersion::new(V3_5, 33), EtcdVersion::new(V3_6, 14), EtcdVersion::new(V3_7, 1)],
-        is_anonymous: false,
+        threat: Threat::ExcessAccess,
+    },
+    Advisory {
+        ids: "etcd#22386",
+        effect: "while an alarm is active, any client that can connect can delete keys and change users",
+        fixed: &[EtcdVersion::new(V3_5, 36)],
+        threat: Threat::ExcessAccess,
+    },
+    Advisory {
+        ids: "empty range end",
+        effect: "a user who may read one key can read all later keys",
+        fixed: &[EtcdVersion::new(V3_5, 37), EtcdVersion::new(V3_6, 18), EtcdVersion::new(V3_7, 5)],
+        threat: Threat::ExcessAccess,
+    },
+    Advisory {
+        ids: "unsynced defragmentation",
+        effect: "a power loss soon after a defragmentation can bring back a member's old database file",
+        fixed: &[EtcdVersion::new(V3_5, 37), EtcdVersion::new(V3_6, 18), EtcdVersion::new(V3_7, 5)],
+        threat: Threat::Durability,
     },
 ];
 
@@ -58,7 +87,7 @@ fn affecting(version: EtcdVersion) -> impl Iterator<Item = (&'static Advisory, E
 
 /// Returns the advisory that opens `version` to clients without a login, and the release that fixes it.
 pub(crate) fn anonymous_access(version: EtcdVersion) -> Option<(&'static Advisory, EtcdVersion)> {
-    affecting(version).filter(|(advisory, _)| advisory.is_anonymous).last()
+    affecting(version).filter(|(advisory, _)| advisory.threat == Threat::AnonymousAccess).last()
 }
 
 /// Parses the version that a member reports. A custom build counts as the release that it is named after.
@@ -67,15 +96,20 @@ pub fn release(reported: &str) -> Option<EtcdVersion> {
 }
 
 /// Describes the advisories that affect the given versions, or returns `None` if there are none. Of several affected
-/// versions, the oldest is described.
-pub fn warning(versions: impl IntoIterator<Item = EtcdVersion>) -> Option<String> {
-    let version = versions.into_iter().filter(|version| affecting(*version).next().is_some()).min()?;
-    let all: Vec<_> = affecting(version)
+/// versions, the oldest is described. Without authentication, only the threats to data count.
+pub fn warning(versions: impl IntoIterator<Item = EtcdVersion>, has_auth: bool) -> Option<String> {
+    let is_bypass = |(advisory, _): &(&Advisory, EtcdVersion)| advisory.threat != Threat::Durability;
+    let relevant = |version| affecting(version).filter(|found| has_auth || !is_bypass(found));
+    let version = versions.into_iter().filter(|version| relevant(*version).next().is_some()).min()?;
+    let found = Vec::from_iter(relevant(version));
+    let problem = match found.iter().any(is_bypass) {
+        true => format!("authentication in etcd {version} can be bypassed"),
+        false => format!("etcd {version} can damage a member's data"),
+    };
+    let all: Vec<_> = found
+        .iter()
         .map(|(Advisory { ids, effect, .. }, fixed)| format!("{ids} ({effect}, fixed in {fixed})"))
         .collect();
-    let safe = affecting(version).map(|(_, fixed)| fixed).max()?;
-    Some(format!(
-        "authentication in etcd {version} can be bypassed, so upgrade to {safe} or later: {}",
-        all.join(", ")
-    ))
+    let safe = found.iter().map(|(_, fixed)| fixed).max()?;
+    Some(format!("{problem}, so upgrade to {safe} or later: {}", all.join(", ")))
 }

@@ -23,7 +23,7 @@ pub fn ago(seconds: i64) -> Timestamp {
 }
 
 pub fn version() -> EtcdVersion {
-    "3.6.16".parse().unwrap()
+    "3.6.18".parse().unwrap()
 }
 
 /// Returns the name of the `serial`-th member.
@@ -46,7 +46,7 @@ pub fn report(serial: u64, leader: Option<u64>) -> Report {
         applied_index: 1000,
         db_size: 0,
         db_size_in_use: 0,
-        version: "3.6.16".into(),
+        version: "3.6.18".into(),
         storage: Some(Minor::V3_6),
         downgrade: None,
         cluster_version: None,

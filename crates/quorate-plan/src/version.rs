@@ -4,8 +4,8 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// The etcd version of a cluster whose spec does not set one.
-pub const DEFAULT_VERSION: &str = "3.6.16";
+/// The etcd version of a new cluster whose spec does not set one. Outside Kubernetes, see [`default_among`].
+pub const DEFAULT_VERSION: &str = "3.6.18";
 
 /// The oldest supported version. It is the first release with `/readyz`, which is the readiness check.
 pub const LOWEST_VERSION: EtcdVersion = EtcdVersion { minor: Minor::V3_5, patch: 11 };
@@ -35,7 +35,7 @@ impl Minor {
     /// All supported minor versions, oldest first.
     pub const ALL: [Minor; 3] = [Minor::V3_5, Minor::V3_6, Minor::V3_7];
 
-    /// Parses the minor version from a string such as `3.6`, `3.6.0` or `3.6.16`. Returns `None` if it is not
+    /// Parses the minor version from a string such as `3.6`, `3.6.0` or `3.6.18`. Returns `None` if it is not
     /// supported.
     pub fn of(text: &str) -> Option<Self> {
         let mut parts = text.splitn(3, '.');
@@ -47,8 +47,8 @@ impl Minor {
 /// The error for an invalid or unsupported etcd version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    /// The string does not have the form `3.6.16`.
-    #[error("{0:?} is not a valid etcd version: use the form 3.6.16, without a leading v")]
+    /// The string does not have the form `3.6.18`.
+    #[error("{0:?} is not a valid etcd version: use the form 3.6.18, without a leading v")]
     Malformed(String),
     /// The version is well formed, but is not a release of a supported minor version.
     #[error("etcd {0} is not supported: Quorate supports etcd 3.5, 3.6 and 3.7")]
@@ -186,6 +186,12 @@ pub fn transition(from: EtcdVersion, to: EtcdVersion) -> Result<(), TransitionEr
     if older < floor { Err(TransitionError::BelowFloor { from, to, floor }) } else { Ok(()) }
 }
 
+/// Returns the version for a new cluster whose spec does not set one, where only the `offered` binaries can run: the
+/// newest release of the default minor version.
+pub fn default_among(offered: impl IntoIterator<Item = EtcdVersion>) -> Option<EtcdVersion> {
+    offered.into_iter().filter(|version| Some(version.minor) == Minor::of(DEFAULT_VERSION)).max()
+}
+
 /// Returns whether to query a member's cluster version. To save requests, that happens only during a minor
 /// version change.
 pub fn should_query_cluster_version(running: EtcdVersion, desired: EtcdVersion) -> bool {
@@ -207,22 +213,29 @@ mod tests {
 
     #[test]
     fn known_versions_round_trip() {
-        for text in ["3.5.0", "3.5.35", "3.6.16", "3.7.3", DEFAULT_VERSION] {
+        for text in ["3.5.0", "3.5.35", "3.6.18", "3.7.3", DEFAULT_VERSION] {
             assert_eq!(version(text).to_string(), text);
         }
         assert!(version("3.5.35") < version("3.6.0"));
-        assert!(version("3.6.9") < version("3.6.16"));
+        assert!(version("3.6.9") < version("3.6.18"));
     }
 
     #[test]
     fn invalid_and_unsupported_versions_are_rejected() {
-        for text in ["v3.6.16", "3.6", "", "three", "3.6.x"] {
+        for text in ["v3.6.18", "3.6", "", "three", "3.6.x"] {
             assert!(matches!(text.parse::<EtcdVersion>(), Err(VersionError::Malformed(_))), "{text}");
         }
         for text in ["3.4.30", "3.8.0", "2.3.8", "4.0.0", "3.6.0-rc.1", "3.6.0+mine"] {
             let error = text.parse::<EtcdVersion>().unwrap_err();
             assert!(error.to_string().contains("3.5, 3.6 and 3.7"), "{error}");
         }
+    }
+
+    #[test]
+    fn the_default_is_the_newest_offered_release_of_its_minor_version() {
+        assert_eq!(default_among(["3.6.16", "3.7.5", "3.6.9"].map(version)), Some(version("3.6.16")));
+        assert_eq!(default_among([DEFAULT_VERSION, "3.6.99"].map(version)), Some(version("3.6.99")));
+        assert_eq!(default_among(["3.5.37", "3.7.5"].map(version)), None);
     }
 
     #[test]
@@ -236,19 +249,19 @@ mod tests {
     fn an_upgrade_moves_one_minor_version_from_a_recent_patch_release() {
         let table = [
             ("3.5.35", "3.5.36", None),
-            ("3.6.16", "3.6.1", None),
-            ("3.5.35", "3.6.16", None),
-            ("3.6.16", "3.7.3", None),
-            ("3.6.16", "3.5.35", None),
-            ("3.7.3", "3.6.16", None),
+            ("3.6.18", "3.6.1", None),
+            ("3.5.35", "3.6.18", None),
+            ("3.6.18", "3.7.3", None),
+            ("3.6.18", "3.5.35", None),
+            ("3.7.3", "3.6.18", None),
             ("3.5.35", "3.7.3", Some("go through 3.6 first")),
             ("3.7.3", "3.5.35", Some("go through 3.6 first")),
-            ("3.5.31", "3.6.16", Some("upgrade to 3.5.32 or later first")),
+            ("3.5.31", "3.6.18", Some("upgrade to 3.5.32 or later first")),
             ("3.5.32", "3.6.0", None),
             ("3.6.10", "3.7.3", Some("upgrade to 3.6.11 or later first")),
             ("3.6.11", "3.7.0", None),
             ("3.7.3", "3.6.10", Some("choose 3.6.11 or later")),
-            ("3.6.16", "3.5.19", Some("choose 3.5.32 or later")),
+            ("3.6.18", "3.5.19", Some("choose 3.5.32 or later")),
         ];
         for (from, to, refusal) in table {
             let output = transition(version(from), version(to)).err().map(|error| error.to_string());

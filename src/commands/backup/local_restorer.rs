@@ -91,7 +91,7 @@ impl Restorer for LocalRestorer<'_> {
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
-        let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None)?;
+        let (lock, record) = cluster_dir::open(&self.dir, &self.desired, None, &self.args.etcd).await?;
         let (work, progress) = (WorkDir::begin(self.dir.verifying())?, Progress::new());
         let on_progress = |stage, done, total| progress.show(stage, done, total);
         let cluster = cluster(&self.dir, &record, self.args);
@@ -110,9 +110,9 @@ impl Restorer for LocalRestorer<'_> {
             (None, Data::Ready(origin)) if file.is_none() && Lock::is_held(&dir) => {
                 return replace_while_running(&dir, origin, location, purpose, deadline).await;
             }
-            (None, _) => {
-                cluster_dir::open(&dir, &desired, file).map(|(lock, record)| (lock, record, None))?
-            }
+            (None, _) => cluster_dir::open(&dir, &desired, file, &location.etcd)
+                .await
+                .map(|(lock, record)| (lock, record, None))?,
         };
         let cluster = cluster(&dir, &record, location);
         let port = cluster.first_port();

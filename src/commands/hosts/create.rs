@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use jiff::Timestamp;
 use quorate_api::{
-    BackupSource, PinnedDefaults, added,
+    BackupSource, added, defaults_among,
     manifest::{
         Manifest,
         hosts::{self, HostSettings, HostSpec},
@@ -12,14 +12,14 @@ use quorate_api::{
 };
 use quorate_hosts::{
     hosts::{
-        admin::{Admin, adopt_with},
+        admin::{Admin, adopt_with, default_version},
         changes,
         stored_state::{Replica, StoredState},
     },
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
     restorer::{
         Purpose,
-        on_hosts::{Cluster, Data},
+        on_hosts::{self, Cluster, Data},
     },
 };
 use quorate_join::Access;
@@ -36,6 +36,7 @@ use crate::commands::{
     client::restorer::Restorer,
     exit::{self, CommandError},
     join::inspect_source,
+    manifest::risks,
     timeout::Deadline,
 };
 
@@ -77,7 +78,11 @@ impl Creation<'_> {
         if origin.is_none() {
             installation.check_empty()?;
         }
-        let cluster = RecordFile::new(manifest, PinnedDefaults::of_new_cluster());
+        let binaries = on_hosts::binaries(self.admin(), self.etcd).await?;
+        let cluster = RecordFile::new(manifest, defaults_among(default_version(installation, &binaries)));
+        for warning in risks(&cluster.name, &cluster.spec) {
+            exit::note(&format!("warning: {warning}"));
+        }
         let mut replica = Replica::from(StoredState::new(cluster, Vec::new()));
         replica.import_cas(&access, Timestamp::now())?;
         if !self.announce("creating", hosts).await? {

@@ -252,7 +252,7 @@ fn check_version(version: &str, problems: &mut Problems) -> Option<EtcdVersion> 
     if version.len() > rules::VERSION_LENGTH {
         problems.add(
             "spec.version",
-            format!("a version must be at most {} characters, like 3.6.16", rules::VERSION_LENGTH),
+            format!("a version must be at most {} characters, like 3.6.18", rules::VERSION_LENGTH),
         );
         return None;
     }

@@ -13,7 +13,7 @@ pub(super) fn check(spec: &EtcdClusterSpec, problems: &mut Problems) {
                 "spec.image",
                 format!(
                     "{image:?} is not valid: must be an image reference of at most {} characters without \
-                     spaces, such as quay.io/coreos/etcd:v3.6.16",
+                     spaces, such as quay.io/coreos/etcd:v3.6.18",
                     rules::IMAGE_LENGTH
                 ),
             );

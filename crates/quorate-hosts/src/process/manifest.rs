@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use quorate_api::{
-    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, Tls, added,
+    EtcdClusterSpec, EtcdUserSpec, PinnedDefaults, Tls, added, defaults_among,
     manifest::{self, Manifest, ManifestError},
     permissions,
     validate::{self, Problem},
@@ -210,8 +210,11 @@ pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Resul
 /// Returns all problems with the manifest and with the change.
 pub fn follow(record: &RecordFile, manifest: &Manifest) -> Result<EtcdClusterSpec, Vec<Problem>> {
     let formed = record.record.cluster_id.is_some();
-    let pinned =
-        if formed { PinnedDefaults::of_spec(&record.spec) } else { PinnedDefaults::of_new_cluster() };
+    let pinned = match formed {
+        true => PinnedDefaults::of_spec(&record.spec),
+        // The version was chosen among the available binaries when the record was created.
+        false => defaults_among(record.spec.version.iter().flat_map(|version| version.parse())),
+    };
     let spec = manifest.spec.completed(pinned);
     let last = formed.then_some(&record.spec);
     let mut problems = validate::check_update(&record.name, last, &manifest.name, &spec);

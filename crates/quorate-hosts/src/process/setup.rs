@@ -31,6 +31,18 @@ pub(super) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(
 /// Returns an error if a file operation fails, if the directory has members but no record, or if its members
 /// are running in another directory.
 pub fn prepare(dir: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, ProcessError> {
+    prepare_with(dir, manifest, PinnedDefaults::of_new_cluster())
+}
+
+/// Like [`prepare`], with the given defaults for a new cluster.
+///
+/// # Errors
+/// See [`prepare`].
+pub fn prepare_with(
+    dir: &ClusterDir,
+    manifest: &Manifest,
+    defaults: PinnedDefaults,
+) -> Result<RecordFile, ProcessError> {
     restore::finish(dir)?;
     let members = dir.members();
     fs::create_dir_all(&members).map_err(|error| FileError::io("creating", &members, error))?;
@@ -45,7 +57,7 @@ pub fn prepare(dir: &ClusterDir, manifest: &Manifest) -> Result<RecordFile, Proc
     if !none_exists {
         return Err(ProcessError::RecordMissing(dir.record().display().to_string()));
     }
-    let record = RecordFile::new(manifest, PinnedDefaults::of_new_cluster());
+    let record = RecordFile::new(manifest, defaults);
     files::write_yaml(&dir.record(), &record)?;
     Ok(record)
 }

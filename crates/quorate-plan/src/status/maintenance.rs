@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 
 use super::{ConditionType::AtRisk, Reason, amount, fact::Fact, placement};
-use crate::{Decision, World, advisories, elapsed, maintenance::quota, view::View};
+use crate::{Decision, EtcdVersion, World, advisories, elapsed, maintenance::quota, view::View};
 
 /// How far in advance a predicted problem is reported.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -16,7 +16,7 @@ const DRIFT: SignedDuration = SignedDuration::from_secs(10);
 pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     let (world, now) = (view.world, view.now);
     let findings = &world.findings;
-    let mut risks = Vec::from_iter(vulnerability(world).map(|message| (Reason::VulnerableVersion, message)));
+    let mut risks = Vec::new();
     if let Some(quota) = quota(&world.desired.options)
         && let Some((daily, left)) = findings.growth(quota).filter(|(_, left)| *left < NOTICE)
     {
@@ -58,25 +58,32 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
         }
     }
     risks.extend(placement::risk(view));
+    let has_auth = has_auth(world);
+    if let Some(message) = advisories::warning(running_versions(world), has_auth) {
+        // The first risk gives the reason. Without authentication, every other risk is more urgent.
+        risks.insert(if has_auth { 0 } else { risks.len() }, (Reason::VulnerableVersion, message));
+    }
     Fact::of_problems(AtRisk, risks)
 }
 
-/// Describes the advisories that affect the members, if authentication is enabled.
-fn vulnerability(world: &World) -> Option<String> {
+/// Returns whether authentication is enabled, or is expected to be while that cannot be observed.
+fn has_auth(world: &World) -> bool {
     let is_expected = || {
         world.desired.auth == Some(true)
             || world.missing_role.is_some()
             || world.record.open_join().is_some_and(|join| join.made_admin)
     };
-    if !world.auth.as_ref().map_or_else(is_expected, |store| store.enabled) {
-        return None;
-    }
+    world.auth.as_ref().map_or_else(is_expected, |store| store.enabled)
+}
+
+/// Returns the versions that the members report, or the configured versions if no member reports one.
+fn running_versions(world: &World) -> Vec<EtcdVersion> {
     let own_reports = world.incarnations.iter().map(|member| &member.report);
     let reports = own_reports.chain(world.old.iter().map(|member| &member.report)).flatten();
     let reported: Vec<_> = reports.filter_map(|report| advisories::release(&report.version)).collect();
     match reported.is_empty() {
-        true => advisories::warning(world.incarnations.iter().map(|member| member.version)),
-        false => advisories::warning(reported),
+        true => world.incarnations.iter().map(|member| member.version).collect(),
+        false => reported,
     }
 }
 

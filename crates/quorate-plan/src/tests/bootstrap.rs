@@ -73,7 +73,7 @@ fn a_failed_attempt_is_discarded_entirely() {
 }
 
 fn newer(world: &mut World) {
-    world.desired.version = "3.6.17".parse().unwrap();
+    world.desired.version = "3.6.19".parse().unwrap();
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_missing_initial_member_gets_the_same_configuration_as_the_others() {
     let decision = world.decide();
     let [Step::Reserve { admission, .. }] = decision.steps() else { panic!("{decision:?}") };
     assert_eq!(*admission, world.incarnations[0].admission);
-    let newer = |w: &mut World| w.desired.version = "3.6.17".parse().unwrap();
+    let newer = |w: &mut World| w.desired.version = "3.6.19".parse().unwrap();
     let ran = |w: &mut World| w.incarnations[0].data = Data::known(true, true);
     check([
         ("one ran before", partial_initial_members(2).with(ran), "Discard 1, Discard 2"),

@@ -200,7 +200,7 @@ fn a_member_that_runs_the_wrong_minor_version_is_reported() {
     let other = cluster(3, 3).change(2, |member| member.report.as_mut().unwrap().version = "3.7.3".into());
     let applied = other.condition("SpecApplied");
     assert_eq!((&*applied.status, &*applied.reason), ("False", "NotApplied"));
-    assert!(applied.message.contains("runs etcd 3.7.3 but is configured for 3.6.16"), "{}", applied.message);
+    assert!(applied.message.contains("runs etcd 3.7.3 but is configured for 3.6.18"), "{}", applied.message);
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn with_snapshots(newer: SnapshotState) -> impl FnOnce(&mut World) {
 
 #[test]
 fn a_snapshot_is_taken_before_a_minor_version_change() {
-    let up = || versions("3.5.35", "3.6.16");
+    let up = || versions("3.5.35", "3.6.18");
     let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
     check([
         ("through a follower", up(), "Snapshot 2"),
@@ -322,8 +322,8 @@ fn a_snapshot_is_taken_before_a_minor_version_change() {
         ),
         ("one for another version", up().with(with_saved_snapshot(V3_7, 9)), "Snapshot 2"),
         ("kept", up().with(with_saved_snapshot(V3_6, 9)), "Drain 2"),
-        ("not for a patch release", versions("3.6.16", "3.6.17"), "Drain 2"),
-        ("not for the second member", up().change(2, |member| member.version = version("3.6.16")), "Drain 3"),
+        ("not for a patch release", versions("3.6.18", "3.6.19"), "Drain 2"),
+        ("not for the second member", up().change(2, |member| member.version = version("3.6.18")), "Drain 3"),
         ("one is down: it stays as it is", up().dead(3), "Start 3"),
     ]);
     assert_eq!(up().decide().operation().unwrap().kind, OperationKind::Upgrade);
@@ -335,7 +335,7 @@ fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
     let failed = |seconds| SnapshotState::Failed { at: ago(seconds), why: "disk full".into() };
     // The volumes cannot be expanded, so their members are due for replacement.
     let small = |serials: &[u64], seconds| {
-        let up = versions("3.5.35", "3.6.16").with(|world| world.desired.replaces_misplaced = true);
+        let up = versions("3.5.35", "3.6.18").with(|world| world.desired.replaces_misplaced = true);
         let narrow =
             |member: &mut Incarnation| member.misplaced = Some("its volume has 1Gi, 2Gi is wanted".into());
         let world = serials.iter().fold(up, |world, serial| world.change(*serial, narrow));
@@ -370,7 +370,7 @@ fn a_snapshot_that_lacks_space_waits_for_the_volume_replacement() {
 
 #[test]
 fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
-    let up = || versions("3.6.16", "3.7.3").with(with_saved_snapshot(V3_7, 9));
+    let up = || versions("3.6.18", "3.7.3").with(with_saved_snapshot(V3_7, 9));
     let none = |world: World| reports(world, |report| report.raft_snapshots = Some(0));
     let enabled = |world: World| reports(world, |report| report.downgrade = Some(V3_5));
     let lowered =
@@ -397,13 +397,13 @@ fn before_3_7_every_member_takes_a_raft_snapshot_under_3_6() {
             "wait",
         ),
         ("all have one, and all is as before", up(), "Drain 2"),
-        ("put back in the middle", lowered(versions("3.6.16", "3.6.16")), "CancelDowngrade"),
+        ("put back in the middle", lowered(versions("3.6.18", "3.6.18")), "CancelDowngrade"),
     ]);
 }
 
 #[test]
 fn a_failing_member_is_fixed_without_changing_its_minor_version() {
-    let up = || versions("3.6.16", "3.7.3");
+    let up = || versions("3.6.18", "3.7.3");
     let wrong = || up().change(2, |member| member.options = options(7)).exited(2, 2, 100, "");
     check([
         ("with a quorum", wrong(), "Renew 2"),
@@ -417,12 +417,12 @@ fn a_failing_member_is_fixed_without_changing_its_minor_version() {
     ]);
     let decision = wrong().decide();
     let [Step::Recreate { recipe: template, .. }] = decision.steps() else { panic!("{decision:?}") };
-    assert_eq!((template.version, &template.options), (version("3.6.16"), &EtcdOptions::default()));
+    assert_eq!((template.version, &template.options), (version("3.6.18"), &EtcdOptions::default()));
 }
 
 #[test]
 fn a_downgrade_uses_the_downgrade_api_of_etcd() {
-    let down = || versions("3.6.16", "3.5.35").with(with_saved_snapshot(V3_5, 9));
+    let down = || versions("3.6.18", "3.5.35").with(with_saved_snapshot(V3_5, 9));
     let enabled = |world: World| reports(world, |report| report.downgrade = Some(V3_5));
     let lowered = |world: World| {
         reports(enabled(world), |report| {
@@ -430,14 +430,14 @@ fn a_downgrade_uses_the_downgrade_api_of_etcd() {
         })
     };
     check([
-        ("a snapshot first", versions("3.6.16", "3.5.35"), "Snapshot 2"),
+        ("a snapshot first", versions("3.6.18", "3.5.35"), "Snapshot 2"),
         ("not enabled", down(), "EnableDowngrade"),
         ("not followed yet", enabled(down()), "wait"),
         ("one by one", lowered(down()), "Drain 2"),
         ("the next", lowered(down()).change(2, |member| member.version = version("3.5.35")), "Drain 3"),
         (
             "an upgrade that did not finish is taken back without it",
-            versions("3.5.35", "3.5.35").change(2, |member| member.version = version("3.6.16")),
+            versions("3.5.35", "3.5.35").change(2, |member| member.version = version("3.6.18")),
             "Drain 2",
         ),
     ]);
@@ -448,8 +448,8 @@ fn a_downgrade_uses_the_downgrade_api_of_etcd() {
 fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
     let all = |desired: &str, storage| reports(versions(desired, desired), |report| report.storage = storage);
     check([
-        ("older", all("3.6.16", Some(V3_5)), "wait"),
-        ("followed", all("3.6.16", Some(V3_6)), "settled"),
+        ("older", all("3.6.18", Some(V3_5)), "wait"),
+        ("followed", all("3.6.18", Some(V3_6)), "settled"),
         ("3.5 does not tell it", all("3.5.35", None), "settled"),
         (
             "a cluster that was just made begins with an older one",
@@ -459,7 +459,7 @@ fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
         ),
         (
             "the downgrade ends by itself",
-            reports(all("3.6.16", Some(V3_6)), |r| r.downgrade = Some(V3_6)),
+            reports(all("3.6.18", Some(V3_6)), |r| r.downgrade = Some(V3_6)),
             "wait",
         ),
         (
@@ -474,7 +474,7 @@ fn a_minor_version_change_is_complete_when_the_storage_version_matches() {
 fn unsupported_version_changes_are_reported_and_not_applied() {
     for (from, to, expected) in [
         ("3.5.35", "3.7.3", "go through 3.6 first"),
-        ("3.5.19", "3.6.16", "upgrade to 3.5.32 or later first"),
+        ("3.5.19", "3.6.18", "upgrade to 3.5.32 or later first"),
         ("3.6.10", "3.7.3", "upgrade to 3.6.11 or later first"),
         ("3.7.3", "3.5.35", "go through 3.6 first"),
     ] {
@@ -488,6 +488,6 @@ fn unsupported_version_changes_are_reported_and_not_applied() {
         assert_eq!(template.version, version(from), "options are applied, the version stays");
     }
     // One member on the intermediate version does not make the change valid.
-    let mixed = versions("3.5.35", "3.7.3").change(2, |member| member.version = version("3.6.16"));
+    let mixed = versions("3.5.35", "3.7.3").change(2, |member| member.version = version("3.6.18"));
     assert_eq!(mixed.decision_summary(), "settled");
 }

@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
 pub use self::{
-    install::Installation,
+    install::{Installation, default_version},
     restore::losses,
     unmanaged::{adopt, adopt_with},
 };

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, path::Path};
 use futures::future::join_all;
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_member::binary::{version_in, version_line};
-use quorate_plan::{EtcdVersion, version::Minor};
+use quorate_plan::{
+    EtcdVersion,
+    version::{Minor, default_among},
+};
 use tokio::io::empty;
 
 use super::{Binary, Inspection, Installation, all, ssh};
@@ -83,6 +86,20 @@ impl Installation {
              spec.version to {installed} and run `quorate up -f FILE`"
         )))
     }
+}
+
+/// Returns the version for a new cluster whose spec does not set one, among those that every host has or can get
+/// from this machine. The binaries of this machine take precedence, because the administrator has offered them.
+pub fn default_version(installation: &Installation, local: &Binaries) -> Option<EtcdVersion> {
+    let hosts = || installation.reached().map(|(_, found)| found);
+    let is_available = |version: &EtcdVersion| {
+        let (path, is_local) = (install_path(*version, "etcd"), local.get(*version).is_some());
+        hosts().all(|host| host.binaries.contains_key(&path) || is_local && host.has_same_architecture())
+    };
+    let paths = hosts().flat_map(|host| host.binaries.keys());
+    let installed = paths.filter_map(|path| path.rsplit('/').nth(1)?.parse().ok());
+    default_among(local.versions().filter(is_available))
+        .or_else(|| default_among(installed.filter(is_available)))
 }
 
 fn install_path(version: EtcdVersion, name: &str) -> String {

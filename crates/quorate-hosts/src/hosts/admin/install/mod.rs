@@ -18,6 +18,7 @@ use quorate_plan::{CLOCKS_DIFFER, EtcdVersion};
 use quorate_util::files;
 use tokio::io::empty;
 
+pub use self::etcd::default_version;
 use self::{binary::Binary, build::Build};
 use super::{Admin, all, ssh};
 use crate::{
