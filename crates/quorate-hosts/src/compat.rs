@@ -5,18 +5,21 @@ mod restore;
 
 use std::time::Duration;
 
-use quorate_engine::compat::Observed;
+use quorate_engine::compat::{Observed, unnamed::Observed as UnnamedObserved};
 use quorate_join::Access;
 use quorate_pki::Authorities;
-use quorate_plan::{Side, compat::World};
+use quorate_plan::{
+    Side,
+    compat::{World, unnamed::World as UnnamedWorld},
+};
 
 use crate::{
     hosts::{
         HostsError,
-        admin::Admin,
+        admin::{self, Admin},
         stored_state::{Replica, StoredState},
     },
-    process::{ProcessError, ProcessPlatform},
+    process::{self, ProcessError, ProcessPlatform},
 };
 
 impl StoredState {
@@ -39,12 +42,28 @@ impl StoredState {
 }
 
 impl Admin {
+    /// Observes the hosts once without changing anything on them.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster state is invalid.
+    pub async fn probe(&self, replica: &Replica) -> Result<UnnamedObserved, HostsError> {
+        Ok((&admin::probe(self, replica).await?).into())
+    }
+
+    /// Like [`Self::probe`], but also queries the etcd members.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster state is invalid.
+    pub async fn observe(&self, replica: &Replica) -> Result<UnnamedWorld, HostsError> {
+        Ok((&admin::observe(self, replica).await?).into())
+    }
+
     /// Observes the cluster through its agents.
     ///
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn glance(&self, replica: &Replica) -> Result<Observed, HostsError> {
-        Ok((&self.probe(replica).await?).into())
+        Ok((&admin::probe(self, replica).await?).into())
     }
 
     /// Like [`Self::glance`], but also queries the etcd members.
@@ -52,21 +71,29 @@ impl Admin {
     /// # Errors
     /// Returns an error if the cluster state is invalid.
     pub async fn world(&self, replica: &Replica) -> Result<World, HostsError> {
-        Ok((&self.observe(replica).await?).into())
+        Ok((&admin::observe(self, replica).await?).into())
     }
 }
 
 impl ProcessPlatform {
+    /// Like [`Self::glance`], with the facts that 7304d5e added.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster's directory cannot be read.
+    pub fn probe(&self) -> Result<UnnamedObserved, ProcessError> {
+        Ok((&process::probe(self)?).into())
+    }
+
     /// Observes the cluster without changing it.
     ///
     /// # Errors
     /// Returns an error if the cluster's directory cannot be read.
     pub fn glance(&self) -> Result<Observed, ProcessError> {
-        Ok((&self.probe()?).into())
+        Ok((&process::probe(self)?).into())
     }
 }
 
 /// Returns `spec.tls.rotationWindow`, for the released `Platform` trait.
 pub fn rotation_window(platform: &ProcessPlatform) -> Option<Duration> {
-    platform.probe().ok()?.desired.rotation_window
+    process::probe(platform).ok()?.desired.rotation_window
 }

@@ -2,7 +2,10 @@
 
 use quorate_engine::Observed;
 use quorate_hosts::{
-    hosts::{access::ClusterAccess, admin::Admin},
+    hosts::{
+        access::ClusterAccess,
+        admin::{self, Admin},
+    },
     process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
 use quorate_plan::{Incarnation, status::ClusterStatus};
@@ -42,7 +45,7 @@ impl Direct for ClusterDir {
 impl Direct for Admin {
     async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
         let survey = self.survey().await?;
-        Ok((self.probe(&survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
+        Ok((admin::probe(self, &survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
     }
 
     async fn missing_reconciler(&self) -> Option<String> {

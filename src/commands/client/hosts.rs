@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_hosts::hosts::{
     ChangeRequest,
-    admin::{Admin, Survey},
+    admin::{self, Admin, Survey},
     host_dir::AGENT,
     stored_state::StoredState,
 };
@@ -62,7 +62,7 @@ impl Client for Admin {
         let (mut status, state) = (Admin::status(self, &survey).await?, &survey.replica.register);
         if let Request::RotateCertificates = request {
             // The status can lag behind the loss of a host.
-            let members = self.observe(&survey.replica).await?.incarnations;
+            let members = admin::observe(self, &survey.replica).await?.incarnations;
             let reports = members.iter().filter_map(|member| member.report.as_ref());
             status.ready_members = reports.map(|report| i64::from(report.ready)).sum();
         }

@@ -1,7 +1,7 @@
 //! `quorate host list`.
 
 use clap::Args;
-use quorate_hosts::hosts::admin::Admin;
+use quorate_hosts::hosts::admin::{self, Admin};
 use quorate_plan::{hosts::Host, status::MemberStatus};
 use serde::Serialize;
 use serde_json::json;
@@ -52,7 +52,7 @@ enum State {
 pub(super) async fn run(admin: &Admin, output: Format) -> Result<(), CommandError> {
     let survey = admin.survey().await?;
     let stored_state = &survey.replica.register;
-    let (observed, status) = tokio::try_join!(admin.probe(&survey.replica), admin.status(&survey))?;
+    let (observed, status) = tokio::try_join!(admin::probe(admin, &survey.replica), admin.status(&survey))?;
     if let Err(error) = &survey.engine {
         exit::warn(error);
     }

@@ -19,7 +19,10 @@ pub(super) use self::{
     down::down,
     up::{restore_new, up},
 };
-use quorate_hosts::hosts::{ChangeRequest, admin::Admin};
+use quorate_hosts::hosts::{
+    ChangeRequest,
+    admin::{self, Admin},
+};
 use quorate_plan::hosts::choose;
 use quorate_telemetry::logs::LogFormat;
 
@@ -175,7 +178,7 @@ async fn remove_host(
         }
     };
     admin.request_change(request).await?;
-    let hosts = admin.probe(&replica).await?.hosts;
+    let hosts = admin::probe(admin, &replica).await?.hosts;
     let member = replica.register.member_on(host).map(|member| match choose(&hosts) {
         Ok(_) => format!("; member {} will be replaced on a spare host", member.name),
         Err(error) => format!("; member {} cannot be replaced yet: {error}", member.name),

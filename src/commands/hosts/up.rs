@@ -12,7 +12,7 @@ use quorate_api::{
 use quorate_hosts::{
     daemon::EtcdctlAccess,
     hosts::{
-        admin::{Admin, Survey},
+        admin::{self, Admin, Survey},
         stored_state::StoredState,
     },
     process::logins::Logins,
@@ -83,7 +83,7 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
     .await?;
     let (survey, status) = survey_with_users(admin).await?;
     let state = &survey.replica.register;
-    let of_spec = admin.probe(&survey.replica).await?.desired.warnings;
+    let of_spec = admin::probe(admin, &survey.replica).await?.desired.warnings;
     warnings(state, &status, of_spec).iter().for_each(|warning| exit::warn(warning));
     if let Some(joined) = status.joining() {
         exit::note(&joined.message);

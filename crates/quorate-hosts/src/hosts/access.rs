@@ -7,9 +7,12 @@ use quorate_plan::Incarnation;
 use quorate_util::files;
 
 use crate::{
-    hosts::{ChangeRequest, HostsError, admin::Admin},
+    hosts::{
+        ChangeRequest, HostsError,
+        admin::{self, Admin},
+    },
     process::{
-        Members, ProcessPlatform,
+        self, Members, ProcessPlatform,
         backups::BackupsFile,
         binaries::Binaries,
         cluster_dir::ClusterDir,
@@ -58,7 +61,7 @@ impl ClusterAccess for ClusterDir {
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
-        Ok(ProcessPlatform::new(self.clone(), Binaries::default(), 0).probe()?)
+        Ok(process::probe(&ProcessPlatform::new(self.clone(), Binaries::default(), 0))?)
     }
 
     fn etcd(&self, Incarnation { name, version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {
@@ -91,7 +94,7 @@ impl ClusterAccess for Admin {
     }
 
     async fn observed(&self) -> Result<Observed, HostsError> {
-        self.probe(&self.survey().await?.replica).await
+        admin::probe(self, &self.survey().await?.replica).await
     }
 
     fn etcd(&self, Incarnation { version, .. }: &Incarnation) -> Result<PathBuf, HostsError> {

@@ -138,16 +138,6 @@ impl ProcessPlatform {
         Ok(write_yaml(&self.dir.record(), &file)?)
     }
 
-    /// Observes the cluster once, for commands that may run alongside `up`. Does not write anything.
-    ///
-    /// # Errors
-    /// Returns an error if a file is unreadable or corrupt.
-    pub fn probe(&self) -> Result<Observed, ProcessError> {
-        let record = self.record_file()?;
-        let mut accepted = manifest::accept(&self.dir, &record, &self.parsed);
-        self.observe_with(accepted.renewed.take().unwrap_or(record), accepted)
-    }
-
     fn observe_with(&self, record: StoredRecord, accepted: Accepted) -> Result<Observed, ProcessError> {
         let Accepted { mut problems, stops_backups, .. } = accepted;
         problems.extend(applied::added_not_applied(&record.added.spec, "in local mode"));
@@ -183,6 +173,16 @@ impl ProcessPlatform {
             first_starts: Vec::new(),
         })
     }
+}
+
+/// Observes the cluster once, for commands that may run alongside `up`. Does not write anything.
+///
+/// # Errors
+/// Returns an error if a file is unreadable or corrupt.
+pub fn probe(platform: &ProcessPlatform) -> Result<Observed, ProcessError> {
+    let record = platform.record_file()?;
+    let mut accepted = manifest::accept(&platform.dir, &record, &platform.parsed);
+    platform.observe_with(accepted.renewed.take().unwrap_or(record), accepted)
 }
 
 impl Platform for ProcessPlatform {

@@ -135,7 +135,7 @@ async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> Cli
 
 /// Observes the cluster whose data is being replaced.
 pub(crate) async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
-    let observed = ProcessPlatform::new(dir.clone(), Binaries::default(), 0).probe()?;
+    let observed = super::probe(&ProcessPlatform::new(dir.clone(), Binaries::default(), 0))?;
     Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
 }
 

@@ -15,7 +15,7 @@ use quorate_plan::{MemberName, World, restore};
 use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
 use crate::{
     hosts::{
-        admin::{Admin, losses},
+        admin::{self, Admin, losses},
         stored_state::{HostEntry, Replica},
     },
     process::{binaries::Binaries, work_dir::WorkDir},
@@ -59,13 +59,13 @@ impl<'a> Cluster<'a> {
 
     /// Returns the highest revision that a member reports.
     pub async fn revision(&self) -> Result<Option<i64>> {
-        Ok(highest_revision(&self.admin.observe(&self.replica).await?))
+        Ok(highest_revision(&admin::observe(self.admin, &self.replica).await?))
     }
 
     /// Returns the hosts of members whose agents do not respond. They do not learn about the new data, and could still
     /// form a quorum with the old data.
     pub async fn unreachable_hosts(&self) -> Result<Vec<String>> {
-        let members = self.admin.observe(&self.replica).await?.incarnations;
+        let members = admin::observe(self.admin, &self.replica).await?.incarnations;
         Ok(members
             .into_iter()
             .filter(|member| !member.supervisor_responded)
@@ -80,7 +80,7 @@ impl<'a> Cluster<'a> {
         named: Option<&str>,
         on_unusable: &dyn Fn(&MemberName, &RestorerError),
     ) -> Result<Survivors<Data>> {
-        let world = self.admin.observe(&self.replica).await?;
+        let world = admin::observe(self.admin, &self.replica).await?;
         let losses = narrow(losses(&world)?, named)?;
         let placed =
             self.replica.register.placed().filter(|(member, _)| losses.survivors.contains(&member.name));
@@ -102,7 +102,7 @@ impl<'a> Cluster<'a> {
         let recovered = async || match data {
             // The planner knows only lost members as a reason to recover, and not a change of addresses.
             Data::Survivor(..) => {
-                let world = self.admin.observe(&self.replica).await?;
+                let world = admin::observe(self.admin, &self.replica).await?;
                 losses(&world)?;
                 Ok(Some(world).filter(|world| restore::losses(world).is_ok()))
             }
@@ -138,7 +138,7 @@ impl<'a> Cluster<'a> {
                 let host = admin.send(&replica, &file, on_progress).await?;
                 (
                     host,
-                    highest_revision(&admin.observe(&replica).await?).max(newest),
+                    highest_revision(&admin::observe(admin, &replica).await?).max(newest),
                     notes,
                     parent,
                     raft_index,

@@ -211,30 +211,6 @@ impl Admin {
         Ok(files.keep(&self.folder, &replica.authorities(Side::Client), Policy::default().leaf_life)?)
     }
 
-    /// Observes the hosts once without changing anything on them.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster state is invalid.
-    pub async fn probe(&self, replica: &Replica) -> Result<Observed> {
-        let reports = self.agents.reports(&replica.register).await;
-        let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
-        observe::observed(replica, &reports, credentials, Timestamp::now())
-    }
-
-    /// Like [`Self::probe`], but also queries the etcd members.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster state is invalid.
-    pub async fn observe(&self, replica: &Replica) -> Result<World> {
-        Ok(observe_world(
-            self.probe(replica).await?,
-            &mut Clients::new(Arc::default()),
-            Policy::hosts(),
-            None,
-        )
-        .await)
-    }
-
     /// Returns the status reported by the leading agent. If no agent leads, as during an outage, computes the
     /// status by observing the cluster from this machine.
     ///
@@ -250,7 +226,7 @@ impl Admin {
                     reason: error.clone(),
                     again: POLL_INTERVAL,
                 };
-                let world = self.observe(&survey.replica).await?;
+                let world = observe(self, &survey.replica).await?;
                 Ok(unmanaged(plan::status::describe(&world, &decision, None, None, Timestamp::now()), error))
             }
         }
@@ -312,6 +288,25 @@ impl Admin {
         all(join_all(state.hosts.iter().map(|host| self.agents.request::<()>(&host.spec, request))).await)
             .map(drop)
     }
+}
+
+/// Observes the hosts once without changing anything on them.
+///
+/// # Errors
+/// Returns an error if the cluster state is invalid.
+pub async fn probe(admin: &Admin, replica: &Replica) -> Result<Observed> {
+    let reports = admin.agents.reports(&replica.register).await;
+    let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
+    observe::observed(replica, &reports, credentials, Timestamp::now())
+}
+
+/// Like [`probe`], but also queries the etcd members.
+///
+/// # Errors
+/// Returns an error if the cluster state is invalid.
+pub async fn observe(admin: &Admin, replica: &Replica) -> Result<World> {
+    Ok(observe_world(probe(admin, replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None)
+        .await)
 }
 
 fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {

@@ -137,7 +137,7 @@ impl Admin {
 
     /// Picks a healthy host if possible, and otherwise any host that responds, because all disks may be new.
     async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
-        let mut hosts = self.probe(replica).await?.hosts;
+        let mut hosts = super::probe(self, replica).await?.hosts;
         hosts.sort_by_key(|host| host.trouble.is_some());
         for seen in hosts.iter().filter(|host| !host.leaving) {
             let host = replica.register.host(&seen.name)?;
@@ -160,7 +160,7 @@ impl Admin {
 
     /// Describes how clients log in, with the admin password that [`Self::found`] gives to the agents.
     async fn client_access(&self, replica: &Replica) -> Result<ClientAccess> {
-        let world = self.observe(replica).await?;
+        let world = super::observe(self, replica).await?;
         let reports = world.incarnations.iter().filter_map(|member| member.report.as_ref());
         let admin = replica.password.clone().map_or_else(|| ensure_password(&self.folder), Ok)?;
         Ok(ClientAccess::of(&world.desired, Some(admin)).with_reports(reports))

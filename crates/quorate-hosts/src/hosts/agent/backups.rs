@@ -13,7 +13,7 @@ use crate::{
     hosts::{
         ChangeRequest,
         access::ClusterAccess,
-        admin::Admin,
+        admin::{self, Admin},
         backups::{BackupAccess, policy::Backups, secrets},
         error::{HostsError, Result},
         platform::HostsPlatform,
@@ -78,7 +78,7 @@ impl ClusterAccess for LeaderAccess {
     }
 
     async fn observed(&self) -> Result<Observed> {
-        self.admin.probe(&self.platform.replica()).await
+        admin::probe(&self.admin, &self.platform.replica()).await
     }
 
     fn etcd(&self, member: &Incarnation) -> Result<PathBuf> {

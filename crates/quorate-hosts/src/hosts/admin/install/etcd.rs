@@ -14,6 +14,7 @@ use tokio::io::empty;
 use super::{Binary, Inspection, Installation, all, ssh};
 use crate::{
     hosts::{
+        admin,
         error::{HostsError, Result},
         host_dir::ETCD_BINARY_DIR,
     },
@@ -76,7 +77,7 @@ impl Installation {
     /// run the newer minor version, and the configured version then fails to start.
     async fn check_not_upgraded(&self, configured: EtcdVersion, installed: EtcdVersion) -> Result<()> {
         let Ok(survey) = self.admin.survey().await else { return Ok(()) };
-        let members = self.admin.observe(&survey.replica).await?.incarnations;
+        let members = admin::observe(&self.admin, &survey.replica).await?.incarnations;
         let running = members.iter().filter_map(|member| Minor::of(&member.report.as_ref()?.version));
         if running.min().is_none_or(|oldest| oldest <= configured.minor()) {
             return Ok(());
