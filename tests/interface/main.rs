@@ -8,6 +8,7 @@
     reason = "tests report failure by panicking"
 )]
 
+mod methods;
 mod reconciler;
 
 /// A program that uses the whole released library. The test is that it compiles.
@@ -15,7 +16,7 @@ mod reconciler;
 /// `scripts/interface` generates the program from the documentation of the latest release.
 #[allow(warnings, clippy::all, reason = "generated code that never runs")]
 mod released {
-    /// A value of any type, for the constants of a trait.
+    /// A value of any type.
     const fn any<T>() -> T {
         loop {}
     }
