@@ -1,7 +1,7 @@
 # Run `make help` to list the targets. CI runs the same targets (.ci/run).
 
 # The etcd version that `make demo` runs.
-ETCD := 3.6.16
+ETCD := 3.6.18
 
 cache := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/quorate
 # The build directory is outside the source tree, so that a fresh clone compiles only the changed crates.

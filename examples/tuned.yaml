@@ -4,7 +4,7 @@ kind: EtcdCluster
 metadata:
   name: tuned
 spec:
-  version: 3.6.16
+  version: 3.6.18
   size: 5
   etcd:
     quotaBackendBytes: 8589934592 # 8 GiB, the maximum that etcd recommends

@@ -43,7 +43,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       containers:
       - name: etcd
-        image: quay.io/coreos/etcd:v3.6.16
+        image: quay.io/coreos/etcd:v3.6.18
         securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         env: [{name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
         command:

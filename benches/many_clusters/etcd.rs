@@ -123,7 +123,7 @@ impl Etcd {
             let learner = self.members.iter().any(|member| member.id == own_id && member.learner);
             return Ok(Status {
                 header,
-                version: "3.6.16".into(),
+                version: "3.6.18".into(),
                 db_size: DATABASE,
                 leader: self.leader,
                 raft_index: 10,

@@ -81,7 +81,7 @@ async fn main() {
     let mut report = Report::open();
     report.paragraph("### The registrator");
     report.paragraph(
-        "Fake Docker engine on a Unix socket, etcd 3.6.16 without fsync, all on one machine. \"Original\" is \
+        "Fake Docker engine on a Unix socket, etcd 3.6.18 without fsync, all on one machine. \"Original\" is \
          gliderlabs/registrator 7.4.0 with etcd 3.5 and its v2 API, measured in the same way on the same machine.",
     );
     sizes(&mut report).await;

@@ -15,7 +15,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: etcdctl
-      image: quay.io/coreos/etcd:v3.6.16
+      image: quay.io/coreos/etcd:v3.6.18
       command: [etcdctl, endpoint, status, --write-out=table]
       env:
         - { name: ETCDCTL_ENDPOINTS, value: "https://demo:2379" }

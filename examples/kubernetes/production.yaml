@@ -15,7 +15,7 @@ spec:
   # Tolerates two failed members, or one failure during a rolling update. Every write waits for three disks.
   size: 5
   # Pin the version, so that it does not depend on Quorate's default.
-  version: 3.6.16
+  version: 3.6.18
   storage:
     volumeClaimTemplate:
       spec:

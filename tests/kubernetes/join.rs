@@ -29,7 +29,7 @@ pub fn start_old(namespace: &TestNamespace, url: &str, more: &[String]) {
         "volumes": [{"name": "data", "emptyDir": {}}, {"name": "old", "secret": {"secretName": "old", "optional": true}}],
         "containers": [{
             "name": "etcd",
-            "image": "quay.io/coreos/etcd:v3.5.35",
+            "image": "quay.io/coreos/etcd:v3.5.37",
             "command": Vec::from_iter(flags.split_whitespace()),
             "env": [{"name": "NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}, {"name": "GOMAXPROCS", "value": "1"}],
             "resources": {"requests": {"cpu": "10m"}},

@@ -148,7 +148,7 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     }
     let output = patch(r#"{"spec": {"version": "3.5.10"}}"#, &[]);
     assert!(!output.ok && output.err.contains("use 3.5.11 or a later version"), "{}", output.err);
-    assert!(patch(r#"{"spec": {"version": "3.5.35"}}"#, &[]).ok);
+    assert!(patch(r#"{"spec": {"version": "3.5.37"}}"#, &[]).ok);
     namespace.must(&["delete", "crd", kind], "");
 }
 
@@ -171,7 +171,7 @@ fn kubectl_shows_the_status_columns_and_explains_the_fields() {
     // The operator writes the status of a paused cluster only once.
     namespace.must(&["wait", "--for=condition=Paused", "etcd/demo", "--timeout=30s"], "");
     let status = serde_json::json!({ "status": {
-        "size": 3, "readyMembers": 2, "ready": "2/3", "db": "20Ki", "version": "3.6.16", "leader": "demo-x4k2p",
+        "size": 3, "readyMembers": 2, "ready": "2/3", "db": "20Ki", "version": "3.6.18", "leader": "demo-x4k2p",
         "selector": "quorate.dev/cluster=demo",
         "conditions": [{
             "type": "Ready", "status": "False", "reason": "MemberDown", "message": "one is down",
@@ -189,7 +189,7 @@ fn kubectl_shows_the_status_columns_and_explains_the_fields() {
             ["NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "BACKUP", "AGE"],
             "{table}"
         );
-        assert_eq!(rows[1][..6], ["demo", "2/3", "3.6.16", "demo-x4k2p", "MemberDown", "20Ki"], "{table}");
+        assert_eq!(rows[1][..6], ["demo", "2/3", "3.6.18", "demo-x4k2p", "MemberDown", "20Ki"], "{table}");
     }
     let wide = namespace.must(&["get", "etcd", "--output=wide"], "");
     assert!(wide.lines().next().unwrap().contains("SIZE"), "{wide}");

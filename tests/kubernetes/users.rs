@@ -62,10 +62,10 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
         });
         home.wait_ready("demo", 3);
     };
-    apply("3.5.35", "");
+    apply("3.5.37", "");
     eventually("the user is granted access", || reasons(&home) == "Granted");
     assert_eq!((&*reasons(&other), secret(&other, "billing-etcd").is_some()), ("NoCluster", false));
-    apply("3.5.35", other.kubectl.name());
+    apply("3.5.37", other.kubectl.name());
     eventually("the user in the other namespace is granted access", || reasons(&other) == "Granted");
     let (own, guest) = (client(&home, &home), client(&home, &other));
     assert_eq!(
@@ -74,7 +74,7 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
     );
 
     other.kubectl.must(&["delete", "etcduser", "billing"], "");
-    apply("3.6.16", other.kubectl.name());
+    apply("3.6.18", other.kubectl.name());
     assert_eq!([own("/billing/a"), guest("/guest/a")], [true, false]);
     eventually("the deleted user's Secret is deleted", || secret(&other, "billing-etcd").is_none());
     let member =

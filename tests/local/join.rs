@@ -99,7 +99,7 @@ fn an_unsuitable_source_cluster_is_rejected_and_unchanged() {
     refused(&joiner(&old, &[all[0].clone(), urls(&other).remove(0)], ""), "belong to different clusters");
     refused(&joiner(&old, &all, "tls: {secretName: a}"), "only supported on Kubernetes; set folder");
     let newer = joiner(&old, &all, "");
-    newer.write_spec(&format!("{{size: 3, version: 3.7.3, bootstrap: {{join: {{endpoints: {all:?}}}}}}}"));
+    newer.write_spec(&format!("{{size: 3, version: 3.7.5, bootstrap: {{join: {{endpoints: {all:?}}}}}}}"));
     refused(&newer, "cannot join source members");
 
     fs::write(keys.path().join("password"), "sesame").unwrap();

@@ -98,13 +98,13 @@ fn all_problems_are_found_at_once() {
 
 #[test]
 fn an_accepted_spec_converts_to_the_desired_state() {
-    let spec = "{size: 5, version: 3.5.35, paused: true, bootstrap: {token: t}, etcd: {quotaBackendBytes: 0, \
+    let spec = "{size: 5, version: 3.5.37, paused: true, bootstrap: {token: t}, etcd: {quotaBackendBytes: 0, \
                 autoCompactionMode: revision, autoCompactionRetention: \"9\", snapshotCount: 7, heartbeatInterval: 50, \
                 electionTimeout: 500, maxRequestBytes: 65536, logLevel: warn, initialCorruptionCheck: false, \
                 extraArgs: {a: b}, extraEnv: {C: d}}}";
     let manifest = manifest::read(&sample("demo", spec)).unwrap();
     let desired = validate::check(&manifest.name, &manifest.spec).unwrap();
-    assert_eq!((desired.size.get(), desired.version.to_string()), (5, "3.5.35".to_owned()));
+    assert_eq!((desired.size.get(), desired.version.to_string()), (5, "3.5.37".to_owned()));
     assert_eq!((desired.token.as_deref(), desired.paused), (Some("t"), true));
     assert!(desired.not_applied.is_empty());
     let options = serde_json::json!({
@@ -168,7 +168,7 @@ fn any_spec() -> impl Strategy<Value = String> {
     ];
     let sizes = some(&["3", "3", "5", "7", "9", "4", "1", "11", "-5"]);
     let parts = vec![
-        field("version", some(&["3.5.35", "3.5.10", "3.6.16", "3.7.3", "v3", "3.8.1"])),
+        field("version", some(&["3.5.37", "3.5.10", "3.6.18", "3.7.5", "v3", "3.8.1"])),
         field("storage", prop_oneof![1 => others, 3 => select(pvcs.to_vec())].boxed()),
         field("bootstrap", some(&["{token: a}", "{token: b}", "{}", "{token: '!'}"])),
         field("tls", some(&tls)),

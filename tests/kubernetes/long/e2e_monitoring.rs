@@ -45,7 +45,7 @@ fn alerts_are_quiet_through_planned_changes_and_fire_when_quorum_is_lost() {
     let apply = |fields: &str| {
         namespace.apply_spec("demo", &format!("{fields}\nauth: {{mode: Enabled}}\n{WITH_BACKUPS}"))
     };
-    apply("size: 3\nversion: 3.5.35");
+    apply("size: 3\nversion: 3.5.37");
     namespace.wait("demo", "the first backup", SECONDS(60), |status| {
         ["Ready", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
     });
@@ -56,7 +56,7 @@ fn alerts_are_quiet_through_planned_changes_and_fire_when_quorum_is_lost() {
         assert!(tree::read(path).contains(rule["name"].as_str().unwrap()), "{path}");
     }
 
-    for (size, version) in [(3, "3.6.16"), (5, "3.6.16"), (3, "3.7.3")] {
+    for (size, version) in [(3, "3.6.18"), (5, "3.6.18"), (3, "3.7.5")] {
         apply(&format!("size: {size}\nversion: {version}"));
         namespace.wait_applied();
         prometheus.assert_quiet(&format!("the change to {size} members of etcd {version}"));

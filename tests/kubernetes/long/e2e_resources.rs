@@ -254,7 +254,7 @@ fn a_bad_node_selector_is_corrected_without_quorum() {
 
 #[test]
 fn a_bad_image_is_corrected_without_quorum() {
-    let image = "localhost:1/etcd:v3.6.16";
+    let image = "localhost:1/etcd:v3.6.18";
     assert_outage_is_corrected("quorate-no-image", &format!("image: {image}"), &json!({"image": image}));
 }
 

@@ -21,7 +21,7 @@ kind: EtcdCluster
 metadata: {name: tuned}
 spec:
   size: 3
-  version: 3.6.16
+  version: 3.6.18
   deletionPolicy: Delete
   storage:
     volumeClaimTemplate: {spec: {resources: {requests: {storage: 1Gi}}}}

@@ -46,7 +46,7 @@ fn an_unusable_binary_is_reported_with_a_fix() {
     let (dir, empty) = (temp_dir.path().join("cluster"), temp_dir.path().join("empty"));
     fs::create_dir(&empty).unwrap();
     let expected = temp_dir.path().join("demo.yaml");
-    fs::write(&expected, manifest_of("demo", "{size: 3, version: 3.6.16}")).unwrap();
+    fs::write(&expected, manifest_of("demo", "{size: 3, version: 3.6.18}")).unwrap();
     let start =
         |binaries: &[&Path], path: &Path| assert_exit_code(&up_with(&dir, &expected, binaries, path), 1);
 

@@ -32,8 +32,8 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     let smaller = REST.replace("2Gi", "1Gi");
     let cases: &[(String, &[&str])] = &[
         (
-            spec(&format!("{{size: 3, version: 3.7.3, {REST}}}")),
-            &["to 3.7.3: a minor version cannot be skipped", "go through 3.6 first"],
+            spec(&format!("{{size: 3, version: 3.7.5, {REST}}}")),
+            &["to 3.7.5: a minor version cannot be skipped", "go through 3.6 first"],
         ),
         (spec(&format!("{{size: 4, version: {version}, {REST}}}")), &["spec.size: 4", "use 3 or 5"]),
         (spec(&format!("{{sise: 3, size: 3, version: {version}, {REST}}}")), &["cluster.yaml", "spec.sise"]),
@@ -81,12 +81,12 @@ fn an_invalid_edit_is_reported_and_changes_nothing() {
     );
     assert_eq!(fs::read_to_string(&manifest).unwrap(), text);
     // A valid size in a manifest that has another error.
-    let damaged = text.replace(&format!("version: {version}"), "version: 3.7.3");
+    let damaged = text.replace(&format!("version: {version}"), "version: 3.7.5");
     fs::write(&manifest, &damaged).unwrap();
     let output = assert_exit_code(&up.command(&["scale", "5", "--wait"]), 3);
     assert_contains_all(
         &output,
-        &["cluster.yaml: line 5", "spec.version", "to 3.7.3: a minor version cannot be skipped"],
+        &["cluster.yaml: line 5", "spec.version", "to 3.7.5: a minor version cannot be skipped"],
     );
     assert_eq!(fs::read_to_string(&manifest).unwrap(), damaged);
     fs::write(&manifest, text).unwrap();

@@ -109,7 +109,7 @@ fn common_encodings_and_line_endings_are_accepted() {
     }
     for (plain, typed, fragments) in [
         ("size: 5", "size:\u{a0}5", "line 8, column 8: found a non-ASCII space"),
-        ("version: 3.6.16", "version: “3.6.16”", "line 7, column 12: spec.version: typographic quotes"),
+        ("version: 3.6.18", "version: “3.6.18”", "line 7, column 12: spec.version: typographic quotes"),
         ("kind:", "kind：", "line 3, column 5: found a full-width colon"),
         ("apiVersion", "```yaml\napiVersion", "line 2, column 1: found a Markdown code fence"),
         ("  size", "\tsize", "line 8, column 1: found a tab in the indentation"),
@@ -127,10 +127,10 @@ fn a_flag_that_this_version_does_not_know_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("flag.yaml");
     let args = "etcd: {extraArgs: {experimental-compact-hash-check-time: 1h}}";
-    fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.7.3, {args}}}"))).unwrap();
+    fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.7.5, {args}}}"))).unwrap();
     let warned = assert_exit_code(&run("validate", &file, dir.path()), 0);
     assert_contains_all(&warned, &["warning", "etcd 3.7 does not support", "use compact-hash-check-time"]);
-    fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.6.16, {args}}}"))).unwrap();
+    fs::write(&file, manifest_of("demo", &format!("{{size: 3, version: 3.6.18, {args}}}"))).unwrap();
     assert_eq!(assert_exit_code(&run("validate", &file, dir.path()), 0), "");
 }
 

@@ -162,7 +162,7 @@ fn invalid_values_are_rejected_by_name() {
         ("podLabels.a.b=1", "podLabels"),
         ("fullnameOverride=Etcd Operator", "fullnameOverride"),
         ("image.repository=Quorate", "repository"),
-        ("etcdImage.repository=mirror.example/etcd:v3.6.16", "repository"),
+        ("etcdImage.repository=mirror.example/etcd:v3.6.18", "repository"),
         ("etcdImage.repository=https://mirror.example/etcd", "repository"),
         ("etcdImage.pullSecrets[0].name=prod/registry", "pullSecrets"),
         ("crds.keep=null", "keep"),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{cluster, member, render_context};
 
-const MIRRORED: &str = "mirror.example:5000/etcd:v3.6.16";
+const MIRRORED: &str = "mirror.example:5000/etcd:v3.6.18";
 
 /// Returns a member as the operator annotates it if it has a mirror and the pull Secret `registry`.
 fn annotated(spec: &str) -> EtcdMember {
@@ -28,7 +28,7 @@ fn pod_of(member: &EtcdMember) -> Value {
 fn only_images_of_the_default_repository_are_mirrored() {
     for (spec, expected) in [
         ("{size: 3}", MIRRORED),
-        ("{size: 3, version: 3.7.3}", "mirror.example:5000/etcd:v3.7.3"),
+        ("{size: 3, version: 3.7.5}", "mirror.example:5000/etcd:v3.7.5"),
         ("{size: 3, image: 'quay.io/coreos/etcd@sha256:01'}", "mirror.example:5000/etcd@sha256:01"),
         ("{size: 3, image: 'quay.io/coreos/etcd-fips:v1'}", "quay.io/coreos/etcd-fips:v1"),
         ("{size: 3, image: 'own.example/etcd:v1'}", "own.example/etcd:v1"),

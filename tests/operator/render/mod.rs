@@ -76,7 +76,7 @@ fn the_demo_pod_matches_the_golden_file() {
 
 #[test]
 fn the_pod_passes_the_assignment_to_the_guard() {
-    let spec = "{size: 3, version: 3.5.35, etcd: {snapshotCount: 7, extraArgs: {max-txn-ops: $(POD_IP)}, extraEnv: {A: $b}}}";
+    let spec = "{size: 3, version: 3.5.37, etcd: {snapshotCount: 7, extraArgs: {max-txn-ops: $(POD_IP)}, extraEnv: {A: $b}}}";
     let pod = render::pod(&member(spec), true, &render_context()).unwrap();
     let env = pod.spec.unwrap().containers[0].env.clone().unwrap();
     let names: Vec<_> = env.iter().map(|item| item.name.as_str()).collect();
@@ -90,7 +90,7 @@ fn the_pod_passes_the_assignment_to_the_guard() {
     assert_eq!(assignment.peer_url, PeerDomain(domain.clone()).peer_url(&assignment.name, Scheme::Http));
     assert_eq!(assignment.client_url, format!("http://demo-x4k2p.{domain}:2379"));
     assert_eq!((assignment.peers, assignment.uid.as_str()), (domain, "6d1c0f2e-0000-4000-8000-000000000002"));
-    assert_eq!((assignment.version.to_string(), assignment.started), ("3.5.35".into(), true));
+    assert_eq!((assignment.version.to_string(), assignment.started), ("3.5.37".into(), true));
     assert_eq!(assignment.options.extra_args["max-txn-ops"], "$(POD_IP)");
 }
 

@@ -11,12 +11,12 @@ fn differences_name_the_fields_that_need_a_new_pod() {
     for (spec, expected) in [
         ("{size: 5, paused: true, podTemplate: {spec: {nodeSelector: {b: c}, priorityClassName: a}}}", None),
         (
-            "{size: 3, version: 3.7.3, etcd: {snapshotCount: 5}, deletionPolicy: Delete, podTemplate: {spec: {priorityClassName: a, nodeSelector: {b: c}}}}",
+            "{size: 3, version: 3.7.5, etcd: {snapshotCount: 5}, deletionPolicy: Delete, podTemplate: {spec: {priorityClassName: a, nodeSelector: {b: c}}}}",
             None,
         ),
         (
             "{size: 3, image: e:1, podTemplate: {spec: {priorityClassName: a, nodeSelector: {b: c}}}}",
-            Some("image: quay.io/coreos/etcd:v3.6.16 → e:1"),
+            Some("image: quay.io/coreos/etcd:v3.6.18 → e:1"),
         ),
         (
             "{size: 3, imagePullPolicy: Never, podTemplate: {spec: {priorityClassName: b, nodeSelector: {b: c}}}}",
@@ -44,7 +44,7 @@ fn the_fingerprint_changes_only_with_the_inputs_of_the_pod() {
         "{size: 3, image: x}",
         "{size: 3, etcd: {snapshotCount: 5}}",
         "{size: 3, podTemplate: {spec: {nodeName: a}}}",
-        "{size: 3, version: 3.7.3}",
+        "{size: 3, version: 3.7.5}",
     ] {
         assert_ne!(fingerprint(&first), fingerprint(&member(other)), "{other}");
     }

@@ -17,7 +17,7 @@ fn a_pvc_has_an_owner_only_with_deletion_policy_delete() {
     assert_eq!((pvc.metadata.name.as_deref(), pvc.metadata.owner_references), (Some("demo-x4k2p"), None));
     assert_eq!(
         pvc.metadata.annotations.unwrap(),
-        [("quorate.dev/serial".into(), "3".into()), ("quorate.dev/version".into(), "3.6.16".into())].into()
+        [("quorate.dev/serial".into(), "3".into()), ("quorate.dev/version".into(), "3.6.18".into())].into()
     );
     let labels = pvc.metadata.labels.unwrap();
     assert_eq!(labels[labels::MEMBER], "demo-x4k2p");

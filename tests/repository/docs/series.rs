@@ -111,7 +111,7 @@ fn status(leader: &str) -> ClusterStatus {
 fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
     let desired = Desired {
         size: ClusterSize::new(3).unwrap(),
-        version: "3.6.16".parse().unwrap(),
+        version: "3.6.18".parse().unwrap(),
         options: EtcdOptions::default(),
         tls: Default::default(),
         awaited_credentials: None,

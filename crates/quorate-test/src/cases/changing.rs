@@ -17,24 +17,24 @@ pub fn changing(cases: &mut Vec<Case>) {
     };
     let version = |version: &str| format!("version: {version}");
     for (from, to) in [
-        ("3.5.35", "3.5.36"),
-        ("3.5.35", "3.6.16"),
-        ("3.6.16", "3.7.3"),
-        ("3.6.16", "3.6.15"),
-        ("3.7.3", "3.7.3"),
+        ("3.5.36", "3.5.37"),
+        ("3.5.37", "3.6.18"),
+        ("3.6.18", "3.7.5"),
+        ("3.6.18", "3.6.15"),
+        ("3.7.5", "3.7.5"),
     ] {
         change(&version(from), &version(to), Accepted);
     }
-    change(&version("3.5.35"), &version("3.7.3"), Refused("go through 3.6 first"));
-    change(&version("3.7.3"), &version("3.5.35"), Refused("go through 3.6 first"));
-    for (from, to) in [("3.5.31", "3.6.16"), ("3.5.11", "3.6.16"), ("3.6.16", "3.5.19")] {
+    change(&version("3.5.37"), &version("3.7.5"), Refused("go through 3.6 first"));
+    change(&version("3.7.5"), &version("3.5.37"), Refused("go through 3.6 first"));
+    for (from, to) in [("3.5.31", "3.6.18"), ("3.5.11", "3.6.18"), ("3.6.18", "3.5.19")] {
         change(&version(from), &version(to), Refused("3.5.32"));
     }
-    change(&version("3.5.35"), &version("3.5.10"), Refused(TOO_OLD));
-    for (from, to) in [("3.6.10", "3.7.3"), ("3.6.0", "3.7.3"), ("3.7.3", "3.6.9")] {
+    change(&version("3.5.37"), &version("3.5.10"), Refused(TOO_OLD));
+    for (from, to) in [("3.6.10", "3.7.5"), ("3.6.0", "3.7.5"), ("3.7.5", "3.6.9")] {
         change(&version(from), &version(to), Refused("3.6.11"));
     }
-    for (from, to) in [("3.5.32", "3.6.0"), ("3.6.11", "3.7.0"), ("3.6.16", "3.5.35"), ("3.7.3", "3.6.100")] {
+    for (from, to) in [("3.5.32", "3.6.0"), ("3.6.11", "3.7.0"), ("3.6.18", "3.5.37"), ("3.7.5", "3.6.100")] {
         change(&version(from), &version(to), Accepted);
     }
 

@@ -32,7 +32,7 @@ pub fn creating(cases: &mut Vec<Case>) {
     create("{size: 3, etcd: {walDir: /x}}", Malformed("spec.etcd.walDir is not a field"));
     create("3", Malformed("spec: "));
 
-    for version in ["3.5.11", "3.5.35", "3.6.0", "3.7.3", "3.7.100000"] {
+    for version in ["3.5.11", "3.5.37", "3.6.0", "3.7.5", "3.7.100000"] {
         create(&format!("{{size: 3, version: {version}}}"), Accepted);
     }
     create("{size: 3, version: null}", Accepted);
@@ -40,8 +40,8 @@ pub fn creating(cases: &mut Vec<Case>) {
         create(&format!("{{size: 3, version: {version}}}"), Refused(TOO_OLD));
     }
     create("{size: 3, version: 3.5.10}", Refused("/readyz"));
-    for version in ["v3.6.16", "\"3.6\"", "\"\"", "three", "3.6.x", "3.6.016"] {
-        create(&format!("{{size: 3, version: {version}}}"), Refused("3.6.16, without a leading v"));
+    for version in ["v3.6.18", "\"3.6\"", "\"\"", "three", "3.6.x", "3.6.016"] {
+        create(&format!("{{size: 3, version: {version}}}"), Refused("3.6.18, without a leading v"));
     }
     for version in ["3.4.30", "3.8.0", "2.3.8", "3.6.0-rc.1", "3.6.0+mine"] {
         create(&format!("{{size: 3, version: {version}}}"), Refused("3.5, 3.6 and 3.7"));

@@ -149,7 +149,7 @@ fn options_by_row(cases: &mut Vec<Case>) {
         let sample = values.iter().find(|(value, verdict)| *verdict == Accepted && value != "null");
         if let Some((sample, _)) = sample {
             if option.flag_of(Minor::V3_5).is_none() {
-                create("3.5.35", &format!("{field}: {sample}"), Refused("needs etcd 3."));
+                create("3.5.37", &format!("{field}: {sample}"), Refused("needs etcd 3."));
             }
             for name in option.extra_names().into_iter().flatten() {
                 let extra = format!("extraArgs: {{{name}: {sample:?}}}");
@@ -164,4 +164,4 @@ fn options_by_row(cases: &mut Vec<Case>) {
 }
 
 /// An etcd version that supports every option.
-const NEWEST: &str = "3.7.3";
+const NEWEST: &str = "3.7.5";

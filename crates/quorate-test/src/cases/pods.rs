@@ -148,7 +148,7 @@ pub fn pods(cases: &mut Vec<Case>) {
     create("tls: {client: {extraNames: ['*.example.org', 10.0.0.1, 'fd00::1']}}", Accepted);
     create("tls: {client: {extraNames: ['example.org:2379']}}", Refused("without a scheme or a port"));
     for image in
-        ["etcd", "quay.io/coreos/etcd:v3.6.16", "a.b:5000/c/d@sha256:0123456789abcdef", "[::1]:5000/etcd"]
+        ["etcd", "quay.io/coreos/etcd:v3.6.18", "a.b:5000/c/d@sha256:0123456789abcdef", "[::1]:5000/etcd"]
     {
         create(&format!("image: {image:?}"), Accepted);
     }

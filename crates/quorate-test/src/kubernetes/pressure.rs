@@ -42,7 +42,7 @@ impl BusyPods {
                 "securityContext": {"runAsUser": 65532},
                 "volumes": volumes,
                 "containers": [{
-                    "name": "busy", "image": "quay.io/coreos/etcd:v3.6.16", "volumeMounts": mounts,
+                    "name": "busy", "image": "quay.io/coreos/etcd:v3.6.18", "volumeMounts": mounts,
                     "command": ["/bin/sh", "-c", "while :; do :; done"], "resources": {"requests": {"cpu": "400m"}},
                 }],
             },

@@ -21,7 +21,7 @@ fn members_are_adopted_one_at_a_time() {
     hosts.begin_load(RATE);
     assert_refused(&hosts.try_up("size: 3", 3, 60), 1, "spec.bootstrap.adopt: true");
     assert_refused(
-        &hosts.try_up(&format!("{adopt}, version: 3.7.3"), 3, 60),
+        &hosts.try_up(&format!("{adopt}, version: 3.7.5"), 3, 60),
         3,
         "change the minor version before or after the adoption",
     );

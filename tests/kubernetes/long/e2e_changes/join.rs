@@ -126,9 +126,9 @@ podTemplate:
     namespace.apply("demo", &spec);
     namespace.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: Read}"));
     finish(&namespace);
-    namespace.apply("demo", &format!("{spec}\nversion: 3.6.16"));
+    namespace.apply("demo", &format!("{spec}\nversion: 3.6.18"));
     namespace.wait("demo", "upgraded", LIMIT, |status| {
-        status.is("Ready") && status.version.as_deref() == Some("3.6.16")
+        status.is("Ready") && status.version.as_deref() == Some("3.6.18")
     });
     eventually("the user's Secret exists", || secret(&namespace, "billing-etcd").is_some());
     let data = secret(&namespace, "billing-etcd").unwrap();

@@ -35,7 +35,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
     };
     let form = "secret: {name: for-app, keys: {ca.crt: etcd-ca.crt, tls.crt: etcd.crt, tls.key: etcd.key}}";
     home.kubectl.must(&APPLY, &app("app", &format!("password: {{secretName: mine, key: pw}}, {form}")));
-    apply("3.5.35", "");
+    apply("3.5.37", "");
     let reason = || {
         home.kubectl.must(&["get", "etcduser/app", "--output=jsonpath={.status.conditions[*].reason}"], "")
     };
@@ -67,13 +67,13 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
         .endpoints_by("demo", |slice| addresses(slice).map(|address| format!("{address}:2384")).collect());
     let anonymous = gateway.keep_trying(move || members());
     set_password("second");
-    apply("3.6.16", "");
+    apply("3.6.18", "");
     eventually("the Secret has the new password", || {
         secret(&home, "for-app").unwrap()["password"] == "second"
     });
     assert_eq!([can_put(&gateway, "second"), can_put(&gateway, "first")], [true, false]);
-    apply("3.6.16", "client: {serverOnly: true}");
-    apply("3.5.35", "client: {serverOnly: true}");
+    apply("3.6.18", "client: {serverOnly: true}");
+    apply("3.5.37", "client: {serverOnly: true}");
     anonymous.assert_refused();
     assert!(can_put(&Gateway::new(&data, &KEYS[..1], Some(service)), "second"));
     let events = home.events().join("\n");

@@ -101,18 +101,18 @@ fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
 fn flags_and_versions_roll_under_load() {
     let namespace = TestNamespace::new("quorate-roll");
     let served = EndpointWatch::watch(&namespace);
-    namespace.apply("demo", "size: 3\nversion: 3.5.35");
+    namespace.apply("demo", "size: 3\nversion: 3.5.37");
     namespace.wait_ready("demo", 3);
     let (names, rolled) = (namespace.names(), Rolled { namespace: &namespace, served });
     let flags = "etcd: {snapshotCount: 5000}";
-    let spec = format!("size: 3\nversion: 3.5.35\n{flags}");
+    let spec = format!("size: 3\nversion: 3.5.37\n{flags}");
     rolled.through(
         "a flag, with a pause",
         &spec,
         |namespace| paused(namespace, &spec),
         |namespace| flagged(namespace) == 3,
     );
-    for version in ["3.6.16", "3.7.3", "3.6.16"] {
+    for version in ["3.6.18", "3.7.5", "3.6.18"] {
         let runs = |namespace: &TestNamespace| namespace.status("demo").version.as_deref() == Some(version);
         rolled.to(&format!("to {version}"), &format!("size: 3\nversion: {version}\n{flags}"), runs);
         assert_version_kept_when_unset(&namespace, flags);

@@ -138,9 +138,9 @@ fn the_status_names_what_a_rollback_leaves_in_place() {
             status.condition(kind).is_some_and(|condition| condition.message.contains(text))
         });
     };
-    deploy(&["--set=spec.version=3.7.3,spec.tls.peer.mode=Disabled,spec.tls.client.mode=Disabled"]);
+    deploy(&["--set=spec.version=3.7.5,spec.tls.peer.mode=Disabled,spec.tls.client.mode=Disabled"]);
     deploy(&["--reset-values"]);
-    reports("SpecApplied", "etcd stays at 3.7.3");
+    reports("SpecApplied", "etcd stays at 3.7.5");
     reports("SpecApplied", "client TLS stays disabled");
     deploy(&["--set=spec.auth.mode=Disabled"]);
     deploy(&["--set=spec.auth.mode=Enabled"]);

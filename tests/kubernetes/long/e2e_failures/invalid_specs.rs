@@ -13,7 +13,7 @@ const EARLY_CORRECTION: Duration = Duration::from_secs(15);
 
 #[test]
 fn a_version_that_has_no_image() {
-    let (wrong, right) = ("size: 3\nversion: 3.6.99", "size: 3\nversion: 3.6.16");
+    let (wrong, right) = ("size: 3\nversion: 3.6.99", "size: 3\nversion: 3.6.18");
     assert_reported_and_recovers("quorate-version", wrong, &["v3.6.99"], right, LATE_CORRECTION);
 }
 

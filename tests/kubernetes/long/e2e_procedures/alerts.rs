@@ -106,7 +106,7 @@ fn repair_the_store(site: &Site) {
 
 fn delete_the_snapshot_of_an_upgrade(site: &Site) {
     const UPGRADE: &str = "guides/upgrade#upgrade-or-downgrade-etcd";
-    site.patch("version: 3.7.3");
+    site.patch("version: 3.7.5");
     site.wait_healthy();
     let has_snapshot = |member: &String| {
         let code = site.terminal.set("MEMBER", member).code(UPGRADE, "snapshot status");

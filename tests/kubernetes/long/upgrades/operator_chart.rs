@@ -83,7 +83,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let auth = r#"{.status.conditions[?(@.type=="AuthReady")].reason}"#;
     for (spec, path, value) in [
         (r#"{"auth": {"mode": "Enabled"}}"#, auth, "Enabled"),
-        (r#"{"version": "3.7.3"}"#, "{.status.version}", "3.7.3"),
+        (r#"{"version": "3.7.5"}"#, "{.status.version}", "3.7.5"),
         (r#"{"auth": {"mode": "Disabled"}}"#, auth, "Disabled"),
     ] {
         clusters

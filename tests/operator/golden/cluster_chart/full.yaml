@@ -57,7 +57,7 @@ spec:
         resources:
           requests:
             storage: 20Gi
-  version: 3.6.16
+  version: 3.6.18
 ---
 # Source: etcd-cluster/templates/etcdusers.yaml
 apiVersion: quorate.dev/v1alpha1

@@ -2,7 +2,7 @@
 fullnameOverride: orders
 spec:
   size: 5
-  version: 3.6.16
+  version: 3.6.18
   auth: {mode: Enabled}
   etcd: {quotaBackendBytes: 8589934592, extraArgs: {max-txn-ops: "512"}}
   storage: {volumeClaimTemplate: {spec: {resources: {requests: {storage: 20Gi}}}}}

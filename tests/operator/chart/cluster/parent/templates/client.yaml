@@ -23,7 +23,7 @@ spec:
   securityContext: {runAsNonRoot: true, runAsUser: 65532, seccompProfile: {type: RuntimeDefault}}
   containers:
   - name: etcdctl
-    image: quay.io/coreos/etcd:v3.6.16
+    image: quay.io/coreos/etcd:v3.6.18
     command: [etcdctl]
     args: {{ toJson $.Values.etcdctl }}
     env:
