@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use quorate_engine::{Clients, observe_world};
 use quorate_plan as plan;
 use quorate_plan::{
-    Decision, Policy, RULES, Ruling,
+    Policy, RULES, WaitingOn,
     divergence::{Divergence, Outcome},
-    status::{ClusterStatus, ConditionType},
+    status::{ClusterStatus, ConditionType, DecisionStatus, Status, StepStatus},
 };
 use quorate_telemetry::metrics::Metrics;
 use serde::Serialize;
@@ -32,38 +32,38 @@ pub(super) async fn run(cluster: &impl Direct, output: ExplainOutput) -> Result<
 pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandError> {
     let (observed, reported) = cluster.observed_and_shown().await?;
     let mut clients = Clients::new(Arc::new(Metrics::default()));
-    let compared = reported.map(|status| compared(&status));
+    let (compared, generation) = (reported.as_ref().map(compared), observed.generation);
     let mut world = observe_world(observed, &mut clients, Policy::default(), compared).await;
     plan::server_only::restrict(&mut world);
-    let now = Timestamp::now();
-    let Ruling { rule, decision } = plan::apply_rules(&world, now);
-    let status = plan::status::describe(&world, &decision, None, None, now);
-    let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
     let mut members = Vec::new();
     for member in &world.incarnations {
         let flags = cluster.flags_of(member).await?;
         members.push(Member { name: member.name.0.clone(), version: member.version.to_string(), flags });
     }
-    Ok(Explanation {
-        cluster: world.cluster.clone(),
-        as_of: None,
-        decision: verb(&decision),
-        operation: decision.operation().map(|operation| operation.kind.name().to_owned()),
-        reason: decision.reason().to_owned(),
-        rule: rule.map(|rule| DecidingRule::named(rule.name)),
-        steps: decision
-            .steps()
-            .iter()
-            .map(|step| Planned { step: step.kind().to_owned(), member: step.member().to_owned() })
-            .collect(),
-        not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
-        members,
-    })
+    let name = world.cluster.clone();
+    if let Some(status) =
+        reported.filter(|status| status.observed_generation == generation && is_held(status))
+        && cluster.missing_reconciler().await.is_none()
+    {
+        return Ok(Explanation::new(name, &status.released, status.added.decision, members));
+    }
+    let now = Timestamp::now();
+    let ruling = plan::apply_rules(&world, now);
+    let status = plan::status::describe(&world, &ruling.decision, None, None, now);
+    let explanation = Explanation::new(name, &status, DecisionStatus::of(&ruling), members);
+    Ok(Explanation { reason: ruling.decision.reason().to_owned(), ..explanation })
+}
+
+/// Returns whether the reconciler waits because of a failed trial or a back-off. An observation shows neither.
+fn is_held(status: &Status) -> bool {
+    let cause = status.added.decision.as_ref().and_then(DecisionStatus::waiting_on);
+    matches!(cause, Some(WaitingOn::Preparation | WaitingOn::Backoff))
 }
 
 /// Reconstructs the result of the last data comparison from the status that the reconciler published.
-fn compared(reported: &ClusterStatus) -> Divergence {
-    let outcome = if reported.data_differ() { Outcome::Differ(Vec::new()) } else { Outcome::Agree };
+fn compared(reported: &Status) -> Divergence {
+    let outcome =
+        if plan::compat::data_diverged(reported) { Outcome::Differ(Vec::new()) } else { Outcome::Agree };
     Divergence { at: Timestamp::now(), took: Duration::ZERO, voters: BTreeSet::new(), outcome }
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Explanation {
     pub reason: String,
     /// The rule that decided. `None` if the cluster matches the spec, or if an older operator does not publish it.
     pub rule: Option<DecidingRule>,
-    pub steps: Vec<Planned>,
+    pub steps: Vec<StepStatus>,
     /// The parts of the spec that are not applied.
     pub not_applied: Vec<String>,
     pub members: Vec<Member>,
@@ -93,22 +93,13 @@ pub(super) struct DecidingRule {
 }
 
 impl DecidingRule {
-    pub fn named(name: &str) -> Self {
+    fn named(name: &str) -> Self {
         let reason = RULES.iter().find(|rule| rule.name == name).map(|rule| rule.why);
         Self {
             name: name.to_owned(),
             why: reason.unwrap_or("this rule is only known to the operator's version of Quorate"),
         }
     }
-}
-
-/// A step of the decision.
-#[derive(Serialize)]
-pub(super) struct Planned {
-    /// The step kind.
-    pub step: String,
-    /// The member that the step applies to, or an empty string.
-    pub member: String,
 }
 
 /// A member and the etcd flags that it would start with.
@@ -121,15 +112,40 @@ pub(super) struct Member {
     pub flags: Option<Vec<String>>,
 }
 
-fn verb(decision: &Decision) -> &'static str {
-    match decision {
-        Decision::Act { .. } => "Act",
-        Decision::Wait { .. } => "Wait",
-        Decision::Settled => "Settled",
-    }
-}
-
 impl Explanation {
+    /// Explains the decision that belongs to `status`. `decision` is `None` if the cluster matches the spec.
+    pub(super) fn new(
+        cluster: String,
+        status: &ClusterStatus,
+        decision: Option<DecisionStatus>,
+        members: Vec<Member>,
+    ) -> Self {
+        let verb = match &decision {
+            None => "Settled",
+            Some(decision) if !decision.steps.is_empty() => "Act",
+            Some(decision) if decision.rule.is_none() && status.operation.is_some() => "InProgress",
+            Some(_) => "Wait",
+        };
+        let reason = match (&status.operation, status.get(ConditionType::Progressing)) {
+            (Some(operation), _) => &operation.reason,
+            (None, Some(condition)) => &condition.message,
+            (None, None) => "the operator has not reported a decision yet",
+        };
+        let DecisionStatus { rule, steps, .. } = decision.unwrap_or_default();
+        let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
+        Self {
+            cluster,
+            as_of: None,
+            decision: verb,
+            operation: status.operation.as_ref().map(|operation| operation.kind.clone()),
+            reason: reason.to_owned(),
+            rule: rule.as_deref().map(DecidingRule::named),
+            steps,
+            not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
+            members,
+        }
+    }
+
     /// Formats the explanation for output.
     pub(super) fn text(&self, output: ExplainOutput) -> String {
         match output {
@@ -165,7 +181,7 @@ impl Explanation {
         if let Some(DecidingRule { name, why: reason }) = &self.rule {
             text.push_str(&format!("rule {name}: {reason}\n"));
         }
-        for (n, Planned { step, member }) in self.steps.iter().enumerate() {
+        for (n, StepStatus { step, member }) in self.steps.iter().enumerate() {
             text.push_str(&format!("  {}. {step} {member}\n", n + 1));
         }
         for reason in &self.not_applied {

@@ -34,7 +34,7 @@ pub struct Engine<P>(engine::Engine<Adapter<P>>);
 impl<P: Platform> Engine<P> {
     /// Creates a reconciler. `published` is the last published status, if known.
     pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<ClusterStatus>) -> Self {
-        Self(engine::Engine::new(Adapter(platform), policy, metrics, published))
+        Self(engine::Engine::new(Adapter(platform), policy, metrics, published.map(Into::into)))
     }
 
     /// Shares a connection limit with the reconcilers of other clusters.
@@ -104,7 +104,7 @@ impl<P: Platform> Engine<P> {
 
     /// Counts a failed reconcile pass and returns a status that reports the failure.
     pub fn pass_failed(&self, reason: &str) -> ClusterStatus {
-        self.0.pass_failed(reason)
+        self.0.pass_failed(reason).released
     }
 
     /// Publishes a status if it has changed.
@@ -112,7 +112,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Returns the platform's error.
     pub async fn publish(&mut self, status: ClusterStatus) -> Result<(), P::Error> {
-        self.0.publish(status).await
+        self.0.publish(status.into()).await
     }
 }
 

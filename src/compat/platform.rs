@@ -12,7 +12,7 @@ use quorate_plan::{
     compat::{self, Step, World},
     join::Join,
     restore::{Refusal, Withdrawal},
-    status::ClusterStatus,
+    status::{AddedStatus, ClusterStatus, Status},
     transport::AuthorityId,
     version::Minor,
 };
@@ -21,8 +21,6 @@ use quorate_plan::{
 macro_rules! with_operations {
     ($define:ident) => {
         $define! {
-            /// Creates or repairs the cluster-wide resources. Returns the parts of the spec that were not applied.
-            ensure() -> Vec<String>;
             /// Records the first start of members.
             record_starts(members: &[MemberName]) -> ();
             /// Persists `serial`, then allocates the resources of a new member.
@@ -55,8 +53,6 @@ macro_rules! with_operations {
             record_join(join: &Join) -> ();
             /// Routes clients to the members in `open`, and away from the members in `closed`.
             serve(open: &[MemberName], closed: &[MemberName]) -> ();
-            /// Publishes the status of the cluster.
-            publish(status: &ClusterStatus) -> ();
         }
     };
 }
@@ -91,6 +87,10 @@ pub trait Platform {
 
     with_operations!(declare);
 
+    /// Creates or repairs the cluster-wide resources. Returns the parts of the spec that were not applied.
+    fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
+    /// Publishes the status of the cluster.
+    fn publish(&self, status: &ClusterStatus) -> impl Future<Output = Result<(), Self::Error>>;
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
     /// Verifies that the member to be removed or deleted still matches the last observation.
@@ -120,6 +120,19 @@ impl<P: Platform> engine::Platform for Adapter<P> {
     type Error = P::Error;
 
     with_operations!(call_released);
+
+    async fn ensure(&self) -> Result<Vec<String>, Self::Error> {
+        self.0.ensure().await
+    }
+
+    /// Drops the added fields, whose changes would publish the same released status again.
+    async fn complete_status(&self, _: &quorate_plan::World, status: &mut AddedStatus) {
+        *status = AddedStatus::default();
+    }
+
+    async fn publish(&self, status: &Status) -> Result<(), Self::Error> {
+        self.0.publish(status).await
+    }
 
     async fn observe(&self) -> Result<engine::Observed, Self::Error> {
         let mut observed = engine::Observed::from(&self.0.observe().await?);
@@ -155,11 +168,19 @@ impl<P: Platform> engine::Platform for Adapter<P> {
 }
 
 macro_rules! implement_released {
-    ($Platform:ty, $rotation_window:path) => {
+    ($Platform:ty, $ensure:path, $rotation_window:path) => {
         impl Platform for $Platform {
             type Error = <Self as engine::Platform>::Error;
 
             with_operations!(call_current);
+
+            async fn ensure(&self) -> Result<Vec<String>, Self::Error> {
+                $ensure(self).await
+            }
+
+            async fn publish(&self, status: &ClusterStatus) -> Result<(), Self::Error> {
+                engine::Platform::publish(self, &status.clone().into()).await
+            }
 
             async fn observe(&self) -> Result<Observed, Self::Error> {
                 Ok((&engine::Platform::observe(self).await?).into())
@@ -191,5 +212,9 @@ macro_rules! implement_released {
         }
     };
 }
-implement_released!(ProcessPlatform, quorate_hosts::compat::rotation_window);
-implement_released!(KubernetesPlatform, quorate_kubernetes::compat::rotation_window);
+implement_released!(ProcessPlatform, engine::Platform::ensure, quorate_hosts::compat::rotation_window);
+implement_released!(
+    KubernetesPlatform,
+    quorate_kubernetes::compat::ensure,
+    quorate_kubernetes::compat::rotation_window
+);

@@ -81,13 +81,13 @@ pub mod controllers {
         /// Watches EtcdBackups and the Pods that work with backups, and runs the controllers of backups and
         /// of backup policies.
         pub mod run {
-            pub use quorate_kubernetes::controllers::backup::run::{BackupController, run};
+            pub use quorate_kubernetes::compat::{BackupController, run_backups as run};
         }
     }
 
     /// The cluster controller, which runs a reconcile loop for each EtcdCluster in a separate task.
     pub mod cluster {
-        pub use quorate_kubernetes::controllers::cluster::{ClusterController, run};
+        pub use quorate_kubernetes::compat::{ClusterController, run_clusters as run};
     }
 
     /// The member controller, which finds a member's missing objects from the caches alone and creates them.
@@ -216,10 +216,11 @@ pub mod platform {
 /// Renders the desired Kubernetes objects of a cluster, with one function for each kind.
 pub mod render {
     pub use crate::compat::backup_pod::backup_pod_with_status;
+    pub use quorate_kubernetes::compat::data_request;
     pub use quorate_kubernetes::render::{
         Certificate, CertificateSpec, DEFAULT_MODE, ImagePull, InPlaceFields, RenderContext as Surroundings,
         SecretData as Held, StoreTask, assignment, authority_secret, backup_pod, budget, certificate_names,
-        certificates, check, check_service, client_secret, client_service, client_urls, data_request,
+        certificates, check, check_service, client_secret, client_service, client_urls,
         deletes_pvcs_with as claims_go_with, differ_in_place, difference, etcd_path as program,
         existing_client_listen as told_client_listen, fingerprint, first_data, ignored, ignored_of_service,
         image, issued_sides, literal, login_secret, member_secret, member_spec, not_applied, owners_to_wait,

@@ -87,7 +87,7 @@ impl From<&crate::Pass> for Pass {
             Some(Outcome { step: step(&outcome.step)?, error: outcome.error.clone() })
         };
         Self {
-            status: pass.status.clone(),
+            status: pass.status.released.clone(),
             decision: (&crate::shown(&pass.decision, &pass.outcomes, pass.rest)).into(),
             outcomes: pass.outcomes.iter().filter_map(outcome).collect(),
             rest: pass.rest,

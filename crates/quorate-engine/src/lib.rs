@@ -63,8 +63,10 @@ pub use self::{
     run::{Driver, PassError, Retries, Turn},
 };
 use quorate_plan::{
-    self as plan, Attempts, Decision, MemberName, Policy, Ruling, Step, World, auth::MAX_PASSWORD_BYTES,
-    divergence::Divergence, status::ClusterStatus,
+    self as plan, Attempts, Decision, MemberName, Policy, Ruling, Step, World,
+    auth::MAX_PASSWORD_BYTES,
+    divergence::Divergence,
+    status::{AddedStatus, ClusterStatus, Status},
 };
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
@@ -89,7 +91,7 @@ pub struct Engine<P> {
     generation: Option<i64>,
     trials: Trials,
     attempts: Option<Attempts>,
-    published: Option<ClusterStatus>,
+    published: Option<Status>,
     settled: bool,
     /// Whether authentication was last known to be required but not enabled.
     awaits_authentication: bool,
@@ -111,7 +113,7 @@ pub struct Outcome {
 #[derive(Debug)]
 pub struct Pass {
     /// The computed status. [`Engine::publish`] may delay publishing a minor change.
-    pub status: ClusterStatus,
+    pub status: Status,
     /// The planner's decision.
     pub decision: Decision,
     /// The attempted steps, in order. Only the last one can have failed.
@@ -140,7 +142,7 @@ struct Observation {
 impl<P: Platform> Engine<P> {
     /// Creates a reconciler. `published` is the last published status, if known. It preserves the transition
     /// times of conditions and never affects a decision.
-    pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<ClusterStatus>) -> Self {
+    pub fn new(platform: P, policy: Policy, metrics: Arc<Metrics>, published: Option<Status>) -> Self {
         Self {
             platform,
             policy,
@@ -176,9 +178,9 @@ impl<P: Platform> Engine<P> {
         &self.platform
     }
 
-    /// Returns the last published status.
+    /// Returns the released fields of the last published status.
     pub fn status(&self) -> Option<&ClusterStatus> {
-        self.published.as_ref()
+        self.published.as_deref()
     }
 
     /// Runs one reconcile pass: observes the cluster, decides, runs the steps and publishes the status.
@@ -236,17 +238,23 @@ impl<P: Platform> Engine<P> {
         self.attempts = plan::retries::after(&world, &ruling.decision, now);
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
         let shown = shown(&ruling.decision, &outcomes, idle_time);
-        let previous = self.published.as_ref();
-        let mut status = plan::status::describe(&world, &shown, generation, previous, now);
-        plan::status::add_failures(&mut status, &self.platform.optional_failures(), previous, now);
+        let previous = self.status();
+        let mut released = plan::status::describe(&world, &shown, generation, previous, now);
+        plan::status::add_failures(&mut released, &self.platform.optional_failures(), previous, now);
+        let mut status = Status { released, added: AddedStatus::of(&world, &ruling) };
         self.route(&world, &status).await?;
         if let Some(store) = &world.auth {
             self.platform.distribute_credentials(store, &world);
         }
         self.metrics.record_pass(started.elapsed(), &world.desired, &status);
         self.metrics.record_backlog(self.platform.backlog());
-        self.platform.publish_ruling(&world, &ruling).await;
-        self.publish(status.clone()).await?;
+        self.platform.complete_status(&world, &mut status.added).await;
+        let visible = match &self.published {
+            Some(published) if self.until_publishable(&status) != Some(Duration::ZERO) => published.clone(),
+            _ => status.clone(),
+        };
+        self.platform.end_pass(&world, &visible).await;
+        self.publish(visible).await?;
         let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));
         Ok(Pass { status, decision: ruling.decision, outcomes, rest: delay })
     }
@@ -377,8 +385,10 @@ impl<P: Platform> Engine<P> {
 
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status
     /// could wrongly show a healthy cluster.
-    pub fn pass_failed(&self, reason: &str) -> ClusterStatus {
-        let status = plan::status::unobserved(self.status(), reason, Timestamp::now());
+    pub fn pass_failed(&self, reason: &str) -> Status {
+        let released = plan::status::unobserved(self.status(), reason, Timestamp::now());
+        let added = self.published.as_ref().map(|status| status.added.clone()).unwrap_or_default();
+        let status = Status { released, added: added.unobserved() };
         self.metrics.failed_pass();
         self.metrics.unobserved(&status);
         status
@@ -388,7 +398,7 @@ impl<P: Platform> Engine<P> {
     ///
     /// # Errors
     /// Returns the platform's error.
-    pub async fn publish(&mut self, status: ClusterStatus) -> Result<(), P::Error> {
+    pub async fn publish(&mut self, status: Status) -> Result<(), P::Error> {
         if self.until_publishable(&status) != Some(Duration::ZERO) {
             return Ok(());
         }
@@ -399,9 +409,9 @@ impl<P: Platform> Engine<P> {
     }
 
     /// Returns how long `status` must wait before it is published, or `None` if it is already published.
-    fn until_publishable(&self, status: &ClusterStatus) -> Option<Duration> {
+    fn until_publishable(&self, status: &Status) -> Option<Duration> {
         let Some(published) = &self.published else { return Some(Duration::ZERO) };
-        let due = plan::status::rate_limit::due_after(published, status, &self.policy);
+        let due = plan::status::rate_limit::delay(published, status, &self.policy);
         let waited = self.published_at.map_or(Duration::MAX, |at| at.elapsed());
         (published != status).then(|| due.saturating_sub(waited))
     }

@@ -11,7 +11,7 @@ use quorate_etcd::{Credentials, Endpoint};
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind, Record,
-    Ruling, Side, Sides, Snapshot, Step, Successor, Transport, World,
+    Side, Sides, Snapshot, Step, Successor, Transport, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::Backups,
@@ -20,7 +20,7 @@ use quorate_plan::{
     join::Join,
     preparation::Change,
     restore::Withdrawal,
-    status::{ClusterStatus, OptionalPart},
+    status::{AddedStatus, OptionalPart, Status},
     transport::AuthorityId,
     version::Minor,
 };
@@ -196,13 +196,17 @@ pub trait Platform {
     /// Issues certificates to the desired users that exist in etcd. A failure must not block the
     /// reconciliation of members.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World);
-    /// Publishes the planner's ruling for commands that cannot observe the cluster themselves. A failure must not
-    /// block the reconciliation of members.
-    fn publish_ruling(&self, _world: &World, _ruling: &Ruling) -> impl Future<Output = ()> {
+    /// Adds to the status what only the platform knows.
+    fn complete_status(&self, _world: &World, _status: &mut AddedStatus) -> impl Future<Output = ()> {
+        async {}
+    }
+    /// Receives the result of each pass after its last step. `status` is published already, or is published next.
+    /// A failure must not block the reconciliation of members.
+    fn end_pass(&self, _world: &World, _status: &Status) -> impl Future<Output = ()> {
         async {}
     }
     /// Publishes the status of the cluster.
-    fn publish(&self, status: &ClusterStatus) -> impl Future<Output = Result<(), Self::Error>>;
+    fn publish(&self, status: &Status) -> impl Future<Output = Result<(), Self::Error>>;
     /// Resolves when something has changed since the last observation. Spurious wakeups are allowed.
     fn changed(&self) -> impl Future<Output = ()>;
 }

@@ -143,7 +143,7 @@ impl<P: Platform> Engine<P> {
             // The log already has the cause of the failure.
             let _ = self.publish(status.clone()).await;
         }
-        driver.end(&self.platform, Err(&status))?;
+        driver.end(&self.platform, Err(&status.released))?;
         ControlFlow::Continue(delay)
     }
 }

@@ -78,7 +78,7 @@ impl Platform for EmptyPlatform {
         record_join(&quorate_plan::join::Join);
         confirm(&Step);
         serve(&[MemberName], &[MemberName]);
-        publish(&ClusterStatus);
+        publish(&Status);
     }
 
     async fn changed(&self) {
@@ -104,16 +104,17 @@ async fn a_delayed_status_is_published_when_it_is_due() {
     let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
     let first = engine.pass().await.unwrap().status;
     assert_eq!(engine.until_publishable(&first), None);
-    let grown = ClusterStatus { db: "20.00 KiB".into(), ..first.clone() };
+    let mut grown = first.clone();
+    grown.released.db = "20.00 KiB".into();
     let elapsed = Duration::from_secs(44);
     tokio::time::advance(elapsed).await;
     engine.publish(grown.clone()).await.unwrap();
-    assert_eq!(engine.status(), Some(&first));
+    assert_eq!(engine.published.as_ref(), Some(&first));
     let delay = engine.until_publishable(&grown).unwrap();
     assert_eq!(elapsed + delay, policy.sizes);
     tokio::time::advance(delay).await;
     engine.publish(grown.clone()).await.unwrap();
-    assert_eq!(engine.status(), Some(&grown));
+    assert_eq!(engine.published.as_ref(), Some(&grown));
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,7 +122,7 @@ async fn a_lost_leader_ends_the_wait_early() {
     let mut engine = Engine::new(EmptyPlatform::default(), Policy::kubernetes(), Arc::default(), None);
     let pass = engine.pass().await.unwrap();
     let name = MemberName("demo-x".into());
-    engine.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status });
+    engine.published = Some(ClusterStatus { leader: Some(name.0.clone()), ..pass.status.released }.into());
     let minute = Duration::from_secs(60);
     let waited = async |engine: &Engine<EmptyPlatform>| {
         let start = Instant::now();
@@ -137,4 +138,17 @@ async fn a_lost_leader_ends_the_wait_early() {
     assert!(waited(&engine).await < minute);
     engine.settled = false;
     assert!(waited(&engine).await >= minute, "the leader of an unsettled cluster is not polled");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
+    let policy = Policy::kubernetes();
+    let mut engine = Engine::new(EmptyPlatform::default(), policy, Arc::default(), None);
+    let Pass { mut status, decision, .. } = engine.pass().await.unwrap();
+    assert_eq!(status.added.decision.take().unwrap().steps[0].step, decision.steps()[0].kind());
+    assert_eq!(engine.until_publishable(&status), Some(policy.words));
+    status.added.losses = Some(Default::default());
+    engine.publish(status.clone()).await.unwrap();
+    assert_eq!(engine.published, Some(status));
+    assert_eq!(engine.pass_failed("no response").added.losses, None);
 }

@@ -107,7 +107,7 @@ async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), Proc
         again: RETRY_INTERVAL,
     };
     let status = plan::status::describe(&world, &stopped, generation, engine.status(), Timestamp::now());
-    engine.publish(status).await
+    engine.publish(status.into()).await
 }
 
 struct LocalDriver<'d> {
@@ -163,7 +163,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
             let has_changed = std::mem::replace(&mut self.stops_backups, stops_backups) != stops_backups;
             self.serves.send_if_modified(|generation| has_changed && generation.is_some());
         }
-        (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status)));
+        (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status.released)));
         if platform.dir().down_request().exists() {
             ControlFlow::Break(())
         } else {

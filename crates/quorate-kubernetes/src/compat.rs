@@ -1,18 +1,27 @@
-//! Released methods that only the library still needs.
+//! Released items that only the library still needs, and the text format in which guards describe a restore.
 
+mod controllers;
 mod events;
 mod renamed;
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_api::{EtcdBackup, EtcdBackupStatus, EtcdMember, EtcdUserStatus, Tls};
+use quorate_api::{DataRequest, EtcdBackup, EtcdBackupStatus, EtcdCluster, EtcdMember, EtcdUserStatus, Tls};
+use quorate_engine::Platform;
+use quorate_plan::{
+    MissingRole,
+    restore::Withdrawal,
+    status::{ClusterStatus, ConditionType, Reason},
+};
 
+pub use self::controllers::{BackupController, ClusterController, run_backups, run_clusters};
 use crate::{
     api_server::writes::ApiWriter,
     cache::store::{Identity, Key},
     controllers::queue::WorkQueue,
-    error::CallError,
-    platform::cluster::KubernetesPlatform,
+    error::{CallError, KubernetesError},
+    platform::{cluster::KubernetesPlatform, restore::refusal},
+    render::RestoreRequest,
 };
 
 #[doc(hidden)]
@@ -34,6 +43,18 @@ impl ApiWriter {
     }
 }
 
+impl ApiWriter {
+    /// Replaces the status of an EtcdCluster. Fields that only `old` has are removed.
+    pub async fn show_status(
+        &self,
+        cluster: &Identity,
+        status: &ClusterStatus,
+        old: Option<&ClusterStatus>,
+    ) -> Result<(), CallError> {
+        self.write_status(cluster, &status.clone().into(), old.cloned().map(Into::into).as_ref()).await
+    }
+}
+
 impl WorkQueue {
     #[doc(hidden)]
     #[deprecated(note = "the member controller schedules its own retries")]
@@ -49,4 +70,50 @@ impl WorkQueue {
 /// Returns `spec.tls.rotationWindow`, for the released `Platform` trait.
 pub fn rotation_window(platform: &KubernetesPlatform) -> Option<Duration> {
     Tls::rotation_window(platform.objects.cluster().ok()?.spec.tls.as_ref())
+}
+
+/// The released `Platform::ensure`. The released trait has neither the step that withdraws a restore that a guard has
+/// refused, nor a way to report the missing role, so this stage does both.
+///
+/// # Errors
+/// Fails if one of the cluster's objects cannot be written.
+pub async fn ensure(platform: &KubernetesPlatform) -> Result<Vec<String>, KubernetesError> {
+    let cluster = platform.objects.cluster()?;
+    let mut reasons = cluster.status.iter().flat_map(|status| {
+        [ConditionType::Degraded, ConditionType::AuthReady].map(|kind| status.reason(kind))
+    });
+    let lacks_role = reasons.any(|reason| reason == Some(Reason::RoleMissing));
+    platform.set_missing_role(lacks_role.then_some(MissingRole { user: None }));
+    // The observation that follows this stage reports the error of this one.
+    if !cluster.spec.paused
+        && RestoreRequest::of(&*cluster).is_some()
+        && let Ok(observed) = Box::pin(platform.observe()).await
+        && !observed.incarnations.is_empty()
+        && let Some((member, reason)) = observed.successor.as_ref().and_then(refusal)
+    {
+        platform.discard(&member).await?;
+        platform.withdraw_restore(&Withdrawal::Source(reason)).await?;
+    }
+    platform.ensure().await
+}
+
+/// Parses the request to replace a cluster's data, if there is one.
+pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_json::Error>> {
+    let request = RestoreRequest::of(cluster)?;
+    Some(request.map(|request| DataRequest { asked: request.asked, from: request.from.released }))
+}
+
+/// Splits a guard's description of a restore into its notes, each with its label.
+pub fn restore_notes(description: &str) -> Vec<(Option<&str>, String)> {
+    let mut notes: Vec<(_, String)> = Vec::new();
+    for sentence in description.split(". ") {
+        let labeled =
+            sentence.split_once(": ").filter(|(label, _)| label.chars().all(|c| c.is_ascii_lowercase()));
+        match (labeled, notes.last_mut()) {
+            (Some((label, note)), _) => notes.push((Some(label), note.to_owned())),
+            (None, Some((_, note))) => note.extend([". ", sentence]),
+            (None, None) => notes.push((None, sentence.to_owned())),
+        }
+    }
+    notes
 }

@@ -44,8 +44,7 @@ pub const JOIN_REQUEST: &str = "quorate.dev/join-request";
 pub const REPLACE_DATA: &str = "quorate.dev/replace-data";
 /// On an EtcdCluster: why the operator refused and removed the last [`REPLACE_DATA`] request.
 pub const REPLACE_DATA_REFUSED: &str = "quorate.dev/replace-data-refused";
-/// Annotation on an EtcdCluster: the operator's last decision
-/// ([`PublishedDecision`](crate::platform::decision::PublishedDecision) as JSON). Absent if the cluster matches its spec.
+/// Annotation on an EtcdCluster: a copy of the decision in the status, for older commands and CRDs.
 pub const DECISION: &str = "quorate.dev/decision";
 /// Annotation on an EtcdMember that restores in place: the ID of the etcd cluster whose data it replaces.
 pub const REPLACES: &str = "quorate.dev/replaces";

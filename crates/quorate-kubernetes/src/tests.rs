@@ -27,14 +27,9 @@ use super::{
         watch::Stores,
     },
     certificates::Secrets,
-    controllers::{
-        backup::{self, run::BackupController},
-        member::apply::MemberController,
-        queue::WorkQueue,
-        user,
-    },
+    controllers::{backup, member::apply::MemberController, queue::WorkQueue, user},
     platform::{
-        cluster::{KubernetesPlatform, Shared},
+        cluster::{KubernetesPlatform, OperatorState, Shared},
         guards::Guards,
     },
 };
@@ -151,7 +146,7 @@ fn recreated() -> PodView {
 }
 
 fn controller(shared: Shared) -> MemberController {
-    MemberController::new(Arc::new(shared))
+    MemberController::new(OperatorState::new(Arc::new(shared)))
 }
 
 fn key(name: &str) -> Key {
@@ -169,7 +164,7 @@ async fn a_failing_pod_webhook_is_reported_and_does_not_stop_the_pass() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
-    use crate::controllers::cluster::{self, ClusterController};
+    use crate::compat::{ClusterController, run_clusters};
 
     // This API server responds only to status updates.
     let (published, mut statuses) = mpsc::unbounded_channel();
@@ -198,7 +193,7 @@ async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
         health: Arc::default(),
     };
     let patch = tokio::select! {
-        () = cluster::run(controller, clusters, 1) => panic!("the controller stopped"),
+        () = run_clusters(controller, clusters, 1) => panic!("the controller stopped"),
         () = tokio::time::sleep(std::time::Duration::from_secs(600)) => panic!("no status was published"),
         patch = statuses.recv() => patch.unwrap(),
     };
@@ -255,9 +250,14 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
     ];
     let (server, shared) = operator(objects.into(), Identity::default()).await;
     let queue = Arc::new(WorkQueue::new(mpsc::unbounded_channel().0, shared.members_due.clone()));
-    let (shared, client) = (Arc::new(shared), server.client.get().unwrap());
-    let controller = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
-    tokio::spawn(backup::run::run(controller, client.clone(), vec!["ns".into()]));
+    let (shared, client) = (OperatorState::new(Arc::new(shared)), server.client.get().unwrap());
+    tokio::spawn(backup::run::run(
+        Arc::clone(&shared),
+        Arc::clone(&queue),
+        None,
+        client.clone(),
+        vec!["ns".into()],
+    ));
     let metrics = Arc::new(quorate_telemetry::metrics::Metrics::of_operator());
     let (events, sender) = crate::events::channel(client.clone(), "test", metrics);
     tokio::spawn(sender.run());
@@ -278,9 +278,7 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
 #[tokio::test]
 async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty() {
     use crate::{
-        api_server::cluster::ClusterObjects,
-        cache::cached::PvcView,
-        platform::{desired::desired, effective::Effective},
+        api_server::cluster::ClusterObjects, cache::cached::PvcView, platform::parsed::ParsedCluster,
     };
 
     let from = json!({ "from": { "store": { "claimName": "backups" } } });
@@ -317,11 +315,7 @@ async fn a_restored_cluster_adopts_only_its_own_volumes_and_never_starts_empty()
         match expected {
             Ok(adopts) => {
                 assert!(ensured.is_ok(), "{case}: {ensured:?}");
-                assert_eq!(
-                    desired(&objects, &Effective::of(&objects).unwrap()).unwrap().adopt,
-                    adopts,
-                    "{case}"
-                );
+                assert_eq!(ParsedCluster::of(&objects).unwrap().desired.adopt, adopts, "{case}");
             }
             Err(words) => assert!(ensured.unwrap_err().to_string().contains(words), "{case}"),
         }

@@ -70,7 +70,7 @@ pub fn write_yaml<T: Serialize>(path: &Path, value: &T) -> Result<(), FileError>
 }
 
 fn to_yaml<T: Serialize>(path: &Path, value: &T) -> Result<String, FileError> {
-yaml::to_string(value).map_err(|source| FileError::Content { path: path.to_owned(), source })
+    yaml::to_string(value).map_err(|source| FileError::Content { path: path.to_owned(), source })
 }
 
 /// Writes a file atomically and durably. A reader sees either the old or the new content, even after a crash.
@@ -112,11 +112,17 @@ fn write_with_mode(path: &Path, text: &str, mode: u32, owner: Option<&Metadata>)
     let write_out = || -> io::Result<()> {
         // A temporary file left by a crash may have broader permissions.
         let _ = fs::remove_file(&temp);
-        let mut file = File::options().write(true).create(true).truncate(true).create_new(owner.is_some()).mode(mode).open(&temp)?;
-if let Some(owner) = owner {
-// Only root may give a file away, and some file systems have no owners.
-let _ = std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid()));
-}
+        let mut file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .create_new(owner.is_some())
+            .mode(mode)
+            .open(&temp)?;
+        if let Some(owner) = owner {
+            // Only root may give a file away, and some file systems have no owners.
+            let _ = std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid()));
+        }
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&temp, path)?;

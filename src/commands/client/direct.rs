@@ -8,7 +8,7 @@ use quorate_hosts::{
     },
     process::{Members, binaries::Binaries, cluster_dir::ClusterDir},
 };
-use quorate_plan::{Incarnation, status::ClusterStatus};
+use quorate_plan::{Incarnation, status::Status};
 use quorate_util::files;
 
 use super::local::check_running;
@@ -17,7 +17,7 @@ use crate::commands::exit::CommandError;
 /// A cluster that a command can observe without its reconciler.
 pub(in crate::commands) trait Direct: ClusterAccess {
     /// Observes the cluster without changing it, and also returns the last published status.
-    async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError>;
+    async fn observed_and_shown(&self) -> Result<(Observed, Option<Status>), CommandError>;
 
     /// Returns why nothing carries out a decision now, if no reconciler is running.
     async fn missing_reconciler(&self) -> Option<String>;
@@ -27,7 +27,7 @@ pub(in crate::commands) trait Direct: ClusterAccess {
 }
 
 impl Direct for ClusterDir {
-    async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
+    async fn observed_and_shown(&self) -> Result<(Observed, Option<Status>), CommandError> {
         // An unreadable status is treated as a missing status.
         let reported = files::read_yaml(&self.status()).ok().flatten();
         Ok((self.observed().await?, reported))
@@ -43,9 +43,11 @@ impl Direct for ClusterDir {
 }
 
 impl Direct for Admin {
-    async fn observed_and_shown(&self) -> Result<(Observed, Option<ClusterStatus>), CommandError> {
+    async fn observed_and_shown(&self) -> Result<(Observed, Option<Status>), CommandError> {
         let survey = self.survey().await?;
-        Ok((admin::probe(self, &survey.replica).await?, survey.engine.ok().map(|(_, status)| status)))
+        let whole = admin::published_status(self, &survey).await.ok().flatten();
+        let reported = whole.or_else(|| Some(survey.engine.ok()?.1.into()));
+        Ok((admin::probe(self, &survey.replica).await?, reported))
     }
 
     async fn missing_reconciler(&self) -> Option<String> {

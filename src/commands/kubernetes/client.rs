@@ -62,7 +62,7 @@ impl Client for KubernetesClient {
             self.member(name).await?;
         }
         let Cluster { spec, status, .. } = self.cluster().await?;
-        let situation = Situation::new(serde_json::from_value(spec)?, status.unwrap_or_default());
+        let situation = Situation::new(serde_json::from_value(spec)?, status.unwrap_or_default().released);
         Ok(Situation { has_secrets: true, ..situation })
     }
 
@@ -111,7 +111,7 @@ impl Client for KubernetesClient {
         };
         let pending = member_remains || self.restarts.are_pending(&self.server).await?;
         let cluster = self.cluster().await?;
-        let status = cluster.status.unwrap_or_default();
+        let status = cluster.status.unwrap_or_default().released;
         Ok(Poll { current: status.observed_generation >= cluster.metadata.generation, status, pending })
     }
 }

@@ -6,13 +6,13 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
 use quorate_kubernetes::admin::{self, Cluster, Server, flags};
-use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
+use quorate_plan::status::ClusterStatus;
 
 use super::status::current_status;
 use crate::commands::{
     ExplainOutput, Target,
     exit::{self, CommandError},
-    explain::{DecidingRule, Explanation, Member, Planned},
+    explain::{Explanation, Member},
 };
 
 /// Runs `quorate explain`.
@@ -54,18 +54,6 @@ fn explanation(
     members: &[EtcdMember],
     pods: &BTreeMap<String, Pod>,
 ) -> Explanation {
-    let progressing = status.get(ConditionType::Progressing);
-    let (decision, reason) = match (&status.operation, progressing) {
-        (Some(operation), _) => ("InProgress", operation.reason.clone()),
-        (None, Some(condition)) if condition.reason() == Some(Reason::Settled) => {
-            ("Settled", condition.message.clone())
-        }
-        (None, Some(condition)) => ("Wait", condition.message.clone()),
-        (None, None) => ("Wait", "the operator has not reported a decision yet".to_owned()),
-    };
-    let applied = status.get(ConditionType::SpecApplied).filter(|condition| condition.is_false());
-    let published = admin::decision(cluster);
-    let steps = published.iter().flat_map(|published| published.steps.clone());
     let member = |object: &EtcdMember| Member {
         name: object.name_any(),
         version: object.spec.version.to_string(),
@@ -73,19 +61,9 @@ fn explanation(
     };
     let mut members: Vec<_> = members.iter().map(member).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    Explanation {
-        cluster: cluster.name_any(),
-        as_of: Some(as_of(cluster)),
-        decision: published
-            .as_ref()
-            .map_or(decision, |item| if item.steps.is_empty() { "Wait" } else { "Act" }),
-        operation: status.operation.as_ref().map(|operation| operation.kind.clone()),
-        reason,
-        rule: published.as_ref().map(|published| DecidingRule::named(&published.rule)),
-        steps: steps.map(|step| Planned { step: step.step, member: step.member }).collect(),
-        not_applied: applied.map(|condition| condition.message.clone()).into_iter().collect(),
-        members,
-    }
+    let explanation =
+        Explanation::new(cluster.name_any(), status, admin::added_status(cluster).decision, members);
+    Explanation { as_of: Some(as_of(cluster)), ..explanation }
 }
 
 /// Describes when the status was last written, according to the object's managed fields.

@@ -143,7 +143,7 @@ impl KeyAccess for KubernetesKeys<'_> {
             format!("--query={}", serde_json::to_string(&query)?),
             format!("--token-digest={}", token.digest()),
         ];
-        let status = self.cluster.status.as_ref();
+        let status = self.cluster.status.as_deref();
         let task = StoreTask::Run { verb: "read", arguments, identity: identity.as_ref(), status };
         let template = backup_policy(&self.cluster).and_then(|policy| policy.pod_template);
         let mut pods = self.pods.lock().await;

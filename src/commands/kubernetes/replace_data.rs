@@ -4,7 +4,7 @@ use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{BackupSource, DataRequest, validate};
+use quorate_api::{BackupSource, validate};
 use quorate_backup::survivors::Survivors;
 use quorate_hosts::restorer::Purpose;
 use quorate_kubernetes::{
@@ -12,7 +12,9 @@ use quorate_kubernetes::{
         Cluster, Server, announce_restore, backup_policy, has_empty_dirs, newest_backup,
         replace_data::{self, Stage},
     },
+    compat::restore_notes,
     labels,
+    render::RestoreRequest,
 };
 use quorate_plan::{
     OperationKind,
@@ -47,7 +49,7 @@ impl KubernetesRestorer {
     pub async fn open(cluster_args: &ClusterArgs) -> Result<Self, CommandError> {
         let server = cluster_args.target.server().await?;
         let cluster = server.cluster(cluster_args.cluster.as_deref()).await?;
-        let status = cluster.status.clone().unwrap_or_default();
+        let status = cluster.status.clone().unwrap_or_default().released;
         // Check before the prompt. The status of a stopped operator is also no basis for a recovery.
         let mut operator = OperatorWatch::new();
         operator.before_request(&server, true).await?;
@@ -55,12 +57,16 @@ impl KubernetesRestorer {
     }
 
     /// Waits until the operator has carried out the request, and returns the status of the restored cluster.
-    async fn wait(&mut self, deadline: Deadline) -> Result<ClusterStatus, CommandError> {
+    async fn wait(
+        &mut self,
+        request: &RestoreRequest,
+        deadline: Deadline,
+    ) -> Result<ClusterStatus, CommandError> {
         let (mut last_reason, mut refused_since) = (String::new(), None);
         poll_until(deadline, POLL_INTERVAL, async || {
             let now = self.server.cluster(Some(&self.cluster.name_any())).await?;
-            let stage = replace_data::stage(&self.cluster, &now)?;
-            let status = now.status.unwrap_or_default();
+            let stage = replace_data::stage(&request.asked, &self.cluster, &now)?;
+            let status = now.status.unwrap_or_default().released;
             let operation = status.operation.as_ref();
             let reason = match stage {
                 Stage::Done => return Ok(ControlFlow::Break(status)),
@@ -160,11 +166,11 @@ impl Restorer for KubernetesRestorer {
         purpose: Purpose,
         deadline: Deadline,
     ) -> Result<(), CommandError> {
-        let request = DataRequest { asked: Timestamp::now().to_string(), from };
         let intent = if let Purpose::Command(intent) = purpose { intent } else { None };
-        self.server.request_data(&self.cluster, &request, intent).await?;
+        let request = RestoreRequest { asked: Timestamp::now().to_string(), from: from.into(), intent };
+        self.server.request_data(&self.cluster, &request).await?;
         exit::note("sent the request to the operator, which continues if you interrupt this command");
-        let status = self.wait(deadline).await.map_err(|error| match error.code {
+        let status = self.wait(&request, deadline).await.map_err(|error| match error.code {
             ExitCode::TimedOut | ExitCode::NotFound => {
                 let (namespace, name, request) =
                     (&self.server.namespace, self.cluster.name_any(), labels::REPLACE_DATA);
@@ -197,16 +203,11 @@ fn describe_source(from: &BackupSource) -> String {
 
 /// Formats the message of the `Restored` condition as on the other platforms, with one labeled line for each note.
 fn labeled_lines(message: &str) -> String {
-    let mut text = String::new();
-    for sentence in message.split(". ") {
-        let note =
-            sentence.split_once(": ").filter(|(label, _)| label.chars().all(|c| c.is_ascii_lowercase()));
-        text += &match note {
-            Some((label, note)) => format!("\n{label:<9} {note}"),
-            None => format!(". {sentence}"),
-        };
-    }
-    format!("{}\n", text.trim_start_matches(['\n', '.', ' ']))
+    let line = |(label, note)| match label {
+        Some(label) => format!("{label:<9} {note}\n"),
+        None => format!("{note}\n"),
+    };
+    restore_notes(message).into_iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -17,7 +17,11 @@ use crate::commands::{
 pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
     let server = target.server().await?;
     let mut all = server.all().await?;
-    with_operator(&server, all.iter_mut().flat_map(|cluster| &mut cluster.status)).await;
+    with_operator(
+        &server,
+        all.iter_mut().flat_map(|cluster| &mut cluster.status).map(|status| &mut status.released),
+    )
+    .await;
     all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
     let text = match output {
         Output::Json => serde_json::to_string_pretty(&list(&all))? + "\n",
@@ -36,7 +40,7 @@ pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) 
 pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, CommandError> {
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     // The CRD gives a new cluster a status with the generation -1.
-    let status = cluster.status.as_ref().filter(|status| status.observed_generation != Some(-1)).ok_or_else(|| {
+    let status = cluster.status.as_deref().filter(|status| status.observed_generation != Some(-1)).ok_or_else(|| {
         CommandError::failed(format!(
             "EtcdCluster {name} in namespace {namespace} has no status yet; check that the operator is running with \
              `kubectl -n quorate-system get pods`"
@@ -73,7 +77,7 @@ fn stale_status_warning(cluster: &Cluster, status: &ClusterStatus) -> Option<Str
 }
 
 fn list(all: &[Cluster]) -> Vec<Value> {
-    let entry = |cluster: &Cluster| json!({ "namespace": cluster.namespace(), "name": cluster.name_any(), "status": cluster.status });
+    let entry = |cluster: &Cluster| json!({ "namespace": cluster.namespace(), "name": cluster.name_any(), "status": cluster.status.as_deref() });
     all.iter().map(entry).collect()
 }
 
@@ -89,7 +93,7 @@ fn lines(all: &[Cluster], wide: bool, now: Timestamp) -> String {
 
 fn line(cluster: &Cluster, wide: bool, now: Timestamp) -> Vec<String> {
     let text = |text: Option<&str>| text.filter(|text| !text.is_empty()).unwrap_or("-").to_owned();
-    let status = cluster.status.as_ref();
+    let status = cluster.status.as_deref();
     let created = cluster.metadata.creation_timestamp.as_ref().map(|time| time.0);
     let mut cells = vec![
         cluster.namespace().unwrap_or_default(),

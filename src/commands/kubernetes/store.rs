@@ -42,7 +42,7 @@ pub(in crate::commands) async fn verify_backups(args: &VerifyArgs) -> Result<(),
         verb: "verify",
         arguments,
         identity: identity.as_ref(),
-        status: cluster.status.as_ref(),
+        status: cluster.status.as_deref(),
     };
     relay(&server, &cluster, task, &store, args.output, deadline).await
 }

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 
 use kube::KubeSchema;
 use quorate_plan::Side;
+pub use quorate_plan::status::AddedStatus as ClusterStatus;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -113,9 +114,6 @@ sections! {
         /// cluster that backs up to the store and name that it was restored from supersedes the history there.
         pub drill: bool,
     }
-
-    /// `status` of an EtcdCluster. The reconciler does not publish these fields, so prefer a condition.
-    pub struct ClusterStatus {}
 
     /// `spec` of an EtcdMember.
     pub struct MemberSpec {

@@ -67,10 +67,16 @@ fn the_crds_have_both_the_added_and_the_released_fields() {
     };
     let all = crds::all_crds().unwrap().map(|crd| json!(crd));
     let string = Some(json!({ "type": "string", "nullable": true }));
-    for (crd, path) in all.iter().flat_map(|item| [(item, "spec.testOnly"), (item, "status.testOnly")]) {
-        assert_eq!(property(crd, path), string, "{path}");
+    let [backup, cluster, member, user] = &all;
+    for crd in &all {
+        assert_eq!(property(crd, "spec.testOnly"), string);
     }
-    let [_, cluster, member, _] = &all;
+    for crd in [backup, member, user] {
+        assert_eq!(property(crd, "status.testOnly"), string);
+    }
+    assert!(
+        property(cluster, "status.decision.rule").is_some() && property(cluster, "status.leader").is_some()
+    );
     assert_eq!(property(cluster, "spec.bootstrap.from.testOnly"), string);
     assert!(property(cluster, "spec.bootstrap.from.at").is_some());
     assert_eq!(property(member, "spec.storage.testOnly"), None, "the copy accepts any field");

@@ -23,7 +23,7 @@ use quorate_plan::{
     backups::{Recording, StoreCheck},
     hosts::{self, Host},
     join::Join,
-    status::{ClusterStatus, OptionalPart},
+    status::{OptionalPart, Status},
     transport::AuthorityId,
     version::Minor,
 };
@@ -70,7 +70,7 @@ pub(super) struct HostsPlatform {
     /// The number of consecutive observations in which this agent was unreachable at its host's address.
     unreachable_count: Cell<u32>,
     requested: Notify,
-    pub status: RefCell<Option<ClusterStatus>>,
+    pub status: RefCell<Option<Status>>,
     pub recording: Mutex<Option<Recording>>,
     pub check: Mutex<Option<StoreCheck>>,
     pub backlog: BacklogMeter,
@@ -156,7 +156,7 @@ impl HostsPlatform {
     }
 
     pub async fn amend(&self, amendment: Amendment) -> Result<StoredState> {
-        self.request(|state| amendment.apply(state, self.status.borrow().as_ref())).await
+        self.request(|state| amendment.apply(state, self.status.borrow().as_deref())).await
     }
 
     pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
@@ -449,7 +449,7 @@ impl Platform for &HostsPlatform {
 
     /// Keeps the status in memory, where commands query it. Storing it in etcd would cost a write on every
     /// pass.
-    async fn publish(&self, status: &ClusterStatus) -> Result<()> {
+    async fn publish(&self, status: &Status) -> Result<()> {
         self.status.replace(Some(status.clone()));
         Ok(())
     }

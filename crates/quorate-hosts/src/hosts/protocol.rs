@@ -8,7 +8,7 @@ use quorate_plan::{
     EtcdVersion, MemberName, MemberTemplate, Process, Sides, Snapshot,
     certificates::Leaf,
     compat::Data,
-    status::{ClusterStatus, OptionalPart},
+    status::{OptionalPart, Status},
     version::Minor,
 };
 use serde::{Deserialize, Serialize};
@@ -129,7 +129,7 @@ impl Request {
 pub(super) struct AgentView {
     pub replica: Option<Replica>,
     /// The cluster status, if this is the leading agent.
-    pub status: Option<ClusterStatus>,
+    pub status: Option<Status>,
     /// Why the agent's last campaign for leadership failed.
     pub unelected: Option<String>,
 }

@@ -64,7 +64,7 @@ use quorate_plan::{
     backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
-    status::{ClusterStatus, OptionalPart},
+    status::{OptionalPart, Status},
     transport::{AuthorityId, Listen},
     version::Minor,
 };
@@ -351,7 +351,7 @@ impl Platform for ProcessPlatform {
         }
     }
 
-    async fn publish(&self, status: &ClusterStatus) -> Result<(), ProcessError> {
+    async fn publish(&self, status: &Status) -> Result<(), ProcessError> {
         Ok(write_yaml(&self.dir.status(), status)?)
     }
 

@@ -17,7 +17,8 @@ mod server;
 mod store_pod;
 
 pub use self::{
-    cluster::{Cluster, backup_policy, decision, has_empty_dirs},
+    cluster::{Cluster, backup_policy, has_empty_dirs},
+    compat::added_status,
     connect::Connection,
     error::AdminError,
     forward::Forwarder,

@@ -1,5 +1,7 @@
 //! Restore and recovery. A command annotates the EtcdCluster with the source of the new data, and the operator
-//! carries the request out or refuses it.
+//! carries the request out or refuses it. The command follows the request in `status.restore`.
+
+use std::collections::BTreeMap;
 
 use kube::ResourceExt;
 use quorate_api::{BackupSource, BackupStore};
@@ -7,15 +9,14 @@ use quorate_backup::survivors::{Candidate, Survivors, narrow};
 use quorate_plan::{
     MemberName,
     restore::{Losses, Refusal},
-    status::{ClusterStatus, ConditionType, Reason},
+    status::{ClusterStatus, ConditionType, LossesStatus, RestorePhase},
 };
 
 use super::{
-    cluster::{Cluster, decision, has_empty_dirs},
+    cluster::{Cluster, has_empty_dirs},
     compat,
     error::AdminError,
 };
-use crate::{labels, platform::decision::PublishedLosses};
 
 /// Returns the members that the planner counts as survivors, or only the member `named`. The backup is the one in
 /// the status.
@@ -23,11 +24,10 @@ use crate::{labels, platform::decision::PublishedLosses};
 /// # Errors
 /// Returns an error if the cluster must not be recovered, or if no survivor can be chosen.
 pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<BackupSource>, AdminError> {
-    let status = cluster.status.clone().unwrap_or_default();
-    check_recovery(cluster, &status)?;
-    let PublishedLosses { survivors: revisions, lost } = decision(cluster)
-        .and_then(|decision| decision.losses)
-        .unwrap_or_else(|| compat::losses(&status, named));
+    let status = cluster.status.clone().unwrap_or_default().released;
+    let LossesStatus { survivors, lost } = check_recovery(cluster, &status, named)?;
+    let revisions: BTreeMap<_, _> =
+        survivors.into_iter().map(|member| (member.name, member.revision)).collect();
     let Losses { survivors, lost } =
         narrow(Losses { survivors: revisions.keys().cloned().collect(), lost }, named)?;
     let candidate = |name: MemberName| {
@@ -66,9 +66,13 @@ pub fn survivors(cluster: &Cluster, named: Option<&str>) -> Result<Survivors<Bac
     Ok(Survivors { candidates, lost, revision: status.revision, backup: status.backup })
 }
 
-/// Refuses a recovery that the status already shows to be wrong. The status can be out of date, so the operator makes
-/// the final decision.
-fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<(), AdminError> {
+/// Returns the losses, unless the status already shows a recovery to be wrong. The status can be out of date, so the
+/// operator makes the final decision.
+fn check_recovery(
+    cluster: &Cluster,
+    status: &ClusterStatus,
+    named: Option<&str>,
+) -> Result<LossesStatus, AdminError> {
     let name = cluster.name_any();
     let reason = if status.holds(ConditionType::Available) {
         return Err(Refusal::Serving(name).into());
@@ -80,14 +84,16 @@ fn check_recovery(cluster: &Cluster, status: &ClusterStatus) -> Result<(), Admin
         "its data is in emptyDir volumes, which other Pods cannot read; run `etcdctl snapshot save` against a \
          running member, or restore a backup"
             .to_owned()
-    } else if status.reason(ConditionType::QuorumLost) != Some(Reason::MajorityDataLost) {
+    } else if let Some(losses) =
+        compat::added_status(cluster).losses.or_else(|| compat::losses(status, named))
+    {
+        return Ok(losses);
+    } else {
         let shown = status.get(ConditionType::QuorumLost).map_or("no status yet", |lost| &lost.message);
         format!(
             "a quorum may still have its data ({shown}); if nodes or volumes are permanently lost, delete those Nodes \
              or PVCs first"
         )
-    } else {
-        return Ok(());
     };
     Err(AdminError::Refused(format!("cannot recover EtcdCluster {name}: {reason}")))
 }
@@ -104,30 +110,28 @@ pub enum Stage {
     Done,
 }
 
-/// Returns the progress of a request, from the cluster `before` the request and `now`.
+/// Returns the progress of the request that was made at `asked`, from the cluster `before` the request and `now`.
 ///
 /// # Errors
 /// Returns an error if the request was withdrawn or canceled.
-pub fn stage(before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
-    let (name, annotations) = (now.name_any(), now.annotations());
-    if let Some(reason) = annotations.get(labels::REPLACE_DATA_REFUSED) {
-        let message = format!("{reason}\nthe request was withdrawn, and EtcdCluster {name} was not changed");
-        return Err(AdminError::Refused(message));
+pub fn stage(asked: &str, before: &Cluster, now: &Cluster) -> Result<Stage, AdminError> {
+    let (name, restore) = (now.name_any(), compat::restore_status(asked, before, now));
+    let is_settled = now.status.as_ref().is_some_and(|status| {
+        status.cluster_id != restore.replaces
+            && (status.members_are_ready() || status.holds(ConditionType::Asleep))
+    });
+    let reason = restore.message.clone().unwrap_or_default();
+    match restore.phase() {
+        RestorePhase::Completed if is_settled => Ok(Stage::Done),
+        RestorePhase::Completed | RestorePhase::InProgress => Ok(Stage::InProgress),
+        RestorePhase::Refused => Ok(Stage::Refused(reason)),
+        RestorePhase::Withdrawn => Err(AdminError::Refused(format!(
+            "{reason}\nthe request was withdrawn, and EtcdCluster {name} was not changed"
+        ))),
+        RestorePhase::Canceled => {
+            Err(AdminError::Failed(format!("the request was canceled; check `quorate status {name}`")))
+        }
     }
-    let status = now.status.clone().unwrap_or_default();
-    if annotations.contains_key(labels::REPLACE_DATA) {
-        let refused =
-            decision(now).map_or_else(|| compat::restore_refused(&status), |item| item.restore_refused);
-        return Ok(refused.map_or(Stage::InProgress, Stage::Refused));
-    }
-    // The operator removes the request in the same write that records the new cluster ID.
-    if annotations.get(labels::FORMED) == before.annotations().get(labels::FORMED) {
-        return Err(AdminError::Failed(format!("the request was canceled; check `quorate status {name}`")));
-    }
-    let previous_id = before.status.as_ref().and_then(|status| status.cluster_id.as_ref());
-    let has_new_id = status.cluster_id.is_some() && status.cluster_id.as_ref() != previous_id;
-    let is_settled = status.members_are_ready() || status.holds(ConditionType::Asleep);
-    Ok(if has_new_id && is_settled { Stage::Done } else { Stage::InProgress })
 }
 
 #[cfg(test)]
@@ -135,10 +139,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::labels;
 
     /// Returns a cluster without quorum and with a restore request, in which only the member `a` responds.
     fn cluster(reason: &str, decision: Option<Value>) -> Cluster {
-        let mut annotations = json!({ labels::REPLACE_DATA: "{}" });
+        let mut annotations = json!({ labels::REPLACE_DATA: r#"{"asked":"now","from":{"store":{}}}"# });
         if let Some(decision) = decision {
             annotations[labels::DECISION] = decision.to_string().into();
         }
@@ -184,14 +189,14 @@ mod tests {
         let old = cluster("demo-d cannot start: the restore is refused: no backup", None);
         assert_eq!(candidates(&old, None).unwrap(), ["a (raft index 20)"]);
         assert_eq!(candidates(&old, Some("c")).unwrap(), ["c"]);
-        assert!(matches!(stage(&old, &old).unwrap(), Stage::Refused(_)));
+        assert!(matches!(stage("now", &old, &old).unwrap(), Stage::Refused(_)));
     }
 
     #[test]
     fn a_refusal_does_not_depend_on_the_text_of_the_status() {
         let refused = cluster("x", Some(json!({"operation": "Restore", "restoreRefused": "y"})));
-        assert_eq!(stage(&refused, &refused).unwrap(), Stage::Refused("y".into()));
+        assert_eq!(stage("now", &refused, &refused).unwrap(), Stage::Refused("y".into()));
         let running = cluster("the restore is refused: ", Some(json!({"operation": "Restore"})));
-        assert_eq!(stage(&running, &running).unwrap(), Stage::InProgress);
+        assert_eq!(stage("now", &running, &running).unwrap(), Stage::InProgress);
     }
 }

@@ -13,8 +13,7 @@ use kube::{
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     core::{ApiResource, DynamicObject},
 };
-use quorate_api::{DataRequest, EtcdBackup, EtcdCluster, EtcdMember, added::Extended};
-use quorate_backup::timeline::Intent;
+use quorate_api::{EtcdBackup, EtcdCluster, EtcdMember};
 use quorate_plan::join::JoinRequest;
 use serde_json::{Value, json};
 
@@ -23,7 +22,7 @@ use super::{
     error::{AdminError, of_call},
 };
 use crate::{
-    api_server::writes::ApiWriter, certificates::SecretView, labels, render::RequestedIntent,
+    api_server::writes::ApiWriter, certificates::SecretView, labels, render::RestoreRequest,
     render::SecretData,
 };
 
@@ -262,13 +261,7 @@ impl Server {
     }
 
     /// Annotates a cluster with a request to replace its data.
-    pub async fn request_data(
-        &self,
-        cluster: &Cluster,
-        request: &DataRequest,
-        intent: Option<Intent>,
-    ) -> Result<(), AdminError> {
-        let request = &Extended { released: request, added: RequestedIntent { intent } };
+    pub async fn request_data(&self, cluster: &Cluster, request: &RestoreRequest) -> Result<(), AdminError> {
         let annotations = json!({ labels::REPLACE_DATA: serde_json::to_string(request)?, labels::REPLACE_DATA_REFUSED: null });
         self.annotate::<EtcdCluster>(cluster, annotations).await
     }

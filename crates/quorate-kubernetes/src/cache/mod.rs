@@ -1,5 +1,6 @@
 //! In-memory caches of the watched objects, so that a reconcile pass never has to list them.
 
+mod added;
 pub mod cached;
 pub(crate) mod managed_fields;
 pub(crate) mod partial_types;

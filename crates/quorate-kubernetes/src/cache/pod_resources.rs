@@ -25,7 +25,7 @@ pub(crate) struct PodResources {
 impl PodResources {
     /// Builds the cache entry of a Pod.
     pub fn entry(pod: Pod) -> Entry<PodView> {
-        Entry { added: erase(Self::of(&pod)), view: PodView::of(pod) }
+        Entry { added: erase::<PodView>(Self::of(&pod)), view: PodView::of(pod) }
     }
 
     fn of(pod: &Pod) -> Self {

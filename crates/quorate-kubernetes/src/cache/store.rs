@@ -87,13 +87,19 @@ pub trait View: Send + Sync + 'static {
     }
 }
 
-/// The [added fields](quorate_api::added) of an object, if it sets any. The type is erased because the library has
-/// released the views and the type of each cache.
+/// A view that is cached together with more fields, such as the [added fields](quorate_api::added) of its object.
+pub(crate) trait HasAdded: View {
+    /// The only type that can be stored or read beside this view.
+    type Added: Any + Send + Sync + Clone + Default + PartialEq;
+}
+
+/// The [`HasAdded::Added`] of an object, if it sets any field. The library has released [`View`] and the type of each
+/// cache, so neither can name that type.
 pub(crate) type AddedFields = Option<Arc<dyn Any + Send + Sync>>;
 
 /// Converts added fields to the form in which they are cached.
-pub(crate) fn erase<A: Any + Send + Sync + Default + PartialEq>(added: A) -> AddedFields {
-    (added != A::default()).then(|| Arc::new(added) as _)
+pub(crate) fn erase<V: HasAdded>(added: V::Added) -> AddedFields {
+    (added != V::Added::default()).then(|| Arc::new(added) as _)
 }
 
 /// One state of an object: its view and its added fields.
@@ -109,20 +115,14 @@ impl<V> From<V> for Entry<V> {
     }
 }
 
-impl<V> Entry<V> {
+impl<V: HasAdded> Entry<V> {
     /// Builds the entry of an object, with `view` for its released fields.
-    pub fn of<K, A>(object: Extended<K, A>, view: impl FnOnce(K) -> V) -> Self
-    where
-        A: Any + Send + Sync + Default + PartialEq,
-    {
-        Self { view: view(object.released), added: erase(object.added) }
+    pub fn of<K>(object: Extended<K, V::Added>, view: impl FnOnce(K) -> V) -> Self {
+        Self { view: view(object.released), added: erase::<V>(object.added) }
     }
 
     /// Like [`Self::of`], for a view that can also hold a parse error.
-    pub fn of_parsed<K, A, E>(object: Result<Extended<K, A>, E>, view: fn(Result<K, E>) -> V) -> Self
-    where
-        A: Any + Send + Sync + Default + PartialEq,
-    {
+    pub fn of_parsed<K, E>(object: Result<Extended<K, V::Added>, E>, view: fn(Result<K, E>) -> V) -> Self {
         object.map_or_else(
             |error| view(Err(error)).into(),
             |object| Self::of(object, |object| view(Ok(object))),
@@ -215,7 +215,10 @@ impl<V: View> Store<V> {
     }
 
     /// Returns the added fields of an object. They are never older than a view that was read before.
-    pub(crate) fn added<A: Any + Clone + Default>(&self, key: &Key) -> A {
+    pub(crate) fn added(&self, key: &Key) -> V::Added
+    where
+        V: HasAdded,
+    {
         self.inner.lock().added.get(key).and_then(|added| added.downcast_ref().cloned()).unwrap_or_default()
     }
 

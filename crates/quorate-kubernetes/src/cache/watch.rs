@@ -324,7 +324,7 @@ mod tests {
         assert_eq!(stores.clusters.keys(), [key("a")], "a partly listed namespace has no clusters");
         assert_eq!(stores.members_of("a", "demo").len(), 1, "a member whose label was removed is still seen");
         #[cfg(debug_assertions)]
-        assert_eq!(json!(stores.clusters.added::<added::Cluster>(&key("a")))["spec"]["tls"]["testOnly"], "a");
+        assert_eq!(json!(stores.clusters.added(&key("a")))["spec"]["tls"]["testOnly"], "a");
         allowed.store(true, Ordering::Relaxed);
         assert_eq!(seen.recv().await, Some(key("b")));
     }

@@ -61,6 +61,8 @@ pub(super) struct ClusterCertificates<'c> {
     pub(super) cluster: &'c EtcdCluster,
     /// The DNS domain of the Kubernetes cluster.
     pub(super) cluster_domain: &'c str,
+    /// Whether etcd refuses the operator, so that another client certificate can only help.
+    pub(super) lacks_role: bool,
 }
 
 /// The observed state of a cluster's certificates.
@@ -115,7 +117,7 @@ impl ClusterCertificates<'_> {
     /// Returns the added fields of `spec.tls`.
     fn added_tls(&self) -> added::Tls {
         let key = Key::new(&self.namespace(), &self.cluster.name_any());
-        self.secrets.writer.stores.clusters.added::<added::Cluster>(&key).spec.tls
+        self.secrets.writer.stores.clusters.added(&key).spec.tls
     }
 
     /// Returns a Secret in the cluster's namespace, from the cache if it was read less than `age` ago.

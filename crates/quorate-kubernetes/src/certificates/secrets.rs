@@ -2,7 +2,7 @@
 //! or watch them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt,
     time::{Duration, Instant},
 };
@@ -16,10 +16,7 @@ use quorate_pki::Entries;
 use super::is_owned;
 use crate::{
     api_server::writes::ApiWriter,
-    cache::{
-        store::{Identity, Key},
-        users::CredentialSpecs,
-    },
+    cache::store::{Identity, Key},
     error::CallError,
     labels,
     render::SecretData,
@@ -74,21 +71,12 @@ pub struct Secrets {
     pub(super) writer: ApiWriter,
     /// The result of each read or write, with its time. `None` records that the Secret does not exist.
     cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
-    /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
-    pub(crate) forms: CredentialSpecs,
-    /// The users whose Secrets hold a password that etcd rejects, by cluster UID.
-    pub(crate) rejected: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Secrets {
     /// Creates an empty cache.
     pub fn new(writer: ApiWriter) -> Self {
-        Self {
-            writer,
-            cache: Mutex::default(),
-            forms: CredentialSpecs::default(),
-            rejected: Mutex::default(),
-        }
+        Self { writer, cache: Mutex::default() }
     }
 
     /// Returns the named Secret, from the cache if it was read less than `age` ago.

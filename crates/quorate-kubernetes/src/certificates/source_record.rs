@@ -6,12 +6,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::Tls;
 use quorate_pki::{self as pki, Authorities, Entries};
-use quorate_plan::{
-    Desired, Side,
-    certificates::Source,
-    status::{ConditionType, Reason},
-    transport::AuthorityId,
-};
+use quorate_plan::{Desired, Side, certificates::Source, transport::AuthorityId};
 
 use super::{
     CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames, PASS_MAX_AGE, SecretView, is_owned, leaves,
@@ -24,12 +19,37 @@ use crate::{error::KubernetesError, labels, render};
 struct Resolved {
     /// The record as it should be stored.
     record: Option<SourceRecord>,
-    /// The source in use, and the source that the spec asks for. Each is `None` if it is unusable.
+    /// The source in use, or `None` if it is unusable.
     current: Option<Candidate>,
-    desired: Option<Candidate>,
-    /// Whether the spec asks for a managed CA in place of an external source, and none exists yet.
-    needs_managed_ca: bool,
+    requested: Requested,
     source: CertificateSource,
+}
+
+/// The source that issues one side's certificates now.
+struct InUse {
+    record: Option<SourceRecord>,
+    /// Whether `record` holds a copy of an external source. Otherwise the managed CAs are in use.
+    is_external: bool,
+    /// The managed CAs. They are not read while an external source is both in use and requested.
+    managed: Authorities,
+    /// `None` if the source is unusable.
+    candidate: Option<Candidate>,
+}
+
+/// The source that the spec asks for.
+enum Requested {
+    Managed(Candidate),
+    /// A managed CA that has yet to be created, in place of an external source.
+    NewManagedCa,
+    External(Candidate),
+    /// A source that is missing or invalid, or that would lock the operator out.
+    Unusable,
+}
+
+/// What the status reports about the requested source.
+struct Findings {
+    problem: Option<String>,
+    warning: Option<String>,
 }
 
 impl ClusterCertificates<'_> {
@@ -49,7 +69,7 @@ impl ClusterCertificates<'_> {
             if desired.tls.get(side).under_tls() || self.member_trust(side).by_all.is_some() {
                 let resolved = Box::pin(self.resolve(side, PASS_MAX_AGE)).await?;
                 self.store_record(side, resolved.record.as_ref()).await?;
-                if resolved.needs_managed_ca {
+                if matches!(resolved.requested, Requested::NewManagedCa) {
                     self.add_authority(side).await?;
                 }
             }
@@ -59,14 +79,15 @@ impl ClusterCertificates<'_> {
 
     /// Lets the CA `id` issue the certificates from now on.
     pub(crate) async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        let Resolved { record, current, desired, .. } = Box::pin(self.resolve(side, CACHE_TTL)).await?;
+        let Resolved { record, current, requested, .. } = Box::pin(self.resolve(side, CACHE_TTL)).await?;
         let Some(mut record) = record else {
             return self.change_authorities(side, Authorities::appointing(id)).await;
         };
         // The external source may have changed again since the planner saw it.
         let trust = self.member_trust(side);
-        if let Some(desired) = desired
-            .filter(|desired| desired.issuer == *id && desired.cas.keys().all(|ca| trust.all_accept(ca)))
+        if let Requested::Managed(desired) | Requested::External(desired) = requested
+            && desired.issuer == *id
+            && desired.cas.keys().all(|ca| trust.all_accept(ca))
         {
             record.switch(current.as_ref(), &desired, Timestamp::now());
         }
@@ -92,9 +113,61 @@ impl ClusterCertificates<'_> {
     }
 
     async fn resolve(&self, side: Side, age: Duration) -> Result<Resolved, KubernetesError> {
-        let (now, tls, trust) = (Timestamp::now(), self.cluster.spec.tls.as_ref(), self.member_trust(side));
-        let location = Tls::external_source(tls, side);
-        let mut record = match Tls::requested_source(tls, side) {
+        let (now, trust) = (Timestamp::now(), self.member_trust(side));
+        let in_use = self.in_use(side, &trust, age, now).await?;
+        let (requested, Findings { problem, warning }) =
+            self.requested(side, &in_use, &trust, age, now).await?;
+        let InUse { record, managed, candidate: current, .. } = in_use;
+        let follow = |mut record: SourceRecord, desired: &Candidate| {
+            let change = if trust.by_all.is_some() {
+                record.follow(current.as_ref(), desired, now)
+            } else {
+                // Without members, nothing depends on the previous source.
+                record.cas.retain(|id, _| desired.cas.contains_key(id));
+                record.follow(None, desired, now)
+            };
+            (Some(record), change)
+        };
+        let (mut record, mut change) = match (&requested, record) {
+            // The source in use stays until there is another.
+            (Requested::Unusable | Requested::NewManagedCa, record) => (record, None),
+            // Managed CAs alone need no record.
+            (Requested::Managed(_), None) => (None, None),
+            // The record ends when the return to the managed CAs is complete.
+            (Requested::Managed(desired), Some(record)) => {
+                let (record, change) = follow(record, desired);
+                if change.is_some() { (record, change) } else { (None, None) }
+            }
+            // The first external source starts from what the members trust.
+            (Requested::External(desired), None) => {
+                follow(SourceRecord::new(self.members_cas(side, &trust, &managed).await?, now), desired)
+            }
+            (Requested::External(desired), Some(record)) => follow(record, desired),
+        };
+
+        let source = self.issuing_source(side, record.as_ref(), managed, &trust, now);
+        let cas = record.iter().flat_map(|record| record.cas.values());
+        let authorities = source.authorities.also_trusting(cas).with_problem(problem);
+        if let Some(record) = record.as_mut() {
+            let issuers = if change.is_some() {
+                self.members_issuers(side, &authorities).await?
+            } else {
+                BTreeSet::new()
+            };
+            record.observe_reissue(change.as_mut(), &issuers, now);
+        }
+        let source = CertificateSource { authorities, warning, change: change.map(Box::new), ..source };
+        Ok(Resolved { record, current, requested, source })
+    }
+
+    async fn in_use(
+        &self,
+        side: Side,
+        trust: &MemberTrust,
+        age: Duration,
+        now: Timestamp,
+    ) -> Result<InUse, KubernetesError> {
+        let mut record = match Tls::requested_source(self.cluster.spec.tls.as_ref(), side) {
             Some(Source::None) => None,
             _ => self.stored_record(side).await?,
         };
@@ -103,64 +176,80 @@ impl ClusterCertificates<'_> {
             trust.by_all.is_some() && !record.cas.keys().any(|id| trust.by_any.contains(id))
         });
         let copy = record.as_ref().and_then(|record| record.external.as_ref());
-        let managed = match location.is_some() && copy.is_some() {
-            true => Authorities::default(),
-            false => self.authorities(side, age).await?,
+        let is_external = copy.is_some();
+        let managed = if is_external && self.requests_external(side) {
+            Authorities::default()
+        } else {
+            self.authorities(side, age).await?
         };
-        let current = copy.map_or_else(
-            || Candidate::managed(side, &managed),
-            |files| Candidate::external(side, files, now),
-        );
-        let current =
-            if self.operator_lacks_role() { current.map(Candidate::without_operator) } else { current };
-        let needs_managed_ca =
-            location.is_none() && copy.is_some() && managed.observed() == Default::default();
-        let (mut desired, mut problem, warning) = match &location {
-            None => (Candidate::managed(side, &managed), managed.observed().problem, None),
-            Some(location) => match self.external(side, location, age).await {
-                Ok((files, warning)) => (Candidate::external(side, &files, now), None, warning),
-                Err(reason) => (None, Some(reason), None),
-            },
+        let mut candidate = match copy {
+            Some(files) => Candidate::external(side, files, now),
+            None => Candidate::managed(side, &managed),
         };
-        if let (Side::Client, None, None, Some(next)) = (side, copy, &current, &desired)
-            && trust.by_all.is_some()
-            && let Some(reason) = self.lockout(next, now).await?
-        {
-            (desired, problem) = (None, Some(reason));
+        if self.lacks_role {
+            candidate = candidate.map(Candidate::without_operator);
         }
-        if record.is_none() && location.is_some() && desired.is_some() {
-            record = Some(SourceRecord::new(self.members_cas(side, &trust, &managed).await?, now));
-        }
-        let mut change = record.as_mut().zip(desired.as_ref()).and_then(|(record, desired)| {
-            let has_members = trust.by_all.is_some();
-            record.cas.retain(|id, _| has_members || desired.cas.contains_key(id));
-            record.follow(current.as_ref().filter(|_| has_members), desired, now)
-        });
-        record.take_if(|_| location.is_none() && desired.is_some() && change.is_none());
+        Ok(InUse { record, is_external, managed, candidate })
+    }
 
-        let is_managed =
-            location.is_none() || managed.issuer().is_some_and(|ca| trust.by_any.contains(ca.id()));
-        let source = match record.as_ref().and_then(|record| record.external.as_ref()) {
-            Some(files) => files.source(now),
-            None => CertificateSource::of(if is_managed { managed } else { Authorities::default() }),
-        };
-        let cas = record.iter().flat_map(|record| record.cas.values());
-        let authorities = source.authorities.also_trusting(cas).with_problem(problem);
-        if let Some(record) = record.as_mut() {
-            let issuers = match change {
-                Some(_) => self.members_issuers(side, &authorities).await?,
-                None => BTreeSet::new(),
+    async fn requested(
+        &self,
+        side: Side,
+        in_use: &InUse,
+        trust: &MemberTrust,
+        age: Duration,
+        now: Timestamp,
+    ) -> Result<(Requested, Findings), KubernetesError> {
+        let Some(location) = Tls::external_source(self.cluster.spec.tls.as_ref(), side) else {
+            let observed = in_use.managed.observed();
+            let requested = match Candidate::managed(side, &in_use.managed) {
+                Some(candidate) => Requested::Managed(candidate),
+                None if in_use.is_external && observed == Default::default() => Requested::NewManagedCa,
+                None => Requested::Unusable,
             };
-            record.observe_reissue(change.as_mut(), &issuers, now);
+            return Ok((requested, Findings { problem: observed.problem, warning: None }));
+        };
+        let unusable = |problem, warning| Ok((Requested::Unusable, Findings { problem, warning }));
+        let (files, warning) = match self.external(side, &location, age).await {
+            Ok(found) => found,
+            Err(reason) => return unusable(Some(reason), None),
+        };
+        let Some(candidate) = Candidate::external(side, &files, now) else { return unusable(None, warning) };
+        let has_lost_ca = trust.by_all.is_some() && !in_use.is_external && in_use.candidate.is_none();
+        if side == Side::Client
+            && has_lost_ca
+            && let Some(reason) = self.lockout(&candidate, now).await?
+        {
+            return unusable(Some(reason), warning);
         }
-        let source = CertificateSource { authorities, warning, change: change.map(Box::new), ..source };
-        Ok(Resolved { record, current, desired, needs_managed_ca, source })
+        Ok((Requested::External(candidate), Findings { problem: None, warning }))
+    }
+
+    /// Returns the source that issues certificates once `record` is stored.
+    fn issuing_source(
+        &self,
+        side: Side,
+        record: Option<&SourceRecord>,
+        managed: Authorities,
+        trust: &MemberTrust,
+        now: Timestamp,
+    ) -> CertificateSource {
+        let is_trusted = managed.issuer().is_some_and(|ca| trust.by_any.contains(ca.id()));
+        match record.and_then(|record| record.external.as_ref()) {
+            Some(files) => files.source(now),
+            None if is_trusted || !self.requests_external(side) => CertificateSource::of(managed),
+            None => CertificateSource::of(Authorities::default()),
+        }
+    }
+
+    fn requests_external(&self, side: Side) -> bool {
+        Tls::external_source(self.cluster.spec.tls.as_ref(), side).is_some()
     }
 
     /// Returns why `next` must not take the place of a client CA that is lost. Without that CA, the switch would be
     /// immediate, and would overwrite the only certificate that can grant the new name a role.
     async fn lockout(&self, next: &Candidate, now: Timestamp) -> Result<Option<String>, KubernetesError> {
-        if !self.enables_authentication() || self.operator_lacks_role() {
+        if !self.enables_authentication() || self.lacks_role {
             return Ok(None);
         }
         let secret = self.secret(&labels::client_secret(&self.cluster.name_any()), CACHE_TTL).await?;
@@ -190,12 +279,6 @@ impl ClusterCertificates<'_> {
             issuers.extend(leaf.map(|leaf| leaf.issuer));
         }
         Ok(issuers)
-    }
-
-    /// Returns whether etcd refuses the operator, so that another client certificate can only help.
-    fn operator_lacks_role(&self) -> bool {
-        self.cluster.status.as_ref().and_then(|status| status.reason(ConditionType::Degraded))
-            == Some(Reason::RoleMissing)
     }
 
     fn member_trust(&self, side: Side) -> MemberTrust {

@@ -21,7 +21,7 @@ use crate::{
     cache::store::Key,
     error::KubernetesError,
     events::{EventRecorder, EventSender},
-    platform::cluster::{KubernetesPlatform, Shared},
+    platform::cluster::{KubernetesPlatform, OperatorState},
 };
 
 /// The name of this controller in metrics.
@@ -37,9 +37,9 @@ const FEW_CLUSTERS: usize = 20;
 
 /// The dependencies of the cluster controller.
 #[derive(Clone)]
-pub struct ClusterController {
+pub(crate) struct ClusterController {
     /// State shared by all controllers.
-    pub shared: Arc<Shared>,
+    pub shared: Arc<OperatorState>,
     /// Wakes the task of a cluster.
     pub queue: Arc<WorkQueue>,
     /// The queue of Kubernetes Events.
@@ -51,7 +51,11 @@ pub struct ClusterController {
 }
 
 /// Runs the cluster controller. Returns only if `events` is closed or a cluster's task panics.
-pub async fn run(controller: ClusterController, mut events: mpsc::UnboundedReceiver<Key>, workers: usize) {
+pub(crate) async fn run(
+    controller: ClusterController,
+    mut events: mpsc::UnboundedReceiver<Key>,
+    workers: usize,
+) {
     let slots = Arc::new(Semaphore::new(workers.max(1)));
     let ClusterController { shared, queue, .. } = &controller;
     let connected = ConnectionLimit::new(MAX_CONNECTED_BUSY);
@@ -136,8 +140,9 @@ impl Task {
     async fn run(self) -> Key {
         let ClusterController { shared, queue, events, .. } = &self.controller;
         let changed = queue.notify_of(&self.key);
-        let platform = KubernetesPlatform::new(Arc::clone(shared), &self.key, self.uid.clone(), changed);
-        let published = platform.shown();
+        let platform =
+            KubernetesPlatform::with_state(Arc::clone(shared), &self.key, self.uid.clone(), changed);
+        let published = platform.published();
         let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::clone(&self.metrics), published)
             .sharing(self.connected.clone());
         let recorder = EventRecorder::new(events.clone(), self.regarding());

@@ -14,7 +14,7 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    backup::{self, run::BackupController},
+    backup,
     cluster::{self, ClusterController},
     member::{self, apply::MemberController},
     queue::WorkQueue,
@@ -28,7 +28,10 @@ use crate::{
     },
     certificates::Secrets,
     events,
-    platform::{cluster::Shared, guards::Guards},
+    platform::{
+        cluster::{OperatorState, Shared},
+        guards::Guards,
+    },
     render::ImagePull,
 };
 
@@ -99,7 +102,7 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
     health.stage(Stage::Synced);
     let (events, sender) = events::channel(client.clone(), &context.identity, Arc::clone(&metrics));
     let writer = ApiWriter::new(client.clone(), stores);
-    let shared = Arc::new(Shared {
+    let shared = OperatorState::new(Arc::new(Shared {
         secrets: Secrets::new(writer.clone()),
         writer,
         guards: Guards::default(),
@@ -109,7 +112,7 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
         setbacks: Mutex::default(),
         backups: Mutex::default(),
         users: UserStore::new(&context.namespaces),
-    });
+    }));
     let mut spawn = |name: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
         let guard = health.task(name);
         tasks.spawn(async move {
@@ -125,11 +128,14 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
         "users",
         Box::pin(user::run::run(Arc::clone(&shared), Arc::clone(&queue), client.clone(), events.clone())),
     );
-    let backups = BackupController { shared: Arc::clone(&shared), queue: Arc::clone(&queue) };
-    spawn(
-        "backups",
-        Box::pin(backup::run::run_with_events(backups, Some(events.clone()), client, context.namespaces)),
+    let backups = backup::run::run(
+        Arc::clone(&shared),
+        Arc::clone(&queue),
+        Some(events.clone()),
+        client,
+        context.namespaces,
     );
+    spawn("backups", Box::pin(backups));
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };
     spawn("clusters", Box::pin(cluster::run(controller, clusters, workers)));
     Err(task_error(tasks.join_next().await))

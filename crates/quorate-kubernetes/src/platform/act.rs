@@ -9,14 +9,19 @@ use quorate_engine::{Observed, Platform};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Ruling, Side, Step, Transport, World,
-    auth::AuthStore, backlog::Backlog, join::Join, restore::Withdrawal, status::ClusterStatus,
-    transport::AuthorityId, version::Minor,
+    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
+    auth::AuthStore,
+    backlog::Backlog,
+    join::Join,
+    restore::Withdrawal,
+    status::{AddedStatus, Status},
+    transport::AuthorityId,
+    version::Minor,
 };
 use serde_json::json;
 use tracing::warn;
 
-use super::{cluster::KubernetesPlatform, desired::desired, effective::Effective, formed};
+use super::{cluster::KubernetesPlatform, compat, formed};
 use crate::{
     api_server::patch,
     cache::{
@@ -76,10 +81,9 @@ impl Platform for KubernetesPlatform {
         is_sole_volume: bool,
         transport: &Transport,
     ) -> Result<(), KubernetesError> {
-        let effective = Effective::of(&self.objects)?;
-        let desired = desired(&self.objects, &effective)?;
-        let over = AdoptedVolume { desired: &desired, is_sole_volume, transport };
-        adopt(&self.objects, &self.shared.secrets, &effective.cluster, name, over).await
+        let parsed = self.parsed()?;
+        let over = AdoptedVolume { desired: &parsed.desired, is_sole_volume, transport };
+        adopt(&self.objects, &self.shared.secrets, &parsed.cluster, name, over).await
     }
 
     async fn admit(&self, name: &MemberName, admission: &Admission) -> Result<(), KubernetesError> {
@@ -123,7 +127,7 @@ impl Platform for KubernetesPlatform {
         name: &MemberName,
         member_template: &MemberTemplate,
     ) -> Result<(), KubernetesError> {
-        let cluster = Effective::of(&self.objects)?.cluster;
+        let cluster = Arc::clone(&self.parsed()?.cluster);
         let member = self.objects.existing_member(name)?;
         let spec = &member.object.spec;
         let serial = spec.serial.cast_unsigned();
@@ -165,12 +169,7 @@ impl Platform for KubernetesPlatform {
     }
 
     fn backlog(&self) -> Option<Backlog> {
-        self.shared
-            .writer
-            .backlogs
-            .lock()
-            .get(&Key::new(&self.objects.namespace, &self.objects.name))
-            .copied()
+        self.shared.backlogs.lock().get(&Key::new(&self.objects.namespace, &self.objects.name)).copied()
     }
 
     fn user_password(&self, user: &str) -> Option<Password> {
@@ -190,12 +189,15 @@ impl Platform for KubernetesPlatform {
     /// Deletes a member's objects in an order that is safe to resume after a crash. The EtcdMember is deleted
     /// last, because it causes the next pass to repeat this step.
     async fn discard(&self, name: &MemberName) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
-        let succeeds = |member: Arc<MemberView>| render::succeeds(&member.object, &cluster);
-        let replaced = formed::formed(&cluster).is_some()
-            && render::data_request(&cluster).is_some()
+        let parsed = self.parsed()?;
+        let succeeds = |member: Arc<MemberView>| render::succeeds(&member.object, &parsed.cluster);
+        // The observed request decides, so that the data is kept even if the request is canceled during the switch.
+        let replaced = parsed.record.cluster_id.is_some()
+            && parsed.cluster.annotations().contains_key(labels::REPLACE_DATA)
             && !self.objects.member(name).is_some_and(succeeds);
         if let Some(member) = self.objects.member(name) {
+            // An earlier step of this pass may have raised the serial.
+            let cluster = self.objects.cluster()?;
             let written = cluster.annotations().get(labels::SERIAL).and_then(|text| text.parse::<i64>().ok());
             let newest = self.objects.members().iter().map(|member| member.object.spec.serial).max()
                 == Some(member.object.spec.serial);
@@ -231,46 +233,44 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn add_authority(&self, side: Side) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let cluster = Arc::clone(&self.parsed()?.cluster);
         self.enqueue_members(self.shared.certificates(&cluster).add_authority(side).await)
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let cluster = Arc::clone(&self.parsed()?.cluster);
         self.enqueue_members(Box::pin(self.shared.certificates(&cluster).use_authority(side, id)).await)
     }
 
     async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let cluster = Arc::clone(&self.parsed()?.cluster);
         self.enqueue_members(Box::pin(self.shared.certificates(&cluster).drop_authority(side, id)).await)
     }
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
+        let parsed = self.parsed()?;
+        let cluster = &parsed.cluster;
         let formed = formed::annotation(&self.objects.uid, cluster_id);
         let mut annotations = BTreeMap::from([(labels::FORMED, Some(formed))]);
-        annotations.insert(super::velero::evidence::ORIGIN, Some(super::velero::evidence::origin(&cluster)));
+        annotations.insert(super::velero::evidence::ORIGIN, Some(super::velero::evidence::origin(cluster)));
         // The first backup needs the lineage, so the cluster ID is never recorded without it.
-        let (message, lineage) = Box::pin(self.restored_data(&cluster)).await?;
+        let (message, lineage) = Box::pin(self.restored_data(&parsed)).await?;
         for (name, value) in
             [(labels::RESTORED, message), (labels::LINEAGE, lineage.map(|item| json!(item).to_string()))]
         {
             annotations.extend(value.map(|value| (name, Some(format!("{cluster_id}/{value}")))));
         }
-        // The request to replace the data is fulfilled, so the same write removes it.
-        if render::data_request(&cluster).is_some() {
-            annotations.insert(labels::REPLACE_DATA, None);
+        if self.end_request(annotations.clone()).await? {
+            return Ok(());
         }
         let change = json!({ "metadata": { "annotations": annotations } });
         Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
     }
 
     async fn withdraw_restore(&self, withdrawal: &Withdrawal) -> Result<(), KubernetesError> {
-        let cluster = self.objects.cluster()?;
-        let annotations =
-            json!({ labels::REPLACE_DATA: null, labels::REPLACE_DATA_REFUSED: withdrawal.to_string() });
-        let change = json!({ "metadata": { "annotations": annotations } });
-        Ok(self.objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
+        self.end_request([(labels::REPLACE_DATA_REFUSED, Some(withdrawal.to_string()))].into())
+            .await
+            .map(drop)
     }
 
     async fn record_join(&self, join: &Join) -> Result<(), KubernetesError> {
@@ -318,25 +318,31 @@ impl Platform for KubernetesPlatform {
 
     /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
-        self.shared.secrets.rejected.lock().insert(self.objects.uid.clone(), world.rejected_logins.clone());
+        self.shared.rejected_logins.lock().insert(self.objects.uid.clone(), world.rejected_logins.clone());
         self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
         if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();
         }
     }
 
-    async fn publish_ruling(&self, world: &World, ruling: &Ruling) {
-        if let Err(error) = Box::pin(self.publish_decision(world, ruling)).await {
+    async fn complete_status(&self, world: &World, status: &mut AddedStatus) {
+        Box::pin(self.add_to_status(world, status)).await;
+    }
+
+    async fn end_pass(&self, world: &World, status: &Status) {
+        *self.observed.lock() = None;
+        self.set_missing_role(world.missing_role.clone());
+        if let Err(error) = Box::pin(compat::annotate(&self.objects, status)).await {
             warn!(%error, "failed to annotate the EtcdCluster with the decision; retrying in the next reconcile pass");
         }
     }
 
-    async fn publish(&self, status: &ClusterStatus) -> Result<(), KubernetesError> {
+    async fn publish(&self, status: &Status) -> Result<(), KubernetesError> {
         // Publish even if the spec cannot be parsed, because the status is where users see that error.
         Ok(self
             .objects
             .writer
-            .show_status(&self.objects.view()?.identity, status, self.shown().as_ref())
+            .write_status(&self.objects.view()?.identity, status, self.published().as_ref())
             .await?)
     }
 
@@ -354,9 +360,10 @@ impl KubernetesPlatform {
         admission: Option<&Admission>,
         predecessor: Option<&MemberName>,
     ) -> Result<(), KubernetesError> {
-        let cluster = Effective::of(&self.objects)?.cluster;
-        let mut member = render::member_spec(&cluster, name, serial, member_template, admission.cloned());
-        let restored_over = formed::formed(&cluster).filter(|_| member.spec.restores.is_some());
+        let parsed = self.parsed()?;
+        let cluster = &parsed.cluster;
+        let mut member = render::member_spec(cluster, name, serial, member_template, admission.cloned());
+        let restored_over = if member.spec.restores.is_some() { parsed.record.cluster_id } else { None };
         for (annotation, value) in [
             (labels::REPLACES, restored_over.map(|id| id.to_string())),
             (labels::SUCCEEDS, predecessor.map(ToString::to_string)),
@@ -365,7 +372,7 @@ impl KubernetesPlatform {
             member.annotations_mut().extend(value.map(|value| (annotation.to_owned(), value)));
         }
         self.objects.resource_defaults().mark(&mut member);
-        let member = render::with_added_fields(member, &cluster, &self.objects.added().spec);
+        let member = render::with_added_fields(member, cluster, &parsed.added);
         Ok(self.objects.writer.create_member(&member).await?)
     }
 

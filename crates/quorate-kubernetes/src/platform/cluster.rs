@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Deref,
     sync::Arc,
 };
 
@@ -11,16 +12,21 @@ use quorate_api::EtcdCluster;
 use quorate_etcd::OperatorCredentials;
 use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
-use quorate_plan::{MemberName, backups::Backups, status::ClusterStatus};
+use quorate_plan::{MemberName, MissingRole, backlog::Backlog, backups::Backups, status::Status};
 use tokio::sync::{Notify, mpsc};
 
 use super::{
-    credentials_fetch::Fetch, guards::Guards, nodes::Nodes, restore_source::RestoreSource, volumes::Volumes,
+    credentials_fetch::Fetch, guards::Guards, nodes::Nodes, parsed::ParsedCluster,
+    restore_source::RestoreSource, volumes::Volumes,
 };
 use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
-    cache::{store::Key, users::UserStore},
+    cache::{
+        store::Key,
+        users::{CredentialSpecs, UserStore},
+    },
     certificates::{CertificateRequests, ClusterCertificates, Secrets},
+    error::{ExceededQuota, KubernetesError},
     render::RenderContext,
     resources::update_in_place::InPlaceUpdates,
 };
@@ -57,15 +63,62 @@ impl Shared {
         }
     }
 
-    /// Returns access to a cluster's certificates.
-    pub(crate) fn certificates<'c>(&'c self, cluster: &'c EtcdCluster) -> ClusterCertificates<'c> {
-        ClusterCertificates { secrets: &self.secrets, cluster, cluster_domain: &self.cluster_domain }
-    }
-
     /// Queues a member for the member controller.
     pub(super) fn enqueue_member(&self, member: Key) {
         // The receiver lives as long as the process.
         let _ = self.members_due.send(member);
+    }
+}
+
+/// What the controllers pass to each other. The library has released [`Shared`], so new state goes here.
+pub(crate) struct OperatorState {
+    pub released: Arc<Shared>,
+    /// The quota that last rejected one of each member's objects.
+    pub exceeded_quotas: Mutex<BTreeMap<Key, ExceededQuota>>,
+    /// The backlog of each recorded cluster.
+    pub backlogs: Mutex<BTreeMap<Key, Backlog>>,
+    /// The clusters whose etcd refused the operator in the last observation, by UID.
+    pub missing_roles: Mutex<BTreeMap<String, MissingRole>>,
+    /// The users whose Secrets hold a password that etcd rejects, by cluster UID.
+    pub rejected_logins: Mutex<BTreeMap<String, BTreeSet<String>>>,
+    /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
+    pub credential_specs: CredentialSpecs,
+}
+
+impl OperatorState {
+    pub fn new(released: Arc<Shared>) -> Arc<Self> {
+        Arc::new(Self {
+            released,
+            exceeded_quotas: Mutex::default(),
+            backlogs: Mutex::default(),
+            missing_roles: Mutex::default(),
+            rejected_logins: Mutex::default(),
+            credential_specs: CredentialSpecs::default(),
+        })
+    }
+
+    /// Returns the role that the operator lacks in a cluster's etcd.
+    pub fn missing_role(&self, cluster: &EtcdCluster) -> Option<MissingRole> {
+        self.missing_roles.lock().get(cluster.metadata.uid.as_ref()?).cloned()
+    }
+
+    /// Returns access to a cluster's certificates.
+    pub fn certificates<'c>(&'c self, cluster: &'c EtcdCluster) -> ClusterCertificates<'c> {
+        let lacks_role = self.missing_role(cluster).is_some();
+        ClusterCertificates {
+            secrets: &self.secrets,
+            cluster,
+            cluster_domain: &self.cluster_domain,
+            lacks_role,
+        }
+    }
+}
+
+impl Deref for OperatorState {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.released
     }
 }
 
@@ -74,8 +127,12 @@ type ContainerId = (String, Option<Timestamp>);
 
 /// The Kubernetes platform for one cluster.
 pub struct KubernetesPlatform {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<OperatorState>,
     pub(crate) objects: ClusterObjects,
+    /// The EtcdCluster that the first stage of this pass has parsed, until the observation takes it over.
+    pub(super) ensured: Mutex<Option<Arc<ParsedCluster>>>,
+    /// The EtcdCluster that this pass has observed. An idle cluster keeps none.
+    pub(super) observed: Mutex<Option<Arc<ParsedCluster>>>,
     /// Notified when any of the cluster's objects changes.
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
@@ -107,10 +164,17 @@ pub struct KubernetesPlatform {
 impl KubernetesPlatform {
     /// Creates the platform for the cluster with this key and UID. The caller must notify `changed` when any
     /// of the cluster's objects changes.
-    pub fn new(shared: Arc<Shared>, key: &Key, uid: String, changed: Arc<Notify>) -> Self {
+    pub(crate) fn with_state(
+        shared: Arc<OperatorState>,
+        key: &Key,
+        uid: String,
+        changed: Arc<Notify>,
+    ) -> Self {
         Self {
             objects: ClusterObjects::new(shared.writer.clone(), key, uid),
             shared,
+            ensured: Mutex::default(),
+            observed: Mutex::default(),
             changed,
             volumes: Volumes::default(),
             nodes: Nodes::default(),
@@ -130,20 +194,28 @@ impl KubernetesPlatform {
         }
     }
 
-    /// Returns whether a member is replaced when its node is drained, instead of being evicted.
+    /// Returns the EtcdCluster as this pass has observed it, so that a step never acts on an edit that the planner has
+    /// not seen. Fails like [`ClusterObjects::cluster`], so that no step follows a deletion.
+    pub(crate) fn parsed(&self) -> Result<Arc<ParsedCluster>, KubernetesError> {
+        self.objects.cluster()?;
+        self.observed.lock().clone().map_or_else(|| ParsedCluster::of(&self.objects), Ok)
+    }
+
+    /// Returns whether the observed spec replaces a member when its node is drained, instead of letting it be evicted.
     pub(super) fn moves_on_drain(&self) -> bool {
-        self.objects.added().spec.replaces_on_drain()
+        self.observed.lock().as_ref().is_some_and(|parsed| parsed.added.replaces_on_drain())
     }
 
     /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.
-    pub fn shown(&self) -> Option<ClusterStatus> {
-        self.objects.status()
+    pub(crate) fn published(&self) -> Option<Status> {
+        Some(Status { released: self.objects.status()?, added: self.objects.added().status })
     }
 }
 
 impl Drop for KubernetesPlatform {
     fn drop(&mut self) {
-        self.shared.secrets.rejected.lock().remove(&self.objects.uid);
+        self.shared.rejected_logins.lock().remove(&self.objects.uid);
+        self.shared.missing_roles.lock().remove(&self.objects.uid);
         self.shared.users.in_etcd.lock().remove(&self.objects.uid);
     }
 }

@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, PinnedDefaults, Tls, validate};
 use quorate_member as member;
-use quorate_plan::{Admission, Desired, Side, Sides, certificates::Source};
+use quorate_plan::{Admission, Desired, Record, Side, Sides, certificates::Source};
 
 use super::{
     effective::{Effective, check_added_fields, core_spec},
-    formed::{formed, parse_own_annotation, record},
+    formed::{formed, parse_own_annotation},
 };
 use crate::{
     api_server::cluster::ClusterObjects,
@@ -24,10 +24,15 @@ pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp>
     cluster.annotations().get(name)?.parse().ok()
 }
 
-/// Validates the spec in effect and returns the desired state.
-pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result<Desired, KubernetesError> {
+/// Validates the spec in effect and returns the desired state. `request_error` is why the restore request is invalid.
+pub(super) fn desired(
+    objects: &ClusterObjects,
+    effective: &Effective,
+    record: &Record,
+    request_error: Option<&serde_json::Error>,
+) -> Result<Desired, KubernetesError> {
     let cluster = &*effective.cluster;
-    let (record, spec) = (record(cluster), core_spec(objects, cluster));
+    let spec = core_spec(objects, cluster);
     let mut desired = validate::check(&objects.name, &spec).map_err(|problems| {
         let reason = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         KubernetesError::Refused { name: objects.name.clone(), why: reason }
@@ -41,8 +46,8 @@ pub(crate) fn desired(objects: &ClusterObjects, effective: &Effective) -> Result
     desired.rotate = annotation(cluster, labels::ROTATE).filter(|requested| Some(*requested) >= created);
     desired.restores = render::first_data(cluster).is_some();
     desired.not_applied.clone_from(&effective.not_applied);
-    desired.not_applied.extend(check_added_fields(objects, cluster)?);
-    if let Some(Err(error)) = render::data_request(cluster) {
+    desired.not_applied.extend(check_added_fields(objects, effective)?);
+    if let Some(error) = request_error {
         desired.not_applied.push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);

@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, EtcdMember, PinnedDefaults, validate};
+use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, EtcdMember, PinnedDefaults, added, validate};
 use quorate_plan::EtcdOptions;
 
 use super::formed::{formed, record};
@@ -22,6 +22,8 @@ use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, render}
 pub(crate) struct Effective {
     /// The EtcdCluster that members are rendered from.
     pub cluster: Arc<EtcdCluster>,
+    /// The added fields of the spec.
+    pub added: added::ClusterSpec,
     /// One message for each part of the user's spec that is not applied.
     pub not_applied: Vec<String>,
     /// The etcd options of the members, if they stay in effect because the member template is invalid.
@@ -31,7 +33,7 @@ pub(crate) struct Effective {
 impl Effective {
     /// Returns the cached EtcdCluster with the spec that is in effect.
     pub fn of(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
-        let cluster = objects.cluster()?;
+        let (cluster, added) = (objects.cluster()?, objects.added().spec);
         let model = formed(&cluster).and_then(|_| {
             let is_ready = |name: &str| objects.pod(name).is_some_and(|pod| pod.ready.is);
             let members = objects.members().into_iter().filter(|member| member.votes());
@@ -41,14 +43,19 @@ impl Effective {
             })
         });
         let core = core_spec(objects, &cluster);
-        Ok(Self::isolating(cluster, &core, model.as_ref().map(|member| &member.object)))
+        Ok(Self::isolating(cluster, added, &core, model.as_ref().map(|member| &member.object)))
     }
 
     /// Replaces the invalid sections of `cluster`. `model` is the member whose settings stand in for the member
     /// template, once the cluster has formed.
-    fn isolating(mut cluster: Arc<EtcdCluster>, core: &EtcdClusterSpec, model: Option<&EtcdMember>) -> Self {
+    fn isolating(
+        mut cluster: Arc<EtcdCluster>,
+        added: added::ClusterSpec,
+        core: &EtcdClusterSpec,
+        model: Option<&EtcdMember>,
+    ) -> Self {
         let mut not_applied = render::not_applied(&cluster.spec);
-        let Some(model) = model else { return Self { cluster, not_applied, retained_options: None } };
+        let Some(model) = model else { return Self { cluster, added, not_applied, retained_options: None } };
         let mut holds = core.pod_template.as_ref().is_some_and(|template| render::check(template).is_err());
         for problem in validate::check(&model.spec.cluster, core).err().unwrap_or_default() {
             match problem.field.split('.').nth(1) {
@@ -72,6 +79,7 @@ impl Effective {
         }
         Self {
             cluster,
+            added,
             not_applied,
             retained_options: holds.then(|| model.spec.options.clone().split_server_only().0),
         }
@@ -92,14 +100,14 @@ pub(super) fn core_spec(objects: &ClusterObjects, cluster: &EtcdCluster) -> Etcd
 /// Returns an error if any other added field is invalid.
 pub(super) fn check_added_fields(
     objects: &ClusterObjects,
-    cluster: &EtcdCluster,
+    Effective { cluster, added, .. }: &Effective,
 ) -> Result<Vec<String>, KubernetesError> {
     let check = |problem: validate::Problem| match problem.field.split('.').nth(1) {
         Some("backup" | "drainPolicy" | "services") => Ok(problem.to_string()),
         Some("bootstrap") if formed(cluster).is_some() => Ok(problem.to_string()),
         _ => Err(KubernetesError::Refused { name: objects.name.clone(), why: problem.to_string() }),
     };
-    validate::added::check_cluster(&cluster.spec, &objects.added().spec).into_iter().map(check).collect()
+    validate::added::check_cluster(&cluster.spec, added).into_iter().map(check).collect()
 }
 
 /// Returns the members' current values for the settings that a spec may omit. The newest version is used,
@@ -133,7 +141,8 @@ mod tests {
         });
         let model = EtcdMember::new("demo-a", serde_json::from_value(member).unwrap());
         let core = cluster.spec.completed(PinnedDefaults::of_members("3.5.35", &EtcdOptions::default()));
-        let effective = Effective::isolating(Arc::new(cluster), &core, is_formed.then_some(&model));
+        let effective =
+            Effective::isolating(Arc::new(cluster), Default::default(), &core, is_formed.then_some(&model));
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");
         (json!(effective.cluster.spec), effective.retained_options.is_some())

@@ -7,11 +7,8 @@ use quorate_api::EtcdCluster;
 use quorate_plan::{Desired, Side, transport::Listen};
 
 use super::{
-    cluster::KubernetesPlatform,
-    desired::{desired, sources},
-    effective::Effective,
-    formed::formed,
-    velero,
+    cluster::KubernetesPlatform, desired::sources, effective::Effective, formed::formed,
+    parsed::ParsedCluster, velero,
 };
 use crate::{
     cache::{cached::MemberView, watch::Stores},
@@ -61,22 +58,23 @@ impl KubernetesPlatform {
         let voters = members.iter().filter(|member| member.votes()).count();
         let context = self.shared.render_context(&self.objects.namespace);
         let has_no_pod = |member: &MemberView| self.creation_error(member).is_some();
-        let desired = desired(&self.objects, &effective)?;
-        Box::pin(self.ensure_backup_credentials(&cluster, &desired)).await;
+        let parsed = ParsedCluster::new(&self.objects, effective)?;
+        let desired = &parsed.desired;
+        Box::pin(self.ensure_backup_credentials(&cluster, desired)).await;
         // Without permission to read nodes, no member would ever move, and every drain would hang.
-        let budget = match self.moves_on_drain() && !self.nodes.is_forbidden() {
+        let budget = match parsed.added.replaces_on_drain() && !self.nodes.is_forbidden() {
             true => render::budget_without_evictions(&cluster, voters),
             false => render::budget(&cluster, voters),
         };
         let ensured = [
             ("a running Pod", self.in_place.apply(&self.objects, &cluster, &context, has_no_pod).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
-            ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, &desired)).await),
+            ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
             (
                 "the source of certificates",
-                Box::pin(self.shared.certificates(&cluster).ensure_sources(&desired)).await,
+                Box::pin(self.shared.certificates(&cluster).ensure_sources(desired)).await,
             ),
-            ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(&desired).await),
+            ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(desired).await),
             ("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await),
         ];
         let mut refused = Vec::new();
@@ -102,6 +100,7 @@ impl KubernetesPlatform {
         refused.extend(self.volumes.ensure(writer, &cluster, &members, &pvcs).await);
         self.ensure_tolerations().await;
         self.requests.ensure(&self.shared.certificates(&cluster)).await;
+        *self.ensured.lock() = Some(parsed);
         Ok(refused)
     }
 

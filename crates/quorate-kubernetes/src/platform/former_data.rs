@@ -5,18 +5,18 @@
 
 use std::sync::Arc;
 
-use quorate_api::EtcdCluster;
 use quorate_plan::{Blocker, Drift, DriftCause, Incarnation, MemberName, Process, status::ConditionType};
 
-use super::{cluster::KubernetesPlatform, formed::formed_with};
-use crate::{cache::cached::MemberView, labels, render};
+use super::{cluster::KubernetesPlatform, formed::formed_with, parsed::ParsedCluster};
+use crate::{cache::cached::MemberView, labels};
 
 impl KubernetesPlatform {
     /// Returns the PVCs that a restore has set aside, which the status offers after a loss of quorum. They are not
     /// watched, so they are listed only then.
-    pub(super) async fn former_pvcs(&self, cluster: &EtcdCluster) -> Vec<MemberName> {
-        let is_lost = cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost));
-        if !is_lost || render::lineage(cluster).lineage.replaces.is_none() {
+    pub(super) async fn former_pvcs(&self, parsed: &ParsedCluster) -> Vec<MemberName> {
+        let is_lost =
+            parsed.cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost));
+        if !is_lost || parsed.provenance.lineage.replaces.is_none() {
             return Vec::new();
         }
         let names = self.objects.writer.former_pvcs(&self.objects.namespace, &self.objects.name).await;
@@ -27,12 +27,12 @@ impl KubernetesPlatform {
     /// that a ResourceQuota rejects.
     pub(super) async fn observe_former_data(
         &self,
-        cluster: &EtcdCluster,
+        parsed: &ParsedCluster,
         members: &[Arc<MemberView>],
         incarnations: &mut [Incarnation],
     ) {
         let first = members.iter().find(|member| {
-            member.object.spec.restores.is_some() && formed_with(cluster, &member.object).is_some()
+            member.object.spec.restores.is_some() && formed_with(&parsed.cluster, &member.object).is_some()
         });
         let held = match first {
             Some(first) => self
@@ -43,8 +43,7 @@ impl KubernetesPlatform {
             None => None,
         };
         // During a restore, the old PVCs may be the only copy of the data.
-        let has_former_data =
-            render::lineage(cluster).lineage.replaces.is_some() && render::data_request(cluster).is_none();
+        let has_former_data = parsed.provenance.lineage.replaces.is_some() && parsed.request.is_none();
         let (namespace, label) = (&self.objects.namespace, labels::FORMER_DATA_OF);
         for member in members {
             let name = &member.identity.name;
@@ -53,7 +52,7 @@ impl KubernetesPlatform {
                 let message = format!("its Pod holds up the deletion of PVC {pvc}");
                 observed.drift.get_or_insert(Drift::new(DriftCause::RestoreSource, message));
             }
-            let quota = self.objects.writer.exceeded_quotas.lock().get(&member.identity.key()).cloned();
+            let quota = self.shared.exceeded_quotas.lock().get(&member.identity.key()).cloned();
             let (Some(quota), Process::Blocked { why, .. }, None) =
                 (quota, &mut observed.process, self.objects.pod(name))
             else {

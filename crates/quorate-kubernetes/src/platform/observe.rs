@@ -9,14 +9,11 @@ use futures::future::join_all;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_engine::Observed;
-use quorate_plan::{Blocker, Incarnation, MemberName, PeerDomain, PlatformKind, Record, Scheme, Successor};
+use quorate_plan::{MemberName, PeerDomain, PlatformKind, Record, Scheme};
 
 use super::{
-    cluster::KubernetesPlatform,
-    desired::desired,
-    effective::Effective,
-    formed::{formed, record},
-    observe_member::ObservedMember,
+    cluster::KubernetesPlatform, formed::formed, observe_member::ObservedMember, parsed::ParsedCluster,
+    restore::successor,
 };
 use crate::{
     cache::{
@@ -30,13 +27,13 @@ use crate::{
 impl KubernetesPlatform {
     /// Returns the observed state of the cluster for the reconciler.
     pub(crate) async fn observe_cluster(&self) -> Result<Observed, KubernetesError> {
-        let effective = Effective::of(&self.objects)?;
-        let cluster = Arc::clone(&effective.cluster);
+        let parsed = self.begin_observation()?;
+        let cluster = Arc::clone(&parsed.cluster);
         self.check_join(&cluster)?;
         let members = self.objects.members();
-        let mut desired = desired(&self.objects, &effective)?;
+        let mut desired = parsed.desired.clone();
         desired.awaited_credentials = self.awaited_credentials();
-        let record = record(&cluster);
+        let record = parsed.record.clone();
         let domain = PeerDomain(render::peer_domain(
             &self.objects.name,
             &self.objects.namespace,
@@ -52,7 +49,7 @@ impl KubernetesPlatform {
         desired.ca_changes = known.ca_changes;
         // Authentication may still be enabled from an earlier spec. A failure to read the password does not
         // stop the members from being managed.
-        let unread = self.password.lock().is_none() && formed(&cluster).is_some();
+        let unread = self.password.lock().is_none() && record.cluster_id.is_some();
         if unread && let Ok(found) = Box::pin(certificates.password()).await {
             *self.password.lock() = Some(found);
         }
@@ -82,7 +79,7 @@ impl KubernetesPlatform {
         let hosts: BTreeMap<_, _> = hosts.map(|host| (host.name.clone(), host)).collect();
         let mut hosts: Vec<_> = hosts.into_values().collect();
         let mut incarnations: Vec<_> = observations.into_iter().map(|member| member.incarnation).collect();
-        Box::pin(self.observe_former_data(&cluster, &members, &mut incarnations)).await;
+        Box::pin(self.observe_former_data(&parsed, &members, &mut incarnations)).await;
         volumes.complete(&mut incarnations);
         if volumes.missing_class.is_none() {
             Box::pin(self.find_taken_room(&members, &mut incarnations)).await;
@@ -98,9 +95,9 @@ impl KubernetesPlatform {
             !pvc.identity.deleting && !members.iter().any(|member| member.identity.name == pvc.identity.name)
         });
         let mut orphaned = BTreeSet::new();
-        if formed(&cluster).is_some() {
+        if record.cluster_id.is_some() {
             incarnations.extend(without_member.map(|pvc| self.orphan(pvc, &domain, &desired)));
-            orphaned.extend(Box::pin(self.former_pvcs(&cluster)).await);
+            orphaned.extend(Box::pin(self.former_pvcs(&parsed)).await);
         } else {
             let former = former.iter().filter(|pvc| !pvc.identity.deleting).chain(without_member);
             orphaned.extend(former.map(|pvc| MemberName(pvc.identity.name.clone())));
@@ -108,7 +105,7 @@ impl KubernetesPlatform {
                 self.objects.orphaned_members().iter().map(|member| MemberName(member.identity.name.clone())),
             );
         }
-        let successor = successor(&cluster, &members, &mut incarnations);
+        let successor = successor(&parsed, &members, &mut incarnations);
         let key = Key::new(&self.objects.namespace, &self.objects.name);
         let backups = self.shared.backups.lock().get(&key).cloned();
         // The backup controller learns of a new cluster ID only from the status.
@@ -143,6 +140,18 @@ impl KubernetesPlatform {
         })
     }
 
+    /// Fixes the EtcdCluster for the rest of this pass. It is parsed again only if it changed during the first stage.
+    fn begin_observation(&self) -> Result<Arc<ParsedCluster>, KubernetesError> {
+        let version = &self.objects.cluster()?.metadata.resource_version;
+        let ensured = self.ensured.lock().take();
+        let parsed = match ensured {
+            Some(parsed) if parsed.cluster.metadata.resource_version == *version => parsed,
+            _ => ParsedCluster::of(&self.objects)?,
+        };
+        *self.observed.lock() = Some(Arc::clone(&parsed));
+        Ok(parsed)
+    }
+
     /// Returns a message if the kubelet has deferred an in-place resize of the member's Pod.
     fn deferred(&self, member: &MemberView) -> Option<String> {
         let name = &member.identity.name;
@@ -150,32 +159,6 @@ impl KubernetesPlatform {
         let (reason, cause) = pod.unresized.as_ref()?;
         (reason == "Deferred").then(|| format!("the CPU and memory resize of {name} is deferred: {cause}"))
     }
-}
-
-/// Returns the cluster that is to replace this cluster's data, and removes its member from `incarnations`.
-fn successor(
-    cluster: &EtcdCluster,
-    members: &[Arc<MemberView>],
-    incarnations: &mut Vec<Incarnation>,
-) -> Option<Successor> {
-    formed(cluster)?;
-    let request = render::data_request(cluster)?.ok()?;
-    let next = members.iter().find(|member| render::succeeds(&member.object, cluster));
-    let index =
-        next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
-    let member = index.map(|at| incarnations.remove(at));
-    let volume = request.from.store.claim_name;
-    // A volume without data is not worth removing any member for.
-    let waits_for_volume =
-        incarnations.iter().any(|member| Some(&member.name.0) == volume.as_ref() && member.data.is_present());
-    Some(Successor { member, waits_for_volume })
-}
-
-/// Returns the successor's member and its message if its restore cannot succeed as requested.
-pub(super) fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
-    let member = successor.member.as_ref()?;
-    let Some(Blocker::RestoreRefused(reason)) = &member.blocker else { return None };
-    Some((member.name.clone(), reason.clone()))
 }
 
 /// Returns the description of the restore that the current etcd cluster came from.

@@ -100,7 +100,7 @@ impl KubernetesPlatform {
                 },
             },
             None => {
-                let quota = writer.exceeded_quotas.lock().get(&successor.identity.key()).cloned()?;
+                let quota = self.shared.exceeded_quotas.lock().get(&successor.identity.key()).cloned()?;
                 frees_quota(&quota, self.objects.pvc(&predecessor.name.0).as_deref())
             }
         };

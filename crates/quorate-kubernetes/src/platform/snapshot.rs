@@ -13,7 +13,7 @@ impl KubernetesPlatform {
         let mut password = self.password.lock().clone().flatten();
         // Requests to the guard are unencrypted, so the password is sent as it is only if etcd receives it that way too.
         if !member.object.spec.transport.client.listen.has(Scheme::Http) {
-            let cluster = self.objects.cluster()?;
+            let cluster = self.parsed()?.cluster.clone();
             let credentials =
                 self.shared.certificates(&cluster).seal_credentials(&name.0, password.take()).await?;
             let request = TakeSealedSnapshot { credentials, to };

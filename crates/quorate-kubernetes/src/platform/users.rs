@@ -15,7 +15,8 @@ impl KubernetesPlatform {
         let admin = self.password.lock().clone().flatten();
         for user in self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name) {
             let name = user.name();
-            let (Some(source), Some(desired)) = (secrets.forms.of(&user).password, users.get_mut(&name))
+            let (Some(source), Some(desired)) =
+                (self.shared.credential_specs.of(&user).password, users.get_mut(&name))
             else {
                 continue;
             };

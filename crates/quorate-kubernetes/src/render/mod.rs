@@ -47,8 +47,8 @@ pub use pull::ImagePull;
 pub use pvc::{deletes_pvcs_with, pvc, pvc_metadata, transport_annotation};
 pub(crate) use requests::ResourceDefaults;
 pub use reserved::{ignored, ignored_of_service};
-pub(crate) use restore::{RequestedIntent, intent, last_restore, selection};
-pub use restore::{data_request, first_data, lineage, succeeds};
+pub use restore::{RestoreRequest, first_data, lineage, succeeds};
+pub(crate) use restore::{last_restore, selection};
 pub use secret::{
     SecretData, authority_secret, certificate_names, client_secret, client_urls, login_secret, member_secret,
     user_secret,

@@ -4,7 +4,10 @@ use std::path::{Component, Path};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::{BackupSource, BackupStore, DataRequest, EtcdCluster, EtcdMember, added};
+use quorate_api::{
+    BackupSource, BackupStore, EtcdCluster, EtcdMember,
+    added::{self, Extended},
+};
 use quorate_backup::{
     self as backup,
     layout::RecoveryTarget,
@@ -21,50 +24,46 @@ use super::{
 };
 use crate::labels;
 
-/// Parses the request to replace a cluster's data ([`labels::REPLACE_DATA`]), if there is one.
-pub fn data_request(cluster: &EtcdCluster) -> Option<Result<DataRequest, serde_json::Error>> {
-    cluster.annotations().get(labels::REPLACE_DATA).map(|text| {
-        // `DataRequest` rejects unknown fields, so the intent is checked separately.
-        let mut fields: serde_json::Map<String, Value> = serde_json::from_str(text)?;
-        serde_json::from_value::<Option<Intent>>(fields.remove("intent").unwrap_or_default())?;
-        serde_json::from_value(fields.into())
-    })
+/// A request to replace a cluster's data, which is stored in the annotation [`labels::REPLACE_DATA`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreRequest {
+    /// When the request was made. Distinguishes repeated requests for the same data.
+    pub asked: String,
+    /// The source of the new data.
+    pub from: Extended<BackupSource, added::BackupSource>,
+    /// How the restored cluster relates to the history in the store, if the user has declared that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub intent: Option<Intent>,
+}
+
+impl RestoreRequest {
+    /// Parses the request on an EtcdCluster, if there is one.
+    pub fn of(cluster: &impl ResourceExt) -> Option<Result<Self, serde_json::Error>> {
+        cluster.annotations().get(labels::REPLACE_DATA).map(|text| serde_json::from_str(text))
+    }
 }
 
 /// Returns the backup that the cluster's first member restores, or `None` if the cluster starts empty.
 pub fn first_data(cluster: &EtcdCluster) -> Option<BackupSource> {
-    let requested = data_request(cluster).and_then(Result::ok).map(|request| request.from);
-    requested.or_else(|| cluster.spec.bootstrap.as_ref()?.from.clone())
+    match RestoreRequest::of(cluster) {
+        Some(Ok(request)) => Some(request.from.released),
+        _ => cluster.spec.bootstrap.as_ref()?.from.clone(),
+    }
 }
 
 /// Returns the added fields of [`first_data`].
 pub(super) fn first_data_fields(cluster: &EtcdCluster, added: &added::ClusterSpec) -> added::BackupSource {
-    // A request has its source in the field `from`, as `spec.bootstrap` has.
-    let request = cluster.annotations().get(labels::REPLACE_DATA);
-    let requested = request.and_then(|text| serde_json::from_str::<added::Bootstrap>(text).ok());
-    requested.unwrap_or_else(|| added.bootstrap.clone()).from
+    match RestoreRequest::of(cluster) {
+        Some(Ok(request)) => request.from.added,
+        _ => added.bootstrap.from.clone(),
+    }
 }
 
 /// Returns whether a member was created for the cluster's current request to replace its data.
 pub fn succeeds(member: &EtcdMember, cluster: &EtcdCluster) -> bool {
     let requested = cluster.annotations().get(labels::REPLACE_DATA);
     requested.is_some() && member.annotations().get(labels::REPLACE_DATA) == requested
-}
-
-/// The part of a request to replace the data that [`DataRequest`] lacks.
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RequestedIntent {
-    pub intent: Option<Intent>,
-}
-
-/// Returns the intent of the restore that is in progress. `drill` is the field of its source.
-pub(crate) fn intent(cluster: &EtcdCluster, drill: bool) -> Intent {
-    let Some(request) = cluster.annotations().get(labels::REPLACE_DATA).filter(|_| !drill) else {
-        return Intent::of_bootstrap(drill, cluster.spec.backs_up_to_source());
-    };
-    let requested = serde_json::from_str::<RequestedIntent>(request).unwrap_or_default().intent;
-    requested
-        .unwrap_or_else(|| Intent::in_place_after(last_restore(cluster).and_then(|(_, last)| last.intent)))
 }
 
 /// Returns the cluster ID and the provenance that the last restore of an EtcdCluster has recorded.

@@ -8,11 +8,7 @@ use quorate_api::{
 use quorate_plan::{Admission, ClusterState, MemberName, MemberTemplate};
 
 use super::*;
-use crate::{
-    api_server::cluster::ClusterObjects,
-    platform::{desired::desired, effective::Effective},
-    render,
-};
+use crate::{api_server::cluster::ClusterObjects, platform::parsed::ParsedCluster, render};
 
 fn cluster_with(version: u64, spec: Value) -> Value {
     let mut cluster = cluster();
@@ -43,7 +39,7 @@ async fn every_response_puts_its_added_fields_into_the_cache() {
         assert_eq!(cached(), expected);
     }
     writer.change::<EtcdCluster>(identity, cluster_with(7, json!({ "testOnly": "invalid" }))).await.unwrap();
-    let refusal = desired(&objects, &Effective::of(&objects).unwrap()).unwrap_err();
+    let refusal = ParsedCluster::of(&objects).err().unwrap();
     assert!(refusal.to_string().contains("spec.testOnly: "), "{refusal}");
 }
 

@@ -72,3 +72,8 @@ macro_rules! convert_through {
         }
     };
 }
+
+/// Returns whether the members have different data. Up to 7304d5e, only the reason of a condition reports that.
+pub fn data_diverged(status: &crate::status::Status) -> bool {
+    status.added.data_diverged || status.data_differ()
+}

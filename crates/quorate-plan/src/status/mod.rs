@@ -2,6 +2,7 @@
 //!
 //! No decision depends on the status.
 
+mod added;
 mod auth;
 pub mod backups;
 mod conditions;
@@ -21,6 +22,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    added::{
+        AddedStatus, DecisionStatus, LossesStatus, RestorePhase, RestoreStatus, Status, StepStatus, Survivor,
+    },
     optional::{OptionalPart, add_failures},
     typed::{ConditionType, Reason, Role},
     unobserved::unobserved,

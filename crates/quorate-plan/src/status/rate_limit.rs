@@ -2,10 +2,20 @@
 
 use std::time::Duration;
 
-use super::ClusterStatus;
+use super::{ClusterStatus, Status};
 use crate::Policy;
 
-/// Returns the minimum delay between publishing `old` and `new`. A change to a condition's status or reason
+/// Returns the minimum delay between publishing `old` and `new`.
+pub fn delay(old: &Status, new: &Status, policy: &Policy) -> Duration {
+    // `quorate recover` chooses its data from the losses.
+    if old.added.losses != new.added.losses {
+        return Duration::ZERO;
+    }
+    let delay = due_after(old, new, policy);
+    if old.added == new.added { delay } else { delay.min(policy.words) }
+}
+
+/// Returns the minimum delay between two values of the released fields. A change to a condition's status or reason
 /// is published immediately.
 pub fn due_after(old: &ClusterStatus, new: &ClusterStatus, policy: &Policy) -> Duration {
     let (old, new) = (without_sizes(old), without_sizes(new));

@@ -31,7 +31,7 @@ use quorate_pki::SecretKey;
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Side, WaitingOn, World,
     auth::UserState,
-    status::{ClusterStatus, ConditionType, Reason},
+    status::{ClusterStatus, ConditionType, Reason, Status},
 };
 use quorate_util::files::{self, FileError};
 
@@ -116,7 +116,8 @@ impl Admin {
                 }
             }
             newest = newest.into_iter().chain([replica]).reduce(Replica::merged);
-            (engine, unelected) = (known.status.map(|status| (host, status)), unelected.or(known.unelected));
+            (engine, unelected) =
+                (known.status.map(|status| (host, status.released)), unelected.or(known.unelected));
         }
         let replica = newest.ok_or_else(|| match silent.is_empty() {
             true => {
@@ -307,6 +308,15 @@ pub async fn probe(admin: &Admin, replica: &Replica) -> Result<Observed> {
 pub async fn observe(admin: &Admin, replica: &Replica) -> Result<World> {
     Ok(observe_world(probe(admin, replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None)
         .await)
+}
+
+/// Asks the leading agent for its whole status, of which a [`Survey`] has only the released fields.
+///
+/// # Errors
+/// Returns an error if that agent no longer responds.
+pub async fn published_status(admin: &Admin, survey: &Survey) -> Result<Option<Status>> {
+    let Ok((host, _)) = &survey.engine else { return Ok(None) };
+    Ok(admin.agents.request::<AgentView>(host, &Request::Known).await?.status)
 }
 
 fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {

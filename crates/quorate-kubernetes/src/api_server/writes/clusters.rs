@@ -8,7 +8,7 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use quorate_api::EtcdCluster;
-use quorate_plan::status::ClusterStatus;
+use quorate_plan::status::Status;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
@@ -46,13 +46,13 @@ impl ApiWriter {
     }
 
     /// Replaces the status of an EtcdCluster. Fields that only `old` has are removed.
-    pub async fn show_status(
+    pub(crate) async fn write_status(
         &self,
         cluster: &Identity,
-        status: &ClusterStatus,
-        old: Option<&ClusterStatus>,
+        status: &Status,
+        old: Option<&Status>,
     ) -> Result<()> {
-        let value = |status: &ClusterStatus| serde_json::to_value(status).unwrap_or_default();
+        let value = |status: &Status| serde_json::to_value(status).unwrap_or_default();
         let status = patch::replacing(&old.map(value).unwrap_or_default(), value(status));
         let change = Patch::Merge(json!({ "metadata": { "uid": cluster.uid }, "status": status }));
         // A response that cannot be parsed still means success: the cluster's own spec may be malformed.

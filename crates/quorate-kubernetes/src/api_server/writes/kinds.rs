@@ -78,7 +78,7 @@ macro_rules! remembered {
             }
 
             $(fn parse_added<'de, D: Deserializer<'de>>(object: D) -> Result<AddedFields, D::Error> {
-                <$added>::deserialize(object).map(erase)
+                <$added>::deserialize(object).map(erase::<$view>)
             })?
         })+
     };

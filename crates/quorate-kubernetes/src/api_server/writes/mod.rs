@@ -15,7 +15,7 @@ mod pods;
 mod reads;
 mod users;
 
-use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+use std::{fmt::Debug, sync::Arc};
 
 use k8s_openapi::NamespaceResourceScope;
 use kube::{
@@ -23,8 +23,6 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
     core::Request,
 };
-use parking_lot::Mutex;
-use quorate_plan::backlog::Backlog;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -32,11 +30,8 @@ pub use self::kinds::{CachedKind, MemberObject};
 use self::kinds::{Response, entry};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
-    cache::{
-        store::{Identity, Key},
-        watch::Stores,
-    },
-    error::{CallError, ExceededQuota, failed},
+    cache::{store::Identity, watch::Stores},
+    error::{CallError, failed},
     labels::MANAGER,
 };
 
@@ -50,22 +45,12 @@ pub struct ApiWriter {
     pub stores: Arc<Stores>,
     /// The namespaces that recently rejected a create because they are terminating.
     pub terminating: Arc<TerminatingNamespaces>,
-    /// The quota that last rejected one of each member's objects.
-    pub(crate) exceeded_quotas: Arc<Mutex<BTreeMap<Key, ExceededQuota>>>,
-    /// The backlog of each recorded cluster, which the backup controller passes to the cluster's reconciler.
-    pub(crate) backlogs: Arc<Mutex<BTreeMap<Key, Backlog>>>,
 }
 
 impl ApiWriter {
     /// Creates a writer that records the results of its writes in `stores`.
     pub fn new(client: Client, stores: Arc<Stores>) -> Self {
-        Self {
-            client,
-            stores,
-            terminating: Arc::default(),
-            exceeded_quotas: Arc::default(),
-            backlogs: Arc::default(),
-        }
+        Self { client, stores, terminating: Arc::default() }
     }
 
     fn api<K>(&self, namespace: &str) -> Api<K>

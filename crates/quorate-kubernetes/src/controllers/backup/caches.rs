@@ -16,7 +16,7 @@ use crate::{
     },
     error::CallError,
     labels,
-    platform::{cluster::Shared, formed::formed},
+    platform::{cluster::OperatorState, formed::formed},
     render,
 };
 
@@ -59,7 +59,7 @@ pub(super) fn is_managed(pod: &Pod) -> bool {
 
 /// The objects that only the backup controller watches.
 pub(super) struct Caches<'c> {
-    pub shared: &'c Shared,
+    pub shared: &'c OperatorState,
     pub backups: Store<BackupView>,
     /// The Pods with the label [`labels::RECORDS`].
     pub recorders: Store<WorkerView>,
@@ -68,7 +68,7 @@ pub(super) struct Caches<'c> {
 }
 
 impl<'c> Caches<'c> {
-    pub fn new(shared: &'c Shared) -> Self {
+    pub fn new(shared: &'c OperatorState) -> Self {
         Self { shared, backups: Store::default(), recorders: Store::default(), workers: Store::default() }
     }
 

@@ -61,7 +61,7 @@ impl<'p> Policies<'p> {
         shared.backups.lock().retain(|key, _| self.cluster(key).is_some());
         self.checks.lock().retain(|key, _| self.cluster(key).is_some());
         self.recorders.retain(|key| self.cluster(key).is_some());
-        shared.writer.backlogs.lock().retain(|key, _| self.cluster(key).is_some());
+        shared.backlogs.lock().retain(|key, _| self.cluster(key).is_some());
         let mut keys = shared.writer.stores.clusters.keys();
         keys.retain(|key| {
             let idle = shared.backups.lock().get(key).is_some_and(|known| *known == Backups::default());
@@ -90,7 +90,7 @@ impl<'p> Policies<'p> {
         known.recording = recording.unwrap_or_else(|error| Some(Recording::Fails(error.to_string())));
         let backlog =
             self.backlog(&key, &cluster, &all).filter(|_| known.recording == Some(Recording::Works));
-        let backlogs = &self.caches.shared.writer.backlogs;
+        let backlogs = &self.caches.shared.backlogs;
         match backlog {
             Some(backlog) => backlogs.lock().insert(key.clone(), backlog),
             None => backlogs.lock().remove(&key),

@@ -35,7 +35,7 @@ use crate::{
     },
     events::EventSender,
     labels::{BACKUP_OF, RECORDS},
-    platform::cluster::Shared,
+    platform::cluster::OperatorState,
 };
 
 /// How often policies are reconciled without an event. This reads only the caches.
@@ -47,29 +47,17 @@ const POLICY_WORKERS: usize = 32;
 /// The name of the watch of EtcdBackups. The watches of Pods are named after their labels.
 const BACKUPS: &str = "etcdbackups";
 
-/// The dependencies of the backup controller.
-pub struct BackupController {
-    /// State shared by all controllers.
-    pub shared: Arc<Shared>,
-    /// Wakes the task of a cluster.
-    pub queue: Arc<WorkQueue>,
-}
-
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty. If the
 /// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying.
-pub async fn run(controller: BackupController, client: Client, namespaces: Vec<String>) {
-    run_with_events(controller, None, client, namespaces).await;
-}
-
-/// Like [`run`], and records the Events of EtcdBackups.
-pub(crate) async fn run_with_events(
-    controller: BackupController,
+pub(crate) async fn run(
+    shared: Arc<OperatorState>,
+    queue: Arc<WorkQueue>,
     events: Option<EventSender>,
     client: Client,
     namespaces: Vec<String>,
 ) {
-    let caches = &Caches::new(&controller.shared);
-    let policies = &Policies::new(caches, &controller.queue);
+    let caches = &Caches::new(&shared);
+    let policies = &Policies::new(caches, &queue);
     let (backups_due, backups) = mpsc::unbounded_channel();
     let (clusters_due, clusters) = mpsc::unbounded_channel();
     // The watches that have completed a list, each with its namespace.

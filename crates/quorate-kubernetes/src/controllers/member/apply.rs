@@ -30,7 +30,10 @@ use crate::{
     controllers::reconcile::Requeue,
     error::{CallError, KubernetesError},
     labels,
-    platform::{cluster::Shared, formed, incarnation},
+    platform::{
+        cluster::{OperatorState, Shared},
+        formed, incarnation,
+    },
     render,
 };
 
@@ -78,6 +81,7 @@ pub struct Binding {
 pub struct MemberController {
     /// State shared by all controllers.
     pub shared: Arc<Shared>,
+    pub(super) state: Arc<OperatorState>,
     /// New PVCs that must be bound before their member's Pod is created.
     binding: Mutex<BTreeMap<Key, Binding>>,
     attempts: Attempts,
@@ -87,8 +91,14 @@ pub struct MemberController {
 
 impl MemberController {
     /// Creates the controller.
-    pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, binding: Mutex::default(), attempts: Attempts::default(), image_pull: None }
+    pub(crate) fn new(state: Arc<OperatorState>) -> Self {
+        Self {
+            shared: Arc::clone(&state.released),
+            state,
+            binding: Mutex::default(),
+            attempts: Attempts::default(),
+            image_pull: None,
+        }
     }
 
     /// Sets the registry mirror and pull Secrets of the members.
@@ -118,7 +128,7 @@ impl MemberController {
         }
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
         let renewed = match &cluster.object {
-            Ok(cluster) => self.shared.certificates(cluster).ensure_member_secret(&member).await,
+            Ok(cluster) => self.state.certificates(cluster).ensure_member_secret(&member).await,
             Err(_) => Ok(()),
         };
         // A member that has run gets its Pod with the certificates that it has, if no new ones can be issued.

@@ -23,7 +23,7 @@ pub async fn run(
     events: mpsc::UnboundedReceiver<Key>,
     workers: usize,
 ) {
-    let (controller, shared) = (&controller, &controller.shared);
+    let (controller, shared) = (&controller, &controller.state);
     let due = triggers(events, || async move {
         sleep(RESYNC_INTERVAL).await;
         shared.writer.stores.members.keys()
@@ -36,8 +36,8 @@ pub async fn run(
                 _ => None,
             };
             match quota {
-                Some(quota) => shared.writer.exceeded_quotas.lock().insert(key.clone(), quota),
-                None => shared.writer.exceeded_quotas.lock().remove(&key),
+                Some(quota) => shared.exceeded_quotas.lock().insert(key.clone(), quota),
+                None => shared.exceeded_quotas.lock().remove(&key),
             };
             match &result {
                 Ok(_) => shared.setbacks.lock().remove(&key),

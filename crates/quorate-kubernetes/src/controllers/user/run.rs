@@ -25,7 +25,7 @@ use crate::{
         reconcile::{Controller, triggers},
     },
     events::EventSender,
-    platform::cluster::Shared,
+    platform::cluster::OperatorState,
 };
 
 /// The minimum delay between two resyncs. Every pass over a cluster that has users requests one.
@@ -33,14 +33,19 @@ const MIN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the user controller. If the EtcdUser CRD is not installed, or the EtcdUsers cannot be listed or
 /// parsed, the users in etcd are left unchanged. Skipping an EtcdUser would revoke its access.
-pub async fn run(shared: Arc<Shared>, queue: Arc<WorkQueue>, client: Client, events: EventSender) {
+pub(crate) async fn run(
+    shared: Arc<OperatorState>,
+    queue: Arc<WorkQueue>,
+    client: Client,
+    events: EventSender,
+) {
     let (shared, queue) = (&*shared, &*queue);
     let UserStore { all, unlisted, changed, .. } = &shared.users;
     let (clusters_due, clusters) = mpsc::unbounded_channel();
     let namespaces = unlisted.lock().clone();
     let watches = join_all(namespaces.into_iter().map(|namespace| {
         let (scope, clusters_due) = (namespace.clone(), &clusters_due);
-        let forms = &shared.secrets.forms;
+        let forms = &shared.credential_specs;
         let view = move |user: Extended<EtcdUser, added::User>| Entry::of(user, |user| forms.record(user));
         follow(client.clone(), namespace, None, view, all, move |change: Change<UserView>| {
             if let Change::Deleted(user) = &change {

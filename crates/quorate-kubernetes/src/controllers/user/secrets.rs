@@ -14,7 +14,7 @@ use quorate_api::{EtcdCluster, EtcdUser, EtcdUserStatus};
 use quorate_pki::Password;
 use quorate_plan::{
     auth::{AuthStore, MAX_PASSWORD_BYTES, Permission, UserState},
-    status::{Condition, ConditionType, Reason},
+    status::{Condition, ConditionType},
 };
 
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
     certificates::UserSource,
     controllers::reconcile::Requeue,
     events::{EventDraft, EventSender, Kind},
-    platform::cluster::Shared,
+    platform::cluster::OperatorState,
 };
 
 /// How often all users are reconciled without an event.
@@ -56,14 +56,14 @@ struct Round {
 /// Reconciles users. The unit of work is a cluster, because all its users' Secrets are made from one
 /// [`UserSource`], which is expensive to build.
 pub(super) struct UserSecrets<'u> {
-    shared: &'u Shared,
+    shared: &'u OperatorState,
     events: EventSender,
     /// The checks of each cluster's last round.
     checked: Mutex<BTreeMap<Key, BTreeMap<String, Checked>>>,
 }
 
 impl<'u> UserSecrets<'u> {
-    pub(super) fn new(shared: &'u Shared, events: EventSender) -> Self {
+    pub(super) fn new(shared: &'u OperatorState, events: EventSender) -> Self {
         Self { shared, events, checked: Mutex::default() }
     }
 
@@ -92,7 +92,7 @@ impl<'u> UserSecrets<'u> {
                         if let Some(event) = event(&user.status, &status) {
                             self.events.send(&regarding(&written), event);
                         }
-                        all.learn_entry(Entry::of(written, |user| shared.secrets.forms.record(user)));
+                        all.learn_entry(Entry::of(written, |user| shared.credential_specs.record(user)));
                     }
                     Err(error) => result = Err(error.into()),
                 }
@@ -108,7 +108,7 @@ impl Round {
     /// enabled.
     async fn reconcile(
         &mut self,
-        shared: &Shared,
+        shared: &OperatorState,
         user: &UserView,
     ) -> Result<(Option<Timestamp>, bool), Unready> {
         let found = shared.writer.stores.clusters.get(&user.cluster.namespace, &user.cluster.name);
@@ -117,7 +117,7 @@ impl Round {
         if !user.is_allowed(cluster) {
             return Err(no_cluster(user));
         }
-        let (certificates, form) = (shared.certificates(cluster), shared.secrets.forms.of(user));
+        let (certificates, form) = (shared.certificates(cluster), shared.credential_specs.of(user));
         let (mut desired, mut password) = (user.permissions.clone(), None);
         if let Some(source) = &form.password {
             let admin = certificates.password().await.ok().flatten().ok_or(None)?;
@@ -172,14 +172,13 @@ fn no_cluster(user: &UserView) -> Unready {
 
 /// Returns the cluster's auth store once the user in etcd matches the spec.
 fn in_etcd(
-    shared: &Shared,
+    shared: &OperatorState,
     user: &UserView,
     desired: &[Permission],
     cluster: &EtcdCluster,
 ) -> Result<Arc<AuthStore>, Unready> {
-    let condition = cluster.status.as_ref().and_then(|status| status.get(ConditionType::AuthReady));
-    if let Some(condition) = condition.filter(|candidate| candidate.reason() == Some(Reason::RoleMissing)) {
-        return Err(Some(("ClusterNotReady", condition.message.clone())));
+    if let Some(missing) = shared.missing_role(cluster) {
+        return Err(Some(("ClusterNotReady", missing.to_string())));
     }
     let store = shared.users.in_etcd.lock().get(&cluster.uid().unwrap_or_default()).cloned();
     let store = store.filter(|_| !cluster.spec.paused).ok_or(None)?;
@@ -201,12 +200,12 @@ fn in_etcd(
 }
 
 /// Fails if the user's credentials are known not to work, or if etcd cannot confirm them.
-fn check_access(shared: &Shared, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
+fn check_access(shared: &OperatorState, user: &UserView, cluster: &EtcdCluster) -> Result<(), Unready> {
     if cluster.status.as_ref().is_some_and(|status| status.holds(ConditionType::QuorumLost)) {
         return Err(Some(("ClusterNotReady", "the cluster has lost quorum".into())));
     }
     let (name, uid) = (user.name(), cluster.uid().unwrap_or_default());
-    if shared.secrets.rejected.lock().get(&uid).is_some_and(|rejected| rejected.contains(&name)) {
+    if shared.rejected_logins.lock().get(&uid).is_some_and(|rejected| rejected.contains(&name)) {
         let message = format!(
             "etcd rejects the password in the Secret; run `etcdctl user delete {name}`, and the operator creates \
              the user again"

@@ -1,0 +1,119 @@
+//! The operator's part of a restore: it turns the request into the planner's [`Successor`], removes the request in the
+//! write that records the result, and reports the progress in the status.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::future::join_all;
+use kube::ResourceExt;
+use quorate_api::EtcdCluster;
+use quorate_backup::timeline::{Intent, Provenance};
+use quorate_plan::{Blocker, Incarnation, MemberName, Successor, status::RestoreStatus};
+use serde_json::json;
+
+use super::{cluster::KubernetesPlatform, parsed::ParsedCluster};
+use crate::{
+    cache::{cached::MemberView, store::Identity},
+    error::KubernetesError,
+    labels, render,
+};
+
+/// Returns the cluster that is to replace this cluster's data, and removes its member from `incarnations`.
+pub(super) fn successor(
+    parsed: &ParsedCluster,
+    members: &[Arc<MemberView>],
+    incarnations: &mut Vec<Incarnation>,
+) -> Option<Successor> {
+    parsed.record.cluster_id?;
+    let volume = parsed.request.as_ref()?.from.store.claim_name.as_ref();
+    let next = members.iter().find(|member| render::succeeds(&member.object, &parsed.cluster));
+    let index =
+        next.and_then(|next| incarnations.iter().position(|member| member.name.0 == next.identity.name));
+    let member = index.map(|at| incarnations.remove(at));
+    // A volume without data is not worth removing any member for.
+    let waits_for_volume =
+        incarnations.iter().any(|member| Some(&member.name.0) == volume && !member.data.is_absent());
+    Some(Successor { member, waits_for_volume })
+}
+
+/// Returns the successor's member and its message if its restore cannot succeed as requested.
+pub(crate) fn refusal(successor: &Successor) -> Option<(MemberName, String)> {
+    let member = successor.member.as_ref()?;
+    let Some(Blocker::RestoreRefused(reason)) = &member.blocker else { return None };
+    Some((member.name.clone(), reason.clone()))
+}
+
+/// Returns the progress of the current request, or else the result of the request that was `published` last.
+pub(super) fn progress(
+    parsed: &ParsedCluster,
+    successor: Option<&Successor>,
+    published: Option<RestoreStatus>,
+) -> Option<RestoreStatus> {
+    let cluster_id = parsed.record.cluster_id.map(|id| id.to_string());
+    let Some(request) = &parsed.request else {
+        let withdrawal = parsed.cluster.annotations().get(labels::REPLACE_DATA_REFUSED);
+        return Some(published?.ended(cluster_id.as_deref(), withdrawal));
+    };
+    let refusal = successor.and_then(refusal).map(|(_, reason)| reason);
+    Some(RestoreStatus::requested(&request.asked, cluster_id, refusal))
+}
+
+/// Returns the intent of the restore that is in progress. `drill` is the field of its source.
+fn intent(ParsedCluster { cluster, request, .. }: &ParsedCluster, drill: bool) -> Intent {
+    match request {
+        Some(request) if !drill => request.intent.unwrap_or_else(|| {
+            Intent::in_place_after(render::last_restore(&**cluster).and_then(|(_, last)| last.intent))
+        }),
+        _ => Intent::of_bootstrap(drill, cluster.spec.backs_up_to_source()),
+    }
+}
+
+impl KubernetesPlatform {
+    /// Removes the observed request, and sets `annotations` in the same write. Returns `false` and writes nothing if
+    /// the EtcdCluster does not have that request anymore, or never had one.
+    pub(super) async fn end_request(
+        &self,
+        mut annotations: BTreeMap<&str, Option<String>>,
+    ) -> Result<bool, KubernetesError> {
+        let (observed, current) = (self.parsed()?, self.objects.cluster()?);
+        let request = current.annotations().get(labels::REPLACE_DATA);
+        if request.is_none() || request != observed.cluster.annotations().get(labels::REPLACE_DATA) {
+            return Ok(false);
+        }
+        annotations.insert(labels::REPLACE_DATA, None);
+        // The API server rejects the write if it has a request that the cache has not received yet.
+        let metadata = json!({ "resourceVersion": current.resource_version(), "annotations": annotations });
+        let change = json!({ "metadata": metadata });
+        self.objects.writer.change::<EtcdCluster>(&Identity::of(&current.metadata), change).await?;
+        Ok(true)
+    }
+
+    /// Returns the description and the lineage of the restored data, if the only member was created for a restore.
+    /// A guard up to 08effe3 has only the description.
+    pub(super) async fn restored_data(
+        &self,
+        parsed: &ParsedCluster,
+    ) -> Result<(Option<String>, Option<Provenance>), KubernetesError> {
+        let (members, guards) = (self.objects.members(), &self.shared.guards);
+        if let [member] = members.as_slice()
+            && member.object.spec.restores.is_some()
+        {
+            let stale = || KubernetesError::Stale { member: member.identity.name.clone() };
+            let pod = self.objects.pod(&member.identity.name).ok_or_else(stale)?;
+            let (guard, _) = guards.query(&pod).await.ok_or_else(stale)?;
+            let added = self.shared.writer.stores.members.added(&member.identity.key());
+            let intent = Some(intent(parsed, added.spec.restores.drill));
+            let lineage = guards.lineage(&pod).await.ok_or_else(stale)?;
+            return Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent })));
+        }
+        let adopts = parsed.cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
+        if !adopts || parsed.record.cluster_id.is_some() {
+            return Ok((None, None));
+        }
+        // The annotations were deleted with the previous EtcdCluster, but a restored volume keeps its lineage.
+        let pods: Vec<_> =
+            members.iter().filter_map(|member| self.objects.pod(&member.identity.name)).collect();
+        let responses = join_all(pods.iter().map(|pod| guards.lineage(pod))).await;
+        let lineage = responses.into_iter().find_map(Option::flatten);
+        Ok((None, lineage.map(|lineage| Provenance { lineage, intent: Some(Intent::Independent) })))
+    }
+}

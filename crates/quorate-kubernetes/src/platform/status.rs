@@ -1,0 +1,38 @@
+//! What the platform adds to the status, and what it passes on to the other controllers after a pass.
+
+use quorate_plan::{MissingRole, World, status::AddedStatus};
+
+use super::{cluster::KubernetesPlatform, restore};
+
+impl KubernetesPlatform {
+    /// Adds the progress of a restore, and the revisions that the survivors do not report themselves.
+    pub(super) async fn add_to_status(&self, world: &World, status: &mut AddedStatus) {
+        let published = self.objects.added().status.restore;
+        status.restore = match self.parsed() {
+            Ok(parsed) => restore::progress(&parsed, world.successor.as_ref(), published),
+            Err(_) => published,
+        };
+        let Some(losses) = &mut status.losses else { return };
+        for survivor in &mut losses.survivors {
+            // An etcd that has started without a quorum serves only its metrics.
+            if survivor.revision.is_none()
+                && let Some(pod) = self.objects.pod(&survivor.name.0)
+            {
+                survivor.revision = self.shared.guards.revision(&pod).await;
+            }
+        }
+    }
+
+    /// Records whether etcd refuses the operator.
+    pub(crate) fn set_missing_role(&self, missing: Option<MissingRole>) {
+        let (mut all, uid) = (self.shared.missing_roles.lock(), &self.objects.uid);
+        let before = match missing.clone() {
+            Some(missing) => all.insert(uid.clone(), missing),
+            None => all.remove(uid),
+        };
+        // A corrected certificate may be waiting already.
+        if before != missing {
+            self.changed.notify_one();
+        }
+    }
+}
