@@ -38,7 +38,7 @@ spec:
     - run
     env:
     - name: QUORATE_MEMBER
-      value: "{\"name\":\"demo-x4k2p\",\"uid\":\"6d1c0f2e-0000-4000-8000-000000000002\",\"version\":\"3.6.18\",\"options\":{},\"peerUrl\":\"http://demo-x4k2p.demo-peers.tests.svc.cluster.local:2380\",\"clientUrl\":\"http://demo-x4k2p.demo-peers.tests.svc.cluster.local:2379\",\"peers\":\"demo-peers.tests.svc.cluster.local\",\"started\":false,\"alone\":false}"
+      value: "{\"name\":\"demo-x4k2p\",\"uid\":\"6d1c0f2e-0000-4000-8000-000000000002\",\"version\":\"3.6.16\",\"options\":{},\"peerUrl\":\"http://demo-x4k2p.demo-peers.tests.svc.cluster.local:2380\",\"clientUrl\":\"http://demo-x4k2p.demo-peers.tests.svc.cluster.local:2379\",\"peers\":\"demo-peers.tests.svc.cluster.local\",\"started\":false,\"alone\":false}"
     - name: POD_IP
       valueFrom:
         fieldRef:
@@ -46,7 +46,7 @@ spec:
           fieldPath: status.podIP
     - name: QUORATE_GOMEMLIMIT_PERCENT
       value: "75"
-    image: quay.io/coreos/etcd:v3.6.18
+    image: quay.io/coreos/etcd:v3.6.16
     livenessProbe:
       failureThreshold: 6
       httpGet:

@@ -64,8 +64,10 @@ fn named<'a>(list: &'a Value, name: &str) -> &'a Value {
 #[test]
 fn the_demo_pod_matches_the_golden_file() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/operator/golden/pod.yaml");
+    // The version is fixed, so that a new default does not hide a change of the fingerprint.
+    let demo = pod("{size: 3, version: 3.6.16}");
     // The golden file shows the release build, whose binary needs less space than a debug binary.
-    let rendered = yaml::to_string(&pod("{size: 3}")).unwrap().replace("sizeLimit: 256Mi", "sizeLimit: 64Mi");
+    let rendered = yaml::to_string(&demo).unwrap().replace("sizeLimit: 256Mi", "sizeLimit: 64Mi");
     let written = concat!(env!("CARGO_TARGET_TMPDIR"), "/pod.yaml");
     std::fs::write(written, &rendered).unwrap();
     let golden = std::fs::read_to_string(path).unwrap_or_default();
