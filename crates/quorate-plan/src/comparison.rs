@@ -14,8 +14,8 @@ use super::{
 /// Returns the comparison to run, if one is due. Data is compared periodically and after every change to the
 /// set of voters.
 ///
-/// Returns `None` while any voter is unresponsive. Only the first comparison skips such voters, because
-/// removals wait for it.
+/// Returns `None` while any voter is unresponsive. Two comparisons skip such voters, because removals wait for
+/// them: the first one, and the one that finds out whether the operator still lacks its role.
 pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
     let Membership::Known(list) = &world.membership else { return None };
     let view = View::new(world, list, now);
@@ -25,18 +25,18 @@ pub fn due(world: &World, now: Timestamp) -> Option<Comparison> {
         .map(|entry| entry.listed.id)
         .collect();
     let last = world.divergence.as_ref();
+    let is_old = |last: &Divergence| waited(last.at, now) >= pause(last, &world.policy);
     // A migration changes the voters several times in a row, and hashing a large database would delay each
     // change by seconds.
     let joins = world.record.open_join().is_some();
-    if last.is_some_and(|last| {
-        (joins || last.voters == voters) && waited(last.at, now) < pause(last, &world.policy)
-    }) {
+    if last.is_some_and(|last| (joins || last.voters == voters) && !is_old(last)) {
         return None;
     }
     let reports =
         world.incarnations.iter().filter_map(|member| Some((&member.name, member.report.as_ref()?)));
     let mut queried: Vec<_> = reports.filter(|(_, report)| voters.contains(&report.id)).collect();
-    if queried.len() < voters.len() && last.is_some() {
+    let skips_silent = last.is_none_or(|last| last.outcome == Outcome::Forbidden && is_old(last));
+    if queried.len() < voters.len() && !skips_silent {
         return None;
     }
     queried.sort_by_key(|(_, report)| report.leader == Some(report.id));

@@ -70,3 +70,14 @@ fn all_voters_are_hashed_at_a_common_revision_and_the_leader_last() {
         "as soon as it answers"
     );
 }
+
+#[test]
+fn a_forbidden_comparison_is_repeated_while_a_voter_is_down() {
+    let is_due = |seconds| {
+        let mut world =
+            last(Outcome::Forbidden, seconds, Duration::ZERO).change(2, |member| member.report = None);
+        world.divergence.as_mut().unwrap().voters.remove(&MemberId(2));
+        due(&world, second(NOW)).is_some()
+    };
+    assert_eq!((is_due(4), is_due(5)), (false, true));
+}
