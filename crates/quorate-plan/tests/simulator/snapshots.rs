@@ -70,6 +70,7 @@ impl Model {
     /// lost.
     pub fn stop_operator(&mut self) {
         self.comparisons.stop_operator();
+        self.attempts = None;
         if !self.snapshots_on_volumes {
             let before = self.snapshots.len();
             self.snapshots.retain(|snapshot| matches!(snapshot.state, SaveState::Taken { .. }));
