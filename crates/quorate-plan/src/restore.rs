@@ -11,7 +11,7 @@ use crate::{
     name::MemberName,
     quorum::quorum,
     voters::{Voters, voters},
-    world::{Incarnation, Membership, PlatformKind, World},
+    world::{Contents, Incarnation, Membership, PlatformKind, World},
 };
 
 /// The next stage of a restore or recovery.
@@ -120,9 +120,6 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
     } else {
         count
     };
-    if survivors.is_empty() {
-        return Err(Refusal::NoData(cluster));
-    }
     if survivors.len() >= quorum(voters) {
         let advice = match world.platform {
             PlatformKind::Kubernetes => "fix what keeps them from running, which loses no writes",
@@ -131,6 +128,14 @@ pub fn losses(world: &World) -> Result<Losses, Refusal> {
             }
         };
         return Err(Refusal::QuorumHasData { cluster, intact: survivors.len(), voters, advice });
+    }
+    // A recovery removes the survivor's Pod before it reads the volume, which would complete the deletion of the PVC.
+    for member in world.incarnations.iter().filter(|member| member.data.contents == Contents::Terminating) {
+        let terminating = survivors.extract_if(.., |name| *name == member.name);
+        lost.extend(terminating.map(|name| format!("{name} (its PVC is being deleted)")));
+    }
+    if survivors.is_empty() {
+        return Err(Refusal::NoData(cluster));
     }
     let unknown = voters.saturating_sub(survivors.len() + lost.len());
     lost.extend((unknown > 0).then(|| format!("{unknown} unknown (member directory missing)")));

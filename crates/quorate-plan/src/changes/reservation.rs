@@ -53,12 +53,13 @@ pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
 /// Returns whether a reserved member is still usable.
 fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
     let world = view.world;
+    if let Some(failure) = failure(view, member) {
+        return retries::hold(world, member, failure, view.now).is_some();
+    }
     // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
     let up_to_date = member.drift.is_none() && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
     let desired = !member.replace_requested && world.silence(member).is_none();
-    let stranded =
-        is_stranded(view, member) && retries::hold(world, member, Failure::Timeout, view.now).is_none();
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
     // that waited long for etcd to accept it would time out as soon as it is added.
     let fresh = member.supervised || elapsed(member.created, view.now) < world.policy.learner / 2;
@@ -67,13 +68,21 @@ fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
         // With an outdated transport, the member might be unable to connect to its peers.
         None => member.transport == tls_migration::joining(world),
     };
-    up_to_date && desired && !stranded && fresh && compatible
+    up_to_date && desired && fresh && compatible
 }
 
-/// Returns whether a reserved member has been on a drained node for too long. Its Pod may tolerate the drain, so the
-/// next member may land on the same node.
-pub fn is_stranded(view: &View<'_>, member: &Incarnation) -> bool {
-    outgoing::is_on_drained_node(view.world, member) && is_overdue(view, member)
+/// Returns how a reserved member has failed, if Kubernetes has placed it where it cannot run. The next member may be
+/// placed in the same way, for example because its Pod tolerates every taint.
+pub fn failure(view: &View<'_>, member: &Incarnation) -> Option<Failure> {
+    let world = view.world;
+    let has_no_volume = member.blocker == Some(Blocker::Volume) && member.misplaced.is_some();
+    if member.admission.is_some() || delay(world, member).is_none() {
+        None
+    } else if has_no_volume || world.lost_node(member).is_some() {
+        Some(Failure::Data)
+    } else {
+        (outgoing::is_on_drained_node(world, member) && is_overdue(view, member)).then_some(Failure::Timeout)
+    }
 }
 
 /// Returns whether a successor still fits the cluster, which rolling updates change while the successor waits.

@@ -13,7 +13,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
-    world::{Failure, MemberTemplate},
+    world::MemberTemplate,
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -184,6 +184,8 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
     };
     let steps = gone.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
     let decision = Decision::act(Operation::on_draining(OperationKind::ScaleIn, Some(first)), steps, reason);
-    let has_failed = first.admission.is_none() && reservation::is_stranded(view, first);
-    Some(if has_failed { decision.giving_up(first, Failure::Timeout) } else { decision })
+    Some(match reservation::failure(view, first) {
+        Some(failure) => decision.giving_up(first, failure),
+        None => decision,
+    })
 }

@@ -7,12 +7,15 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::View,
-    world::{Membership, World},
+    world::{Contents, Membership, World},
 };
 
 /// Stops all members, once no member is being added or removed.
 pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
-    if !world.desired.asleep {
+    // Stopping a member on a terminating PVC would delete its data, so its move comes first.
+    if !world.desired.asleep
+        || world.incarnations.iter().any(|member| member.data.contents == Contents::Terminating)
+    {
         return None;
     }
     if let Membership::Known(list) = &world.membership {

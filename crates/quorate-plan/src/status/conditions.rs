@@ -377,9 +377,6 @@ fn certificates(view: &View<'_>) -> Fact {
     let world = view.world;
     let fact = |status, reason, message| Fact { kind: CertificatesReady, status, reason, message };
     let desired = || Side::ALL.into_iter().filter(|side| *world.desired.tls.get(*side) != Source::None);
-    if desired().next().is_none() {
-        return fact(Some(true), Reason::Disabled, "peer TLS and client TLS are disabled".into());
-    }
     let (passing, standing): (Vec<_>, Vec<_>) = obstacles(world).partition(|obstacle| obstacle.passes);
     // The first problem determines the reason, and the message covers both peer and client TLS.
     for (status, obstacles) in [(Some(false), standing), (None, passing)] {
@@ -387,6 +384,9 @@ fn certificates(view: &View<'_>) -> Fact {
             let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
             return fact(status, first.reason, messages.join("; "));
         }
+    }
+    if desired().next().is_none() {
+        return fact(Some(true), Reason::Disabled, "peer TLS and client TLS are disabled".into());
     }
     let leaves = || {
         desired().flat_map(|side| world.certificates.get(side).leaves.iter().map(move |leaf| (side, leaf)))

@@ -35,6 +35,7 @@ fn members_on_terminating_pvcs_are_moved_and_never_restarted() {
     let stalled = || all(terminating).successor(Some("no node fits"));
     check([
         ("all still serve", all(terminating), "Reserve 4"),
+        ("sleep is requested", all(terminating).with(|world| world.desired.asleep = true), "Reserve 4"),
         ("the successor has caught up", all(terminating).learner(4, true), "Drain 2"),
         ("an update is due while there is no room", stalled().change(2, outdated), "wait"),
     ]);

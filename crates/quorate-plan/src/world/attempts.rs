@@ -16,7 +16,7 @@ pub struct FailedMember {
 /// How a member failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// Its data is lost or damaged, so it cannot recover.
+    /// Its data or its volume is lost or damaged, so it cannot recover.
     Data,
     /// It did not join in time, but still can.
     Timeout,
