@@ -189,8 +189,8 @@ impl Model {
 
     /// Ends the certificate faults: no CA becomes due for rotation, and no certificate is missing.
     pub fn clear_certificate_faults(&mut self) {
-        let far = at(self.now).checked_add(self.policy.authority_life * 1000).unwrap();
-        self.policy.authority_life *= 1000;
+        self.policy.authority_life = std::time::Duration::from_secs(150_000);
+        let far = at(self.now).checked_add(self.policy.authority_life).unwrap();
         self.desired.client_plaintext = false;
         for side in Side::ALL {
             let certificates = self.certificates.get_mut(side);

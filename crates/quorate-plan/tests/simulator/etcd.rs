@@ -223,6 +223,7 @@ impl Model {
             self.apply_lasting_fault();
             self.supervise();
             self.boot();
+            self.apply_lasting_fault();
             self.keep_snapshots();
             if let Some(mut etcd) = self.etcd.take() {
                 let result = self.tick_etcd(&mut etcd, slice);

@@ -91,8 +91,14 @@ impl Model {
                     member.has_data = false;
                     member.forget();
                 }
-                Some(Fault::BadNewDisks) => member.corrupt = true,
-                Some(Fault::BlockedPeers) => member.group = 1 + index as u8,
+                Some(Fault::BadNewDisks) if member.running() => {
+                    (member.has_data, member.corrupt) = (true, true)
+                }
+                Some(Fault::BlockedPeers) => {
+                    member.group = 1 + index as u8;
+                    // The platforms do not count a first start that they have seen fail before it wrote data.
+                    member.started &= member.running() || member.has_data;
+                }
                 _ => {}
             }
         }
