@@ -1,10 +1,13 @@
 //! Locks a cluster directory and applies a manifest to it: the first step of `up`, `restore` and `recover`.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::path::{Path, PathBuf};
 
 use quorate_api::{API_VERSION, KIND, defaults_among, manifest::Manifest};
 use quorate_hosts::process::{
-    binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, manifest::follow, setup, state::RecordFile,
+    binaries::Binaries, cluster_dir::ClusterDir, lock::Lock, manifest::follow, owner, setup,
+    state::RecordFile,
 };
 use quorate_util::files;
 use serde_json::json;
@@ -16,6 +19,7 @@ use super::{
 
 /// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec. `etcd` has the
 /// binaries from `--etcd`.
+#[expect(clippy::disallowed_methods, reason = "the step that needs etcd reports an unusable binary")]
 pub(super) async fn open(
     dir: &ClusterDir,
     (text, manifest): &(String, Manifest),
@@ -23,7 +27,8 @@ pub(super) async fn open(
     etcd: &[PathBuf],
 ) -> Result<(Lock, RecordFile), CommandError> {
     let named = file.map_or_else(|| dir.manifest(), Path::to_owned);
-    if !dir.record().exists() {
+    check_owner(dir)?;
+    if !files::exists(&dir.record())? {
         manifest::check_new(text, manifest, &named)?;
     }
     std::fs::create_dir_all(dir.root())
@@ -31,13 +36,22 @@ pub(super) async fn open(
     let lock = Lock::take(dir)?;
     let mut offered = Binaries::default();
     if manifest.spec.version.is_none() && manifest.spec.join().is_none() && formed_record(dir).is_none() {
-        // The step that needs etcd reports an unusable binary.
         offered = Binaries::find(etcd).await.unwrap_or_default();
     }
     let record = setup::prepare_with(dir, manifest, defaults_among(offered.versions()))?;
     let record = accept(dir, record, text, manifest, file)?;
     manifest::warn(&record.name, &record.spec, &named);
     Ok((lock, record))
+}
+
+/// Refuses to create data as root in the cluster of an ordinary user.
+pub(super) fn check_owner(dir: &ClusterDir) -> Result<(), CommandError> {
+    let Some(user) = owner::other_than_root(dir)? else { return Ok(()) };
+    Err(CommandError::refused(&[format!(
+        "the cluster in {} belongs to the user with ID {user}, who could not open data that root creates; run the \
+         command as that user, for example with `sudo -u '#{user}'`",
+        dir.root().display()
+    )]))
 }
 
 /// Reads the manifest in `file`, or else the manifest in the cluster directory. If that one is unusable, a formed
@@ -65,6 +79,7 @@ pub(super) fn read_manifest(
 }
 
 /// Returns the cluster record if the directory holds a cluster that has formed.
+#[expect(clippy::disallowed_methods, reason = "`open` fails on an unreadable record")]
 pub(super) fn formed_record(dir: &ClusterDir) -> Option<RecordFile> {
     let record = files::read_yaml::<RecordFile>(&dir.record()).ok().flatten();
     record.filter(|record| record.record.cluster_id.is_some())
@@ -73,7 +88,7 @@ pub(super) fn formed_record(dir: &ClusterDir) -> Option<RecordFile> {
 /// Reads the manifest in the cluster directory.
 pub(super) fn read_own_manifest(dir: &ClusterDir) -> Result<(String, Manifest), CommandError> {
     let inside = dir.manifest();
-    if !inside.exists() {
+    if !files::exists(&inside)? {
         let path = inside.display();
         let message =
             format!("{path} does not exist; specify a manifest with -f, such as examples/demo.yaml");
@@ -103,6 +118,7 @@ fn accept(
     let inside = dir.manifest();
     let refused = |problems: Vec<_>| manifest::refused(text, file.unwrap_or(&inside), &problems);
     let spec = follow(&record, manifest).map_err(refused)?;
+    #[expect(clippy::disallowed_methods, reason = "-f replaces an unreadable manifest too")]
     let current = std::fs::read(&inside).ok();
     // Without -f, the manifest came from this file, so a difference is a newer edit that must be kept.
     if file.is_some() && current.as_deref() != Some(text.as_bytes()) {
@@ -117,7 +133,7 @@ fn accept(
 
 /// Fails if a local mode directory holds no cluster.
 pub(super) fn existing(dir: &ClusterDir) -> Result<&ClusterDir, CommandError> {
-    if dir.record().exists() { Ok(dir) } else { Err(CommandError::no_cluster(dir)) }
+    if files::exists(&dir.record())? { Ok(dir) } else { Err(CommandError::no_cluster(dir)) }
 }
 
 #[cfg(test)]

@@ -101,9 +101,8 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Diff(args) => Box::pin(on_keys(KeyCommand::Diff(&args))).await,
         Command::ReadBackup(args) => Box::pin(keys::pod::run(&args)).await,
         Command::Recover(args) => match args.which.target.location() {
-            Local(dir) if !dir.record().exists() => Err(CommandError::no_cluster(&dir)),
             Local(dir) => {
-                let desired = cluster_dir::read_manifest(&dir, None)?;
+                let desired = cluster_dir::read_manifest(existing(&dir)?, None)?;
                 Box::pin(recover::run(LocalRestorer::new(dir, desired, None, &args.place), &args)).await
             }
             Hosts(dir) => {

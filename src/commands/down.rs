@@ -1,5 +1,7 @@
 //! `quorate down` in local mode: stops the members, and deletes their data only with `--wipe`.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::{ops::ControlFlow, time::Duration};
 
 use jiff::Timestamp;
@@ -9,13 +11,14 @@ use quorate_hosts::process::{
     cluster_dir::ClusterDir,
     lock::{Lock, LockError},
     requests, restore, setup,
+    state::RecordFile,
 };
+use quorate_util::files::{self, FileError};
 
 use super::{
     Dir,
     backup::restore::confirm,
     exit::{self, CommandError},
-    status,
     timeout::{Deadline, poll_until},
 };
 
@@ -29,10 +32,10 @@ pub(super) const DURING_MIGRATION: &str = "a migration is in progress: these mem
 
 pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandError> {
     let cluster_dir = ClusterDir::new(&dir.dir);
-    if !cluster_dir.record().exists() && !cluster_dir.members().exists() {
+    if !files::exists(&cluster_dir.record())? && !files::exists(&cluster_dir.members())? {
         return Err(CommandError::no_cluster(&cluster_dir));
     }
-    if wipe && status::read(&cluster_dir).is_ok_and(|status| status.join.is_some_and(|join| join.is_open())) {
+    if wipe && is_migrating(&cluster_dir)? {
         confirm(&format!("all members and their data will be DELETED\n{DURING_MIGRATION}"), yes)?;
     }
     if Lock::is_held(&cluster_dir) {
@@ -47,6 +50,14 @@ pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandE
         return exit::print("stopped all members and deleted their data; cluster.yaml was kept\n");
     }
     exit::print("stopped all members and kept their data; run `quorate up` to start them again\n")
+}
+
+fn is_migrating(dir: &ClusterDir) -> Result<bool, FileError> {
+    match files::read_yaml::<RecordFile>(&dir.record()) {
+        // Deleting the cluster is the last remedy for a damaged record.
+        Err(FileError::Content { .. }) => Ok(false),
+        read => Ok(read?.is_some_and(|file| file.record.open_join().is_some())),
+    }
 }
 
 async fn take_lock(dir: &ClusterDir) -> Result<Lock, CommandError> {

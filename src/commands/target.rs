@@ -58,7 +58,8 @@ impl Dir {
     /// If the default directory does not exist, the agent's directory is tried, so that commands work on a
     /// host.
     pub(super) fn location(&self) -> Location {
-        let unnamed = self.dir == Path::new(DEFAULT_DIR) && !self.dir.is_dir();
+        let unnamed =
+            self.dir == Path::new(DEFAULT_DIR) && matches!(quorate_util::files::is_dir(&self.dir), Ok(false));
         HostDir::at(if unnamed { Path::new(AGENT) } else { &self.dir })
             .map_or_else(|| Location::Local(ClusterDir::new(&self.dir)), Location::Hosts)
     }

@@ -164,7 +164,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
             self.serves.send_if_modified(|generation| has_changed && generation.is_some());
         }
         (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status.released)));
-        if platform.dir().down_request().exists() {
+        if matches!(files::exists(&platform.dir().down_request()), Ok(true)) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())

@@ -6,8 +6,8 @@ use quorate_api::{BackupSource, manifest::Manifest};
 use quorate_backup::{Origin, Restored, survivors::Survivors};
 use quorate_hosts::{
     process::{
-        ProcessError, cluster_dir::ClusterDir, lock::Lock, manifest::follow, state::RecordFile,
-        work_dir::WorkDir,
+        ProcessError, cluster_dir::ClusterDir, handover::Answer, lock::Lock, manifest::follow,
+        state::RecordFile, work_dir::WorkDir,
     },
     restorer::{
         Purpose,
@@ -66,6 +66,7 @@ impl Restorer for LocalRestorer<'_> {
     const KEEPS_SNAPSHOTS: bool = true;
 
     async fn describe(&mut self) -> Result<Subject, CommandError> {
+        cluster_dir::check_owner(&self.dir)?;
         let Manifest { name, spec, .. } = &self.desired.1;
         // A damaged cluster record is reported later, when the directory is opened.
         let record = files::read_yaml::<RecordFile>(&self.dir.record()).ok().flatten();
@@ -165,9 +166,13 @@ async fn replace_while_running(
     let loaded = load(cluster(dir, &record, args), origin, purpose, deadline).await?;
     let announcement = loaded.announcement.clone();
     let (mut restored, handover) = loaded.transfer_lease(dir)?;
-    let poll = async || match handover.is_complete() {
-        true => Ok(ControlFlow::Break(())),
-        false => check_running(dir).map(|()| ControlFlow::Continue(String::new())),
+    let poll = async || match handover.answer()? {
+        Answer::Refused(reason) => Err(CommandError::new(
+            ExitCode::Refused,
+            format!("`quorate up` cannot use the restored data, so the cluster keeps its data: {reason}"),
+        )),
+        Answer::Switched => Ok(ControlFlow::Break(())),
+        Answer::Pending => check_running(dir).map(|()| ControlFlow::Continue(String::new())),
     };
     let switched = async {
         let result = poll_until(Deadline::after(SWITCH_TIMEOUT), dir.actor().poll_interval, poll).await;

@@ -79,7 +79,7 @@ impl Client for ClusterDir {
                 receipt.note =
                     record.and_then(|record| rotation_note(&record.spec, Policy::default(), &files));
             }
-            Request::Join(request) => files::write_yaml(&self.join_request(), request)?,
+            Request::Join(request) => files::write_yaml_for_owner(&self.join_request(), request)?,
         }
         if !Lock::is_held(self) {
             let description =
@@ -92,7 +92,8 @@ impl Client for ClusterDir {
 
     async fn poll(&mut self, _: &Request, receipt: &Receipt) -> Result<Poll, CommandError> {
         let pending = receipt.members.iter().any(|name| {
-            self.member(name).root().is_dir() && !requests::restarted_since(self, name, receipt.requested_at)
+            !matches!(files::is_dir(self.member(name).root()), Ok(false))
+                && !requests::restarted_since(self, name, receipt.requested_at)
         });
         let status = status::read(self)?;
         // The status reports an unreadable cluster record.
@@ -115,7 +116,7 @@ pub(in crate::commands) fn check_running(dir: &ClusterDir) -> Result<(), Command
 /// Sets `spec.size` in the manifest. Returns the name of the cluster and its previous size.
 fn resize(dir: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
     let path = dir.manifest();
-    if !path.exists() {
+    if !files::exists(&path)? {
         return Err(CommandError::no_cluster(dir));
     }
     let text = manifest_file::text(&path)?;
@@ -129,7 +130,7 @@ fn resize(dir: &ClusterDir, size: i64) -> Result<(String, i64), CommandError> {
     if let Some(record) = files::read_yaml::<RecordFile>(&dir.record())? {
         follow(&record, &requested).map_err(|problems| manifest_file::refused(&edited, &path, &problems))?;
     }
-    files::write(&path, &edited)?;
+    files::write_for_owner(&path, &edited)?;
     Ok((requested.name, before))
 }
 
@@ -139,7 +140,7 @@ fn members(dir: &ClusterDir, named: Option<&MemberName>) -> Result<Vec<MemberNam
     match named {
         None => Ok(all.into_iter().map(MemberName).collect()),
         // Check the directory, because a member whose state file is lost can still be replaced.
-        Some(name) if dir.member(name).root().is_dir() => Ok(vec![name.clone()]),
+        Some(name) if files::is_dir(dir.member(name).root())? => Ok(vec![name.clone()]),
         Some(name) => {
             let root = dir.root().display();
             let message = format!("member {name} not found in {root}; the members are {}", all.join(", "));

@@ -27,12 +27,17 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     up.wait_ready(3);
     assert_eq!(up.names(), names, "the members that could not start formed the cluster");
 
-    // In a running cluster, the rolling update stops at the first member.
-    let before = up.status();
+    // In a running cluster, the flag is tried before any member is stopped.
+    let (before, processes) = (up.status(), up.processes());
     up.write_manifest(&bad);
-    let stopped = wait_for(&up, "Progressing", "False", &["the rolling update stopped at", ETCD_ERROR]);
+    wait_for(&up, "SpecApplied", "False", &["could not start again", ETCD_ERROR]);
+    assert_eq!(up.processes(), processes);
+
+    // A value that etcd rejects only when it starts stops the rolling update at the first member.
+    up.write_manifest(&bad.replace("no-such-flag", "tls-max-version"));
+    let stopped = wait_for(&up, "Progressing", "False", &["the rolling update stopped at", "TLS version"]);
     let victim = stopped.members.iter().find(|member| !member.ready).unwrap().name.clone();
-    let degraded = wait_for(&up, "Degraded", "True", &[&victim, "times in a row", ETCD_ERROR]);
+    let degraded = wait_for(&up, "Degraded", "True", &[&victim, "times in a row", "TLS version"]);
     assert!(degraded.is("Available"));
     // A requested restart is deferred, so that no other member gets the bad spec.
     let bystander = up.leader();

@@ -39,7 +39,7 @@ impl BackupsFile {
     pub fn edit(dir: &ClusterDir, edit: impl FnOnce(&mut Self)) -> Result<(), FileError> {
         let mut file = Self::read(dir);
         edit(&mut file);
-        files::write_yaml(&dir.backups(), &file)
+        files::write_yaml_for_owner(&dir.backups(), &file)
     }
 
     /// Records the outcome of a backup. Only a verified backup clears a failure.

@@ -140,6 +140,10 @@ impl Binaries {
         Ok(path)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.paths.is_empty()
+    }
+
     /// Returns whether some binaries are known but none has this version.
     pub fn lacks(&self, version: EtcdVersion) -> bool {
         !self.paths.is_empty() && self.get(version).is_none()

@@ -12,7 +12,7 @@ use std::{
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_plan::MemberName;
-use quorate_util::files::identity;
+use quorate_util::files::{self, FileError, identity};
 use rustix::{
     io::Errno,
     process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal},
@@ -41,13 +41,10 @@ pub struct ProcessId {
 }
 
 impl ProcessId {
-    /// Identifies a process that was just started or found.
-    ///
-    /// # Errors
-    /// Returns an error if no running process has this PID.
-    pub fn of(pid: i32, since: Timestamp) -> io::Result<Self> {
-        let start_ticks = start_ticks(pid).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-        Ok(Self { pid, start_ticks, boot: boot_id(), since })
+    /// Identifies a process that was just started or found. Returns `None` if no running process has this PID.
+    pub fn of(pid: i32, since: Timestamp) -> Result<Option<Self>, FileError> {
+        let Some(start_ticks) = start_ticks(pid)? else { return Ok(None) };
+        Ok(Some(Self { pid, start_ticks, boot: boot_id()?, since }))
     }
 
     /// Returns a placeholder for a process that exited before it could be identified.
@@ -65,12 +62,17 @@ impl ProcessId {
         if self.start_ticks > 0 && set_back { ticked } else { self.since }
     }
 
-    /// Returns whether the process is still running. A zombie does not count as running.
+    /// Returns `false` only if the process is proven to have exited. A zombie has exited.
     pub fn is_alive(&self) -> bool {
-        self.boot == boot_id() && start_ticks(self.pid) == Some(self.start_ticks)
+        !matches!(self.exists(), Ok(false))
+    }
+
+    fn exists(&self) -> Result<bool, FileError> {
+        Ok(start_ticks(self.pid)? == Some(self.start_ticks) && self.boot == boot_id()?)
     }
 
     /// Returns whether the process has received SIGKILL and has not finished exiting.
+    #[expect(clippy::disallowed_methods, reason = "this only explains an exit")]
     pub(super) fn is_killed(&self) -> bool {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
         let pending = status
@@ -88,7 +90,7 @@ impl ProcessId {
         // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
         // signal.
         let process = pidfd_open(pid, PidfdFlags::empty());
-        if !self.is_alive() {
+        if !self.exists().map_err(io::Error::other)? {
             return Ok(());
         }
         let sent = match process.and_then(|process| pidfd_send_signal(process, signal)) {
@@ -106,28 +108,32 @@ impl ProcessId {
 
 /// Finds a member's process by its name and working directory, regardless of who started it. This recovers a
 /// process after a crash between starting it and recording its PID.
-pub fn find(name: &MemberName, dir: &Path) -> Option<i32> {
-    of_member(name).find(|pid| has_working_dir(*pid, dir))
+pub fn find(name: &MemberName, dir: &Path) -> Result<Option<ProcessId>, FileError> {
+    Ok(of_member(name)?.into_iter().find(|process| has_working_dir(process.pid, dir)))
 }
 
 /// Finds a process for the same member in another directory, which means that one directory is a copy of the
 /// other.
-pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Option<(i32, PathBuf)> {
-    let pid = of_member(name).find(|pid| !has_working_dir(*pid, dir))?;
-    let path = working_dir(pid);
-    Some((pid, fs::read_link(&path).unwrap_or(path)))
+#[expect(clippy::disallowed_methods, reason = "the path is only displayed")]
+pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Result<Option<(i32, PathBuf)>, FileError> {
+    let found =
+        of_member(name)?.into_iter().map(|process| process.pid).find(|pid| !has_working_dir(*pid, dir));
+    Ok(found.map(|pid| (pid, fs::read_link(working_dir(pid)).unwrap_or(working_dir(pid)))))
 }
 
 /// Returns whether this directory is the working directory of the process, even under a different path.
 pub fn has_working_dir(pid: i32, dir: &Path) -> bool {
-    let expected = identity(fs::metadata(dir));
-    expected.is_some() && expected == identity(fs::metadata(working_dir(pid)))
+    match (identity(fs::metadata(dir)), identity(fs::metadata(working_dir(pid)))) {
+        (Some(expected), Some(found)) => expected == found,
+        // The kernel knows the path even if the disk has failed.
+        _ => matches!(fs::read_link(working_dir(pid)), Ok(path) if path == dir),
+    }
 }
 
 /// Returns the running processes whose `--data-dir` is inside a directory.
-pub fn on_data_below(dir: &Path) -> Vec<i32> {
+pub fn on_data_below(dir: &Path) -> Result<Vec<ProcessId>, FileError> {
     let flag = format!("--data-dir={}/", dir.display());
-    with_argument(move |argument| argument.starts_with(flag.as_bytes())).collect()
+    with_argument(move |argument| argument.starts_with(flag.as_bytes()))
 }
 
 fn working_dir(pid: i32) -> PathBuf {
@@ -135,34 +141,47 @@ fn working_dir(pid: i32) -> PathBuf {
 }
 
 /// Returns the running processes whose `--name` is this member's. Member names are never reused.
-fn of_member(name: &MemberName) -> impl Iterator<Item = i32> {
+fn of_member(name: &MemberName) -> Result<Vec<ProcessId>, FileError> {
     let flag = format!("--name={name}");
     with_argument(move |argument| argument == flag.as_bytes())
 }
 
-fn with_argument(desired: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = i32> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    processes
-        .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
-        .filter(|pid| start_ticks(*pid).is_some())
-        .filter(move |pid| {
-            fs::read(format!("/proc/{pid}/cmdline"))
-                .is_ok_and(|line| line.split(|byte| *byte == 0).any(&desired))
-        })
+fn with_argument(desired: impl Fn(&[u8]) -> bool) -> Result<Vec<ProcessId>, FileError> {
+    let mut found = Vec::new();
+    for pid in files::names(Path::new("/proc"))?.iter().flat_map(|name| name.parse::<i32>()) {
+        if read_proc(&format!("{pid}/cmdline"))?.split(|byte| *byte == 0).any(&desired) {
+            found.extend(ProcessId::of(pid, Timestamp::now())?);
+        }
+    }
+    Ok(found)
 }
 
-fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
+/// Reads a file in `/proc`. The result is empty if the process has exited, or is hidden because it is another user's.
+fn read_proc(name: &str) -> Result<Vec<u8>, FileError> {
+    let path = Path::new("/proc").join(name);
+    fs::read(&path).or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::NOENT | Errno::SRCH | Errno::ACCESS | Errno::PERM) => Ok(Vec::new()),
+        _ => Err(FileError::io("reading", &path, error)),
+    })
 }
 
+fn boot_id() -> Result<String, FileError> {
+    Ok(String::from_utf8_lossy(&read_proc("sys/kernel/random/boot_id")?).trim().to_owned())
+}
+
+#[expect(clippy::disallowed_methods, reason = "the recorded start time is used instead")]
 fn uptime() -> Option<Duration> {
     let text = fs::read_to_string("/proc/uptime").ok()?;
     Duration::try_from_secs_f64(text.split_whitespace().next()?.parse().ok()?).ok()
 }
 
 /// Returns the start time of a running process, or `None` if it does not exist or is a zombie.
-fn start_ticks(pid: i32) -> Option<u64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+fn start_ticks(pid: i32) -> Result<Option<u64>, FileError> {
+    Ok(start_ticks_in(&String::from_utf8_lossy(&read_proc(&format!("{pid}/stat"))?)))
+}
+
+#[expect(clippy::disallowed_methods, reason = "the kernel writes a number")]
+fn start_ticks_in(stat: &str) -> Option<u64> {
     // The second field is the command name in parentheses and may contain anything, so count from the last
     // `)`.
     let (_, rest) = stat.rsplit_once(')')?;
@@ -192,7 +211,7 @@ pub(super) mod tests {
         // Between its fork and its exec, a child still has the command line of its parent.
         let seen = (0..500).any(|_| {
             std::thread::sleep(Duration::from_millis(10));
-            find(name, dir).is_some()
+            find(name, dir).unwrap().is_some()
         });
         assert!(seen, "{name} is not found in {}", dir.display());
         child
@@ -202,7 +221,7 @@ pub(super) mod tests {
     fn a_reused_pid_is_not_mistaken_for_the_process() {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        let process = ProcessId::of(pid, Timestamp::UNIX_EPOCH).unwrap();
+        let process = ProcessId::of(pid, Timestamp::UNIX_EPOCH).unwrap().unwrap();
         assert!(process.is_alive());
         let reused = ProcessId { start_ticks: process.start_ticks + 1, ..process.clone() };
         assert!(!reused.is_alive(), "another start time is another process");
@@ -228,6 +247,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_process_belongs_to_its_working_directory() {
+        let find = |name, dir: &Path| find(name, dir).unwrap().map(|process| process.pid);
+        let find_elsewhere = |name, dir: &Path| find_elsewhere(name, dir).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let [expected, copy, link] = ["own", "copy", "link"].map(|name| dir.path().join(name));
         fs::create_dir(&expected).unwrap();

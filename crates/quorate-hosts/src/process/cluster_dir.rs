@@ -196,7 +196,7 @@ impl MemberDir {
         self.root.join("replace.request")
     }
 
-    /// Returns whether the data directory holds the member's Raft state.
+    /// Returns `false` only if the data directory is proven to lack the member's Raft state.
     pub fn data_present(&self) -> bool {
         quorate_member::data_present(&self.data())
     }

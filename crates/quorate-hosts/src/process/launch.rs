@@ -12,8 +12,10 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_etcd::http::Http;
-use quorate_member::{Addresses, Closing, EtcdReadiness, Launch, is_unresponsive, render};
-use quorate_plan::{Admission, ClusterState, MemberName, MemberTemplate, Side, Sides, transport::Listen};
+use quorate_member::{Addresses, Closing, EtcdReadiness, Launch, data::contents, is_unresponsive, render};
+use quorate_plan::{
+    Admission, ClusterState, Contents, MemberName, MemberTemplate, Side, Sides, transport::Listen,
+};
 use quorate_util::{
     files::{self, FileError},
     subprocess,
@@ -26,7 +28,7 @@ use super::{
     child::ProcessId,
     cluster_dir::MemberDir,
     network::Site,
-    observe::{member_names, running},
+    observe::{readable_members, running},
     ports,
     process_state::{ProcessState, crash::Stderr},
     setup,
@@ -49,7 +51,7 @@ impl Members {
         serial: u64,
         template: &MemberTemplate,
     ) -> Result<Ports, ProcessError> {
-        let taken = self.used_ports()?;
+        let taken: Vec<_> = readable_members(&self.dir)?.into_iter().map(|(_, file)| file.ports).collect();
         let secured = Sides::each(|side| template.transport.get(side).listen == Listen::Tls);
         ports::choose(first, serial, secured, &taken).ok_or(ProcessError::NoPorts(first))
     }
@@ -97,20 +99,10 @@ impl Members {
         Ok(file.admission.as_ref().map(flags))
     }
 
-    fn used_ports(&self) -> Result<Vec<Ports>, ProcessError> {
-        let mut taken = Vec::new();
-        for name in member_names(&self.dir)? {
-            if let Some(file) = files::read_yaml::<MemberFile>(&self.dir.member(&name).file())? {
-                taken.push(file.ports);
-            }
-        }
-        Ok(taken)
-    }
-
     /// Starts a member's process if that is safe, or adopts the process if it is already running.
     pub(super) fn launch(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
         let (dir, mut file) = self.member(name)?;
-        if let Some(process) = running(name, &dir) {
+        if let Some(process) = running(name, &dir)? {
             tracing::info!(member = %name, pid = process.pid, "adopted running etcd process");
             self.process_states.lock().insert(name.clone(), ProcessState::of(Some(process)));
             return Ok(());
@@ -167,9 +159,13 @@ impl Members {
             .stderr(errors)
             .envs(&file.options.extra_env)
             .spawn()?;
-        let pid = started.id().and_then(|pid| i32::try_from(pid).ok()).unwrap_or_default();
+        let pid = started.id().unwrap_or_default().cast_signed();
         // A process that has already exited has no start time to read. Its exit is still detected.
-        let process = ProcessId::of(pid, Timestamp::now()).ok();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the next start adopts a process that was not identified"
+        )]
+        let process = ProcessId::of(pid, Timestamp::now()).ok().flatten();
         if let Some(process) = &process {
             // Without the PID file, the process is found by its name and working directory.
             if let Err(error) = files::write_yaml(&member_dir.pid(), process) {
@@ -192,7 +188,8 @@ impl Members {
     fn reap(&self, mut started: Child, name: MemberName, exit_requested: Arc<AtomicBool>) {
         let (exited, errors) = (Arc::clone(&self.exited), Stderr::open(&self.dir.member(&name)));
         tokio::spawn(async move {
-            // The status is only logged. It decides nothing, because a removed member exits with 0, 1 or 2.
+            // A removed member exits with 0, 1 or 2.
+            #[expect(clippy::disallowed_methods, reason = "the status decides nothing")]
             let status = started.wait().await.ok();
             if !exit_requested.load(Ordering::Relaxed) {
                 errors.log_exit(&name, status);
@@ -209,7 +206,7 @@ impl Members {
         let names: Vec<_> = self.process_states.lock().iter().filter_map(joining).collect();
         for name in names {
             let Ok((dir, file)) = self.member(&name) else { continue };
-            let site = Site::of(&dir, &file)?;
+            let Ok(site) = Site::of(&dir, &file) else { continue };
             let readyz = format!("{}/readyz", site.metrics_url());
             let readiness = EtcdReadiness::probe(&Http::new(), &readyz, READY_TIMEOUT).await;
             let credentials = self.credentials()?;
@@ -240,8 +237,11 @@ impl Members {
             process_state.process.clone()
         };
         let member_dir = self.dir.member(name);
-        let found = || running(name, &member_dir);
-        let Some(process) = process.filter(ProcessId::is_alive).or_else(found) else { return Ok(()) };
+        let process = match process.filter(ProcessId::is_alive) {
+            None => running(name, &member_dir)?,
+            known => known,
+        };
+        let Some(process) = process else { return Ok(()) };
         let failed = |source| ProcessError::NotStopped(name.clone(), source);
         let data = member_dir.data();
         let closing = Closing::of(&data);
@@ -269,7 +269,11 @@ async fn within(limit: Duration, done: impl Fn() -> bool) -> bool {
 /// first start. A member that lost its data would vote again under its old ID, and acknowledged writes could
 /// be lost.
 fn guard(member_dir: &MemberDir, file: &MemberFile) -> Result<(), String> {
-    match (file.started, member_dir.data_present()) {
+    let present = match contents(&member_dir.data()) {
+        Contents::Unreadable(error) => return Err(error),
+        contents => contents != Contents::Absent,
+    };
+    match (file.started, present) {
         (true, false) => Err("its data directory is empty, although it has been started before".into()),
         (false, true) => Err(format!(
             "its data directory {} contains data, although it has never been started; move the data away",
@@ -298,7 +302,7 @@ fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses
 }
 
 /// Returns the command-line flags of a member's etcd.
-fn arguments(
+pub(super) fn arguments(
     member_dir: &MemberDir,
     file: &MemberFile,
     site: &Site,

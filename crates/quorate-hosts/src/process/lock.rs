@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_util::files::{FileError, identity};
+use quorate_util::files::{self, FileError, identity};
 
 use super::cluster_dir::ClusterDir;
 
@@ -94,7 +94,7 @@ impl Lock {
             return Ok(());
         }
         let gone = || LockError::Gone(root.display().to_string());
-        if !root.exists() {
+        if !files::exists(root)? {
             return Err(gone());
         }
         let relocked = Self::take(dir)?;

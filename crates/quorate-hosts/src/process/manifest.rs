@@ -79,6 +79,7 @@ pub(super) fn accept(dir: &ClusterDir, record: &StoredRecord, cache: &ParseCache
             (String::new(), vec!["cluster.yaml is missing; the last accepted spec stays in effect".into()])
         }
         Err(FileError::Content { source, .. }) => {
+            #[expect(clippy::disallowed_methods, reason = "the manifest is rejected either way")]
             let text = String::from_utf8_lossy(&std::fs::read(&path).unwrap_or_default()).into_owned();
             (text, vec![format!("cluster.yaml: {source}")])
         }
@@ -123,6 +124,7 @@ pub(super) fn added_fields(dir: &ClusterDir) -> Result<added::Manifest, FileErro
 }
 
 /// Returns the desired state of a local cluster, including the problems of its manifest.
+#[expect(clippy::disallowed_methods, reason = "an unreadable request causes no step")]
 pub(super) fn desired(
     dir: &ClusterDir,
     record: &RecordFile,
@@ -192,6 +194,7 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
 }
 
 /// Stores the accepted logins, and returns whether they have changed.
+#[expect(clippy::disallowed_methods, reason = "an unreadable file is written again")]
 pub(super) fn store_logins(dir: &ClusterDir, logins: &Logins<Password>) -> Result<bool, FileError> {
     let admin = logins.has_passwords().then(|| tls::ensure_password(dir)).transpose()?;
     let sealed = logins.sealed(admin.as_ref());

@@ -118,8 +118,9 @@ impl Members {
     }
 
     /// Returns the path that a running member was started from. The file may have been replaced since.
+    #[expect(clippy::disallowed_methods, reason = "callers report an unknown binary")]
     pub fn program(&self, name: &MemberName) -> Option<PathBuf> {
-        let process = running(name, &self.dir.member(name))?;
+        let process = running(name, &self.dir.member(name)).ok()??;
         let path = fs::read_link(format!("/proc/{}/exe", process.pid)).ok()?;
         let replaced = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
         Some(replaced.unwrap_or(path))
@@ -142,6 +143,7 @@ impl Members {
     /// # Errors
     /// Returns an error if a process cannot be stopped.
     pub async fn stop_known(&self) -> Result<(), ProcessError> {
+        #[expect(clippy::disallowed_methods, reason = "the leader only determines the order")]
         let leader =
             files::read_yaml::<ClusterStatus>(&self.dir.status()).ok().flatten().and_then(|s| s.leader);
         let mut names: Vec<_> = self.process_states.lock().keys().cloned().collect();

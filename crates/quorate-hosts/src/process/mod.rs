@@ -4,15 +4,20 @@
 //! The next `up` finds each process by its working directory and either its PID and start time or the member
 //! name on its command line.
 
+#![deny(clippy::disallowed_methods)]
+
+#[expect(clippy::disallowed_methods, reason = "an address that is not found is only left out")]
 pub(crate) mod addresses;
 pub mod applied;
 pub mod backups;
+#[expect(clippy::disallowed_methods, reason = "a binary that cannot be inspected cannot be run either")]
 pub mod binaries;
 mod certificates;
 mod child;
 pub mod cluster_dir;
 mod error;
 mod failures;
+pub mod handover;
 mod launch;
 pub mod lock;
 pub mod logins;
@@ -20,7 +25,9 @@ pub mod manifest;
 mod members;
 pub(crate) mod network;
 mod observe;
+pub mod owner;
 pub(crate) mod ports;
+mod preparation;
 mod process_state;
 pub mod requests;
 pub mod restore;
@@ -42,7 +49,6 @@ use std::{
 use jiff::Timestamp;
 use parking_lot::Mutex;
 
-pub(crate) use self::certificates::Names;
 use self::{
     backups::BackupsFile,
     binaries::Binaries,
@@ -53,17 +59,19 @@ use self::{
     state::StoredRecord,
     tls::TlsError,
 };
+pub(crate) use self::{certificates::Names, preparation::room_for};
 pub use self::{error::ProcessError, failures::Failures, members::Members};
 use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, MemberTemplate, PlatformKind, Policy, Record, Side, Step, Transport,
-    World,
+    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, PlatformKind, Policy, Record, Side, Step,
+    Transport, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
+    preparation::Change,
     status::{OptionalPart, Status},
     transport::{AuthorityId, Listen},
     version::Minor,
@@ -189,11 +197,10 @@ impl Platform for ProcessPlatform {
     type Error = ProcessError;
 
     async fn ensure(&self) -> Result<Vec<String>, ProcessError> {
+        // A request that cannot be answered must not stop the management of the current members.
+        let unanswered = handover::serve(&self.members).await.err();
         // Complete a switch that failed after its commit.
         restore::finish(&self.dir)?;
-        if self.dir.restore_request().exists() {
-            restore::switch(&self.members, &self.dir.restore_request()).await?;
-        }
         // Taken first, so that an edit during this pass changes the fingerprint and triggers another pass.
         *self.seen.lock() = self.members.fingerprint();
         let record = self.record_file()?;
@@ -214,12 +221,13 @@ impl Platform for ProcessPlatform {
         if let Some(renewed) = renewed {
             write_yaml(&self.dir.record(), &renewed)?;
         }
-        Ok(Vec::new())
+        Ok(Vec::from_iter(unanswered.map(|error| format!("cannot switch to the restored data: {error}"))))
     }
 
     /// An edit that `ensure` has not recorded yet is left for the next pass, because it has no generation
     /// yet.
     async fn observe(&self) -> Result<Observed, ProcessError> {
+        observe::require_a_readable_member(&self.dir)?;
         let record = self.record_file()?;
         let accepted = manifest::accept(&self.dir, &record, &self.parsed);
         self.observe_with(record, accepted)
@@ -237,6 +245,7 @@ impl Platform for ProcessPlatform {
         restore::replaced_exposed_members(&self.dir).unwrap_or_default()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "a user without a known password stays unchanged")]
     fn user_password(&self, user: &str) -> Option<Password> {
         Logins::read(&self.dir).ok()?.password(user, tls::read_password(&self.dir).ok()?.as_ref())
     }
@@ -253,6 +262,11 @@ impl Platform for ProcessPlatform {
         template: &MemberTemplate,
         _reported_immediately: Option<&Admission>,
     ) -> Result<(), ProcessError> {
+        // The members share a disk, so a new member that fills it would crash the others.
+        let others = observe::readable_members(&self.dir)?;
+        if let Some(bytes) = others.iter().filter_map(|(dir, _)| preparation::database_size(dir)).min() {
+            self.members.prepare_new(template, bytes)?;
+        }
         let ports = self.members.choose_ports(self.first_port, serial, template)?;
         // Write the record first. A crash in between then wastes a name instead of allocating it twice.
         self.edit_record(|record| {
@@ -273,6 +287,14 @@ impl Platform for ProcessPlatform {
 
     async fn start(&self, name: &MemberName, check: bool) -> Result<(), ProcessError> {
         self.members.start(name, check)
+    }
+
+    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), ProcessError> {
+        if let Change::Replace(_) = change {
+            // The successor is entered in the cluster record.
+            preparation::check_permission(self.dir.root())?;
+        }
+        self.members.prepare(&member.name, change)
     }
 
     async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {
@@ -344,6 +366,10 @@ impl Platform for ProcessPlatform {
         Ok(())
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the files stay unchanged, and the status reports the error"
+    )]
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
         let files = Logins::read(&self.dir).ok().map(|logins| tls::UserFiles::of(store, world, logins));
         if let Some(work) = files.and_then(|files| self.members.distribute_credentials(&files)) {

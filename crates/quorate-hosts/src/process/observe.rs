@@ -1,11 +1,16 @@
 //! Observes the cluster directory and the member processes.
 
-use std::{collections::BTreeMap, fs, time::SystemTime};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    fs,
+    time::SystemTime,
+};
 
 use jiff::Timestamp;
 use quorate_etcd::Endpoint;
+use quorate_member::data::contents;
 use quorate_plan::{
-    Blocker, Data, Desired, Draining, Incarnation, MemberName, Process, Resources, Side, Transport,
+    Blocker, Contents, Data, Desired, Draining, Incarnation, MemberName, Process, Resources, Side, Transport,
 };
 use quorate_util::files::{self, FileError};
 
@@ -22,18 +27,23 @@ use super::{
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     files: Vec<Option<SystemTime>>,
-    members: Vec<(MemberName, bool, bool)>,
+    members: Vec<(MemberName, bool, Contents)>,
 }
 
 /// Returns the names of the existing members.
 pub(super) fn member_names(dir: &ClusterDir) -> Result<Vec<MemberName>, FileError> {
     let path = dir.members();
+    if !files::exists(&path)? {
+        return Ok(Vec::new());
+    }
     // A leading dot marks a directory that is being created or deleted. See `setup::remove_partial_dirs`.
-    let is_member = |name: &String| !name.starts_with('.') && path.join(name).is_dir();
+    let is_member =
+        |name: &String| !name.starts_with('.') && !matches!(files::is_dir(&path.join(name)), Ok(false));
     Ok(files::names(&path)?.into_iter().filter(is_member).map(MemberName).collect())
 }
 
 /// Returns the members whose `member.yaml` is readable. [`Members::observe_members`] reports the others.
+#[expect(clippy::disallowed_methods, reason = "the other members are observed separately")]
 pub(super) fn readable_members(dir: &ClusterDir) -> Result<Vec<(MemberDir, MemberFile)>, FileError> {
     let dirs = member_names(dir)?.into_iter().map(|name| dir.member(&name));
     let read = |member_dir: MemberDir| {
@@ -41,6 +51,20 @@ pub(super) fn readable_members(dir: &ClusterDir) -> Result<Vec<(MemberDir, Membe
         Some((member_dir, file))
     };
     Ok(dirs.filter_map(read).collect())
+}
+
+/// Fails if there are members but no `member.yaml` is readable. Only those files tell whether the cluster uses TLS.
+pub(super) fn require_a_readable_member(dir: &ClusterDir) -> Result<(), FileError> {
+    let mut result = Ok(());
+    for member in member_names(dir)?.iter().map(|name| dir.member(name)) {
+        match files::read_yaml::<MemberFile>(&member.file()) {
+            Ok(Some(_)) => return Ok(()),
+            Ok(None) if !member.data_present() => {}
+            Ok(None) => result = Err(FileError::Invalid(member.file(), "the file is missing".into())),
+            Err(error) => result = Err(error),
+        }
+    }
+    result
 }
 
 impl Members {
@@ -53,11 +77,10 @@ impl Members {
         let mut endpoints = BTreeMap::new();
         for name in member_names(&self.dir)? {
             let member_dir = self.dir.member(&name);
-            let present = member_dir.data_present();
             let mut file = match files::read_yaml::<MemberFile>(&member_dir.file()) {
                 Ok(Some(file)) => file,
                 // Neither a record nor data: the member is being deleted manually, or has been.
-                Ok(None) if !present => continue,
+                Ok(None) if !member_dir.data_present() => continue,
                 unreadable => {
                     incarnations.push(unknown(&member_dir, name, desired, unreadable.err(), now));
                     continue;
@@ -78,20 +101,28 @@ impl Members {
         now: Timestamp,
     ) -> Result<(Process, Data), ProcessError> {
         let member_dir = self.dir.member(&file.name);
-        let present = member_dir.data_present();
         let mut process_states = self.process_states.lock();
-        let process_state = process_states
-            .entry(file.name.clone())
-            .or_insert_with(|| ProcessState::of(running(&file.name, &member_dir)));
-        if process_state.record_exit(&file.name, &member_dir, now, present) && file.started {
-            file.started = false;
-            files::write_yaml(&member_dir.file(), file)?;
+        let process_state = match process_states.entry(file.name.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(ProcessState::of(running(&file.name, &member_dir)?)),
+        };
+        let contents = contents(&member_dir.data());
+        if process_state.record_exit(&file.name, &member_dir, now, contents != Contents::Absent)
+            && file.started
+        {
+            // Without this write, the member is replaced instead of being started again.
+            match files::write_yaml(&member_dir.file(), &MemberFile { started: false, ..file.clone() }) {
+                Ok(()) => file.started = false,
+                Err(error) => {
+                    tracing::warn!(member = %file.name, %error, "failed to record a failed first start")
+                }
+            }
         }
         // An empty directory does not mean data loss until the member's first process has been seen to write
         // data.
         Ok((
             process_state.state(&member_dir, file, now),
-            Data::known(file.started && !process_state.unproven, present),
+            Data { started: file.started && !process_state.unproven, contents },
         ))
     }
 
@@ -106,6 +137,7 @@ impl Members {
         process.is_alive().then(|| process.started(now))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the fingerprint only triggers a pass")]
     pub(super) fn fingerprint(&self) -> Fingerprint {
         let modified = |path: &std::path::Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();
         let mut files = vec![
@@ -125,7 +157,7 @@ impl Members {
                 (
                     name.clone(),
                     process_state.process.as_ref().is_some_and(ProcessId::is_alive),
-                    member_dir.data_present(),
+                    contents(&member_dir.data()),
                 )
             })
             .collect();
@@ -139,12 +171,15 @@ fn client_url(file: &MemberFile) -> String {
 }
 
 /// Returns the running process of a member, regardless of which `up` started it.
-pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Option<ProcessId> {
-    // A corrupt PID file is ignored, and the process is then found by its command line.
-    let recorded = files::read_yaml::<ProcessId>(&member_dir.pid()).ok().flatten();
-    let owned = recorded
-        .filter(|process| process.is_alive() && child::has_working_dir(process.pid, member_dir.root()));
-    owned.or_else(|| ProcessId::of(child::find(name, member_dir.root())?, Timestamp::now()).ok())
+pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Result<Option<ProcessId>, FileError> {
+    // Without a usable PID file, the process is found by its command line.
+    if let Ok(Some(process)) = files::read_yaml::<ProcessId>(&member_dir.pid())
+        && process.is_alive()
+        && child::has_working_dir(process.pid, member_dir.root())
+    {
+        return Ok(Some(process));
+    }
+    child::find(name, member_dir.root())
 }
 
 /// Returns the observed state of a member whose `member.yaml` is unreadable. Its data may be intact, so the
@@ -169,12 +204,12 @@ fn unknown(
     // Blocked as of `now`, so that a start is never due.
     let reason = format!("{problem}, or replace the member with `quorate replace {name}`");
     let process = Process::Blocked { why: reason, at: now };
-    let data = Data::known(false, member_dir.data_present());
+    let data = Data { started: false, contents: contents(&member_dir.data()) };
     // The template is unknown. Assume that it matches the spec, so that no difference is reported.
     let template = desired.template(Transport::default());
     Incarnation {
         blocker: Some(Blocker::Manual),
-        replace_requested: member_dir.replace_request().exists(),
+        replace_requested: requests::replace_requested(member_dir),
         ..Incarnation::new(name, template, Timestamp::UNIX_EPOCH, process, data)
     }
 }
@@ -184,7 +219,7 @@ fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data:
     let (client_url, template) = (client_url(&file), file.template());
     Incarnation {
         restart_requested: requests::restart_requested(member_dir),
-        replace_requested: member_dir.replace_request().exists(),
+        replace_requested: requests::replace_requested(member_dir),
         client_url,
         peer_url: peer_urls.next().unwrap_or_default(),
         second_peer_url: peer_urls.next(),

@@ -2,7 +2,7 @@
 
 use std::{
     io::ErrorKind,
-    net::{Ipv4Addr, TcpListener},
+    net::{Ipv4Addr, SocketAddr, TcpListener},
 };
 
 use quorate_plan::{Sides, Transport};
@@ -21,7 +21,7 @@ const BLOCKS: u16 = 200;
 ///
 /// Returns `None` if all blocks are taken.
 pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> Option<Ports> {
-    let first = u16::try_from(serial.saturating_sub(1) % u64::from(BLOCKS)).unwrap_or_default();
+    let first = block(serial);
     (0..BLOCKS)
         .map(|n| (first + n) % BLOCKS)
         .filter_map(|block| base.checked_add(block.checked_mul(STRIDE)?))
@@ -41,7 +41,11 @@ pub fn choose(base: u16, serial: u64, secured: Sides<bool>, taken: &[Ports]) -> 
 
 /// Returns the `base` for which [`choose`] tries this client port first.
 pub fn base(client: u16, serial: u64) -> Option<u16> {
-    client.checked_sub(u16::try_from(serial.saturating_sub(1) % u64::from(BLOCKS)).ok()? * STRIDE)
+    client.checked_sub(block(serial) * STRIDE)
+}
+
+fn block(serial: u64) -> u16 {
+    (serial.saturating_sub(1) % u64::from(BLOCKS)) as u16
 }
 
 /// Checks that a member's ports are free.
@@ -49,8 +53,14 @@ pub fn base(client: u16, serial: u64) -> Option<u16> {
 /// # Errors
 /// Returns a message that names the port in use and tells the user what to do.
 pub fn check(site: &Site, transport: &Transport) -> Result<(), String> {
+    check_except(site, transport, &[])
+}
+
+/// Like [`check`], for a running member that already has the sockets `own`.
+pub(super) fn check_except(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
+    let mut needed = site.sockets(transport).into_iter().filter(|socket| !own.contains(socket));
     let failed = |socket| Some((socket, TcpListener::bind(socket).err()?));
-    let Some((socket, error)) = site.sockets(transport).into_iter().find_map(failed) else { return Ok(()) };
+    let Some((socket, error)) = needed.find_map(failed) else { return Ok(()) };
     let (address, port) = (socket.ip(), socket.port());
     Err(match error.kind() {
         ErrorKind::AddrNotAvailable => format!(

@@ -1,6 +1,7 @@
 //! In-memory state of a member's process: how often it exited, and why it could not start. This state is lost
 //! when `up` exits, and counting then starts over.
 
+#[expect(clippy::disallowed_methods, reason = "the output of etcd only explains an exit")]
 pub(super) mod crash;
 mod oom;
 
@@ -130,14 +131,21 @@ impl ProcessState {
 
 /// Returns the end of etcd's output. Panics and flag errors occur after the last log line, so they come last.
 fn last_output(member_dir: &MemberDir) -> String {
-    let mut text = tail(&member_dir.log());
-    let errors = tail(&member_dir.stderr());
+    let mut text = last_run(&tail(&member_dir.log())).to_owned();
+    // After a fatal signal, Go prints more stacks than the end of the file holds.
+    let errors = crash::Stderr::open(member_dir).crash().unwrap_or_else(|| tail(&member_dir.stderr()));
     let errors = without_boilerplate(&errors);
     if !errors.is_empty() {
         text.push('\n');
         text.push_str(errors);
     }
     text
+}
+
+/// Strips the log entries of earlier runs, whose cause may have been fixed since.
+fn last_run(log: &str) -> &str {
+    let earlier = log.rsplit_once(r#""msg":"Running: ""#).and_then(|(before, _)| before.rfind('\n'));
+    log.get(earlier.unwrap_or_default()..).unwrap_or(log)
 }
 
 /// Strips what Go prints after an error: the usage text after an invalid flag, and the stack trace after a
@@ -147,6 +155,7 @@ fn without_boilerplate(errors: &str) -> &str {
     errors.get(..end.unwrap_or(errors.len())).unwrap_or(errors).trim()
 }
 
+#[expect(clippy::disallowed_methods, reason = "an unreadable log is no evidence")]
 fn tail(path: &Path) -> String {
     use std::io::{Read, Seek, SeekFrom};
     let read = || -> std::io::Result<String> {
@@ -157,13 +166,18 @@ fn tail(path: &Path) -> String {
         file.take(TAIL).read_to_end(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     };
-    // The member's state is still reported if its log is unreadable.
     read().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_earlier_run_is_no_evidence() {
+        let last = "\n{\"msg\":\"Running: \"}\naddress in use";
+        assert_eq!(last_run(&format!("invalid database{last}")), last);
+    }
 
     #[test]
     fn the_reported_log_line_is_the_cause_of_the_exit() {

@@ -18,7 +18,7 @@ use super::cluster_dir::{ClusterDir, MemberDir};
 /// # Errors
 /// Returns an error if the directory is not writable.
 pub fn write_request(request: &Path, now: Timestamp) -> Result<(), FileError> {
-    files::write(request, &format!("{now}\n"))
+    files::write_for_owner(request, &format!("{now}\n"))
 }
 
 /// Returns when a restart was last requested. A file that does not contain a timestamp is ignored.
@@ -26,16 +26,23 @@ pub(super) fn restart_requested(member_dir: &MemberDir) -> Option<Timestamp> {
     read_timestamp(&member_dir.restart_request())
 }
 
+/// Returns whether a replacement is known to be requested.
+pub(super) fn replace_requested(member_dir: &MemberDir) -> bool {
+    matches!(files::exists(&member_dir.replace_request()), Ok(true))
+}
+
 /// Returns when a CA rotation was last requested.
 pub(super) fn rotation_requested(dir: &ClusterDir) -> Option<Timestamp> {
     read_timestamp(&dir.rotation_request())
 }
 
+#[expect(clippy::disallowed_methods, reason = "an unreadable request causes no step")]
 fn read_timestamp(request: &Path) -> Option<Timestamp> {
     files::read(request).ok().flatten()?.trim().parse().ok()
 }
 
 /// Returns whether a member's process started after `requested_at` and is still running.
+#[expect(clippy::disallowed_methods, reason = "the caller keeps waiting")]
 pub fn restarted_since(dir: &ClusterDir, name: &MemberName, requested_at: Timestamp) -> bool {
     let recorded = files::read_yaml::<super::child::ProcessId>(&dir.member(name).pid());
     recorded

@@ -121,6 +121,7 @@ fn client_access(dir: &ClusterDir, record: &RecordFile) -> Result<ClientAccess, 
 }
 
 /// Adds the raft indexes of the members that are being replaced, as far as they can be read.
+#[expect(clippy::disallowed_methods, reason = "a restore must work on a cluster that cannot be observed")]
 async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> ClientAccess {
     for member in observe(dir).await.map(|world| world.incarnations).unwrap_or_default() {
         clients = match &member.report {
@@ -140,6 +141,7 @@ pub(crate) async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
 }
 
 /// Returns the etcd binaries that the members run, or were last started with.
+#[expect(clippy::disallowed_methods, reason = "the restore then asks for --etcd")]
 pub(crate) fn binaries_of_members(dir: &ClusterDir) -> Binaries {
     let members = Members::new(dir.clone(), Binaries::default());
     let used = readable_members(dir).unwrap_or_default().into_iter().filter_map(|(member, file)| {
@@ -166,6 +168,7 @@ pub(crate) fn import_password(dir: &ClusterDir, password: &Password) -> Result<(
 }
 
 /// Returns the `--port` that the cluster's members were created with, as far as their ports show it.
+#[expect(clippy::disallowed_methods, reason = "any free port works")]
 pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
     let names =
         (1..=record.record.serial).map(|serial| (serial, MemberName::nth(&record.name, &record.uid, serial)));
@@ -182,6 +185,7 @@ pub fn clear_abandoned(dir: &ClusterDir) {
 
 /// Returns whether the last restore replaced members that were all [exposed](server_only::is_exposed), and the spec
 /// has not changed since.
+#[expect(clippy::disallowed_methods, reason = "an unknown past grants no exception")]
 pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
     let former = ClusterDir::new(dir.replaced().join(files::names(&dir.replaced()).ok()?.pop()?));
     let spec = |dir: &ClusterDir| Some(files::read_yaml::<RecordFile>(&dir.record()).ok()??.spec);
@@ -286,11 +290,13 @@ impl ProcessPlatform {
 
 /// Stops all members, and replaces them with the complete restore in the directory `prepared`. The caller must
 /// hold the lock on the cluster directory. Returns the new location of the previous data, if there was any.
+/// No member is stopped unless the restored data can be used.
 ///
 /// # Errors
 /// Returns an error if a member cannot be stopped or a file operation fails. Either the data is unchanged, or
 /// the next [`finish`] completes the restore.
 pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
+    super::handover::check(members, prepared)?;
     members.stop_all().await?;
     files::rename(prepared, &members.dir.restored())?;
     members.process_states.lock().clear();
@@ -315,7 +321,7 @@ pub fn commit(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
 /// Returns an error if a file operation fails.
 pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     let restored = dir.restored();
-    if !restored.exists() {
+    if !files::exists(&restored)? {
         return Ok(None);
     }
     let former = restored.join("former");
@@ -323,8 +329,8 @@ pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     for name in REPLACED {
         let (fresh, path) = (restored.join(name), dir.root().join(name));
         // If the new entry is no longer in `restored/`, it is already in place.
-        if fresh.exists() {
-            if path.exists() {
+        if files::exists(&fresh)? {
+            if files::exists(&path)? {
                 files::rename(&path, &former.join(name))?;
             }
             files::rename(&fresh, &path)?;
@@ -344,6 +350,7 @@ pub fn finish(dir: &ClusterDir) -> Result<Option<PathBuf>, FileError> {
     Ok(retained)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the test compares with a known value")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -19,7 +19,7 @@ use super::{
 /// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
 /// own.
 pub(super) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
-    child::find_elsewhere(name, member_dir.root()).map_or(Ok(()), |(process, path)| {
+    child::find_elsewhere(name, member_dir.root())?.map_or(Ok(()), |(process, path)| {
         Err(ProcessError::RunsElsewhere { name: name.clone(), process, place: path })
     })
 }
@@ -85,7 +85,10 @@ pub fn record_join(
 pub(super) fn remove_partial_dirs(dir: &ClusterDir) -> Result<(), FileError> {
     let path = dir.members();
     for name in files::names(&path)?.iter().filter(|name| name.starts_with('.')) {
-        files::remove_dir(&path.join(name))?;
+        // The disk of a replaced member may have failed, which must not hold up the other members.
+        if let Err(error) = files::remove_dir(&path.join(name)) {
+            tracing::warn!(%error, "failed to delete the directory of a former member");
+        }
     }
     Ok(())
 }
@@ -96,7 +99,7 @@ pub(super) fn remove_partial_dirs(dir: &ClusterDir) -> Result<(), FileError> {
 /// # Errors
 /// Returns an error if a file operation fails.
 pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
-    let restores = [dir.restoring(), dir.restored(), dir.replaced(), dir.verifying()];
+    let restores = [dir.restoring(), dir.restore_request(), dir.restored(), dir.replaced(), dir.verifying()];
     for path in restores.into_iter().chain([dir.members(), dir.snapshots(), dir.tls()]) {
         files::remove_dir(&path)?;
     }

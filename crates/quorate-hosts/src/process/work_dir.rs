@@ -8,14 +8,10 @@ use std::{
     time::Duration,
 };
 
-use jiff::Timestamp;
 use quorate_util::files::FileError;
 use rustix::process::Signal;
 
-use super::{
-    ProcessError,
-    child::{self, ProcessId},
-};
+use super::{ProcessError, child};
 
 /// How often to check whether a killed process has exited, which takes milliseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -68,6 +64,7 @@ impl WorkDir {
     }
 
     /// Deletes a work directory of this user and ends its processes, unless a command is working in it.
+    #[expect(clippy::disallowed_methods, reason = "nothing is deleted after an error")]
     pub fn clear_if_abandoned(dir: PathBuf) {
         let Ok(locked_dir) = File::open(&dir) else { return };
         let is_own =
@@ -100,8 +97,7 @@ impl Drop for WorkDir {
 
 /// Kills the processes whose data is in the directory, and deletes its contents.
 fn clear(dir: &Path) -> std::io::Result<()> {
-    for pid in child::on_data_below(dir) {
-        let Ok(process) = ProcessId::of(pid, Timestamp::now()) else { continue };
+    for process in child::on_data_below(dir).map_err(std::io::Error::other)? {
         process.signal(Signal::KILL)?;
         while process.is_alive() {
             std::thread::sleep(POLL_INTERVAL);

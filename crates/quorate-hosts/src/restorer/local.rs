@@ -1,12 +1,15 @@
 //! Restore and recovery in local mode. The data is loaded next to the cluster. The process that holds the lock on the
 //! cluster directory, which is the command or the running `up`, then switches to that data.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::{fs, path::PathBuf};
 
 use quorate_backup::{
-    OnProgress, Origin, Restored, Salvaged, salvage,
+    OnProgress, Origin, Restored, SalvageError, Salvaged, salvage,
     survivors::{Candidate, Survivors, narrow},
 };
+use quorate_etcd::snapshot::SnapshotError;
 use quorate_plan::{MemberName, restore::losses, status::ClusterStatus};
 use quorate_util::files::{self, FileError};
 
@@ -15,6 +18,7 @@ use crate::process::{
     Members, ProcessError,
     binaries::Binaries,
     cluster_dir::ClusterDir,
+    handover::Handover,
     restore::{self, observe},
     state::{RecordFile, StoredRecord},
     work_dir::WorkDir,
@@ -63,7 +67,7 @@ impl Cluster<'_> {
     }
 
     /// Returns the members that a recovery can start from, or only the member `named`. Their snapshots are in `work`.
-    /// `on_unusable` receives each survivor whose data cannot be read.
+    /// `on_unusable` receives each survivor whose data etcd rejects.
     pub async fn survivors(
         &self,
         named: Option<&str>,
@@ -85,6 +89,10 @@ impl Cluster<'_> {
                         Ok(Salvaged { file, revision }) => {
                             (Some(revision), Data::Ready(Origin::Survivor(name.clone(), file)))
                         }
+                        // The data may be intact, and the most recent.
+                        Err(RestorerError::Salvage(error)) if named.is_none() && is_external(&error) => {
+                            return Err(RestorerError::Unread(name, error));
+                        }
                         Err(error @ RestorerError::Salvage(_)) => {
                             on_unusable(&name, &error);
                             continue;
@@ -105,12 +113,15 @@ impl Cluster<'_> {
         work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Origin> {
+        // The quorum may have returned while the prompt was waiting.
+        losses(&observe(self.dir).await?)?;
         members(self.dir).stop_all().await?;
         let Salvaged { file, .. } = self.snapshot(&name, work, on_progress).await?;
         Ok(Origin::Survivor(name, file))
     }
 
     /// Returns the binaries from `--etcd`, or else those of the members and from `PATH`.
+    #[expect(clippy::disallowed_methods, reason = "the binaries of the members are enough")]
     async fn binaries(&self) -> Result<Binaries> {
         let (found, used) = (Binaries::find(self.etcd).await, restore::binaries_of_members(self.dir));
         let is_known = self.etcd.is_empty() && used.versions().next().is_some();
@@ -181,47 +192,26 @@ impl Loaded {
     /// # Errors
     /// Returns an error if the cluster directory is not writable.
     pub fn transfer_lease(self, dir: &ClusterDir) -> Result<(Restored, Handover<'_>)> {
-        files::rename(self.work.path(), &dir.restore_request())?;
+        let handover = Handover::request(dir, self.work.path())?;
         self.work.keep();
-        Ok((self.restored, Handover(dir)))
-    }
-}
-
-/// A request to the running `up` to switch to loaded data.
-#[derive(Debug)]
-pub struct Handover<'a>(&'a ClusterDir);
-
-impl Handover<'_> {
-    /// Returns whether `up` has switched.
-    pub fn is_complete(&self) -> bool {
-        !self.0.restore_request().exists() && !self.0.restored().exists()
-    }
-
-    /// Deletes the request, so that a later `up` does not carry it out. Returns `false` if `up` has already taken it.
-    ///
-    /// # Errors
-    /// Returns an error if the withdrawn data cannot be deleted.
-    pub fn withdraw(&self) -> Result<bool> {
-        if files::rename(&self.0.restore_request(), &self.0.restoring()).is_err() {
-            return Ok(false);
-        }
-        files::remove_dir(&self.0.restoring())?;
-        Ok(true)
-    }
-
-    /// Returns the new location of the previous data, if there was any.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster directory cannot be read.
-    pub fn former_data(&self) -> Result<Option<PathBuf>> {
-        let replaced = self.0.replaced();
-        Ok(files::names(&replaced)?.into_iter().max().map(|name| replaced.join(name)))
+        Ok((self.restored, handover))
     }
 }
 
 /// Returns the highest revision in the last status that `up` wrote.
+#[expect(clippy::disallowed_methods, reason = "a restore must work without a status")]
 pub fn last_revision(dir: &ClusterDir) -> Option<i64> {
     files::read_yaml::<ClusterStatus>(&dir.status()).ok()??.revision
+}
+
+/// Returns whether an error comes from the machine, and says nothing about the data.
+fn is_external(error: &SalvageError) -> bool {
+    match error {
+        SalvageError::File(FileError::Io { source, .. }) => source.raw_os_error().is_some(),
+        error => {
+            matches!(error, SalvageError::Runs(_) | SalvageError::Snapshot(SnapshotError::NoRoom { .. }))
+        }
+    }
 }
 
 fn members(dir: &ClusterDir) -> Members {

@@ -14,7 +14,7 @@ use quorate_backup::{
     survivors::NoSuchSurvivor, timeline::Intent,
 };
 use quorate_plan::{
-    EtcdVersion, World,
+    EtcdVersion, MemberName, World,
     backups::VerifiedBackup,
     restore::{self, Next, Refusal},
 };
@@ -105,6 +105,11 @@ pub enum RestorerError {
     /// A survivor's data is unusable.
     #[error(transparent)]
     Salvage(#[from] SalvageError),
+    /// A survivor's data cannot be compared with that of the others.
+    #[error(
+        "cannot read member {0}, which may have the most recent data: {1}; or choose another member with --member"
+    )]
+    Unread(MemberName, #[source] SalvageError),
     /// The new member cannot be created.
     #[error(transparent)]
     Load(#[from] LoadError),

@@ -47,9 +47,7 @@ impl Stderr {
 
     /// Copies the file to `crash.log` if it has a stack trace, and returns the path of the copy.
     fn keep_stack(self) -> Option<PathBuf> {
-        if !self.head().contains("\ngoroutine ") {
-            return None;
-        }
+        self.crash()?;
         let (mut file, path) = (self.file?, self.crash_log);
         File::create(&path)
             .and_then(|mut copy| io::copy(&mut file, &mut copy))
@@ -58,6 +56,11 @@ impl Stderr {
             )
             .ok()?;
         Some(path)
+    }
+
+    /// Returns the start of the file, if it has a stack trace.
+    pub fn crash(&self) -> Option<String> {
+        Some(self.head()).filter(|head| head.contains("\ngoroutine "))
     }
 
     fn head(&self) -> String {

@@ -17,7 +17,7 @@ pub(in crate::process) struct OomCounter {
 impl OomCounter {
     /// Returns `None` if the process has exited, or if its cgroup has no memory accounting.
     pub fn of(process: &ProcessId) -> Option<Self> {
-        let cgroup = Cgroup::of(u32::try_from(process.pid).ok()?)?;
+        let cgroup = Cgroup::of(process.pid.unsigned_abs())?;
         let kills = cgroup.oom_kills()?;
         // The kernel counts a kill at once, but a large process takes a while to exit.
         (!process.is_killed() && process.is_alive()).then_some(Self { cgroup, kills })

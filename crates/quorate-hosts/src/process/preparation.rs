@@ -1,0 +1,107 @@
+//! Tries what a start needs, before a running member is stopped or a new member is created.
+
+use std::{fs, io, path::Path};
+
+use quorate_member::{binary::rejected_flag, data};
+use quorate_plan::{MemberName, MemberTemplate, evidence::shorten, preparation::Change};
+use quorate_util::files::{self, FileError};
+use rustix::{
+    fs::{Access, access, statvfs},
+    io::Errno,
+};
+
+use super::{
+    Members, ProcessError, cluster_dir::MemberDir, launch::arguments, network::Site, ports, state::MemberFile,
+};
+
+/// The space that etcd preallocates for its current and its next WAL file.
+const WAL_BYTES: u64 = 128_000_000;
+
+/// Returns the free space that a new member needs for a database of this size.
+pub(crate) fn room_for(database_bytes: u64) -> u64 {
+    database_bytes.saturating_add(WAL_BYTES)
+}
+
+impl Members {
+    /// Tries a change of a running member, without disturbing that member.
+    pub(crate) fn prepare(&self, name: &MemberName, change: &Change) -> Result<(), ProcessError> {
+        let (dir, current) = self.member(name)?;
+        let (Change::Restart(template) | Change::Replace(template)) = change;
+        let MemberTemplate { version, options, transport } = template.clone();
+        let next = MemberFile { version, options, transport, ..current.clone() };
+        if let Change::Replace(_) = change {
+            self.prepare_new(template, database_size(&dir).unwrap_or_default())?;
+        } else {
+            check_files(&dir)?;
+            let site = Site::of(&dir, &next)?;
+            ports::check_except(&site, &next.transport, &site.sockets(&current.transport))
+                .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
+        }
+        self.try_binary(&dir, &next)
+    }
+
+    /// Checks that a new member can be created, and can receive a database of this size.
+    pub(crate) fn prepare_new(&self, template: &MemberTemplate, bytes: u64) -> Result<(), ProcessError> {
+        let dir = self.dir.members();
+        let failed = |error| FileError::io("creating a member in", &dir, error);
+        fs::create_dir_all(&dir).and_then(|()| try_write(&dir)).map_err(failed)?;
+        let binaries = self.binaries.lock().clone();
+        if binaries.compatible(template.version).is_none() {
+            return Err(failed(io::Error::other(binaries.missing(template.version))).into());
+        }
+        let disk = statvfs(&dir).map_err(|error| failed(error.into()))?;
+        let (free, needed) = (disk.f_bavail.saturating_mul(disk.f_frsize), room_for(bytes));
+        // A file system without a limit reports no blocks.
+        if disk.f_blocks > 0 && free < needed {
+            let (free, needed) = (free / 1_000_000, needed.div_ceil(1_000_000));
+            let cause = format!("not enough space: {needed} MB are needed, and {free} MB are free");
+            return Err(failed(io::Error::new(io::ErrorKind::StorageFull, cause)).into());
+        }
+        Ok(())
+    }
+
+    /// Checks that the member's binary runs and accepts the member's flags.
+    pub(super) fn try_binary(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), ProcessError> {
+        let refuse = |why| ProcessError::NotStarted { name: file.name.clone(), why };
+        let binaries = self.binaries.lock().clone();
+        let binary = binaries.for_member(file.version, &dir.data()).map_err(refuse)?;
+        let Some(admission) = &file.admission else { return Ok(()) };
+        let flags = arguments(dir, file, &Site::of(dir, file)?, admission, false, true);
+        match rejected_flag(binary, &flags).map_err(|error| FileError::io("running", binary, error))? {
+            Some(line) => Err(refuse(format!("etcd rejects its flags: {}", shorten(&line)))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Checks that a start can write the member's files. A restart needs no room for the next WAL file, because the
+/// stopping etcd releases the one that it has preallocated.
+pub(super) fn check_files(dir: &MemberDir) -> Result<(), FileError> {
+    data::check_access(&dir.data())?;
+    check_writable(dir.root())?;
+    // The data may be on a disk of its own.
+    check_writable(&dir.data())?;
+    check_permission(&dir.log())
+}
+
+/// Checks that a file or directory is either missing or may be written.
+pub(super) fn check_permission(path: &Path) -> Result<(), FileError> {
+    match access(path, Access::WRITE_OK) {
+        Ok(()) | Err(Errno::NOENT) => Ok(()),
+        Err(error) => Err(FileError::io("writing to", path, error.into())),
+    }
+}
+
+fn check_writable(dir: &Path) -> Result<(), FileError> {
+    try_write(dir).map_err(|error| FileError::io("writing to", dir, error))
+}
+
+fn try_write(dir: &Path) -> io::Result<()> {
+    io::Write::write_all(&mut tempfile::tempfile_in(dir)?, &[1; 64 * 1024])
+}
+
+/// Returns the size of a member's database file, if it is known.
+#[expect(clippy::disallowed_methods, reason = "a failed disk must not prevent the member's replacement")]
+pub(super) fn database_size(dir: &MemberDir) -> Option<u64> {
+    Some(files::metadata(&dir.data().join("member/snap/db")).ok()??.len())
+}
