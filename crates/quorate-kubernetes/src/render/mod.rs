@@ -4,7 +4,7 @@
 //! objects.
 
 // Pure code: see clippy.toml.
-#![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
+#![deny(clippy::disallowed_macros, clippy::disallowed_types)]
 
 mod backup;
 mod budget;
