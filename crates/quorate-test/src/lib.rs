@@ -47,6 +47,7 @@ pub mod scenario;
 pub mod schema;
 pub mod shell;
 pub mod source;
+pub mod sweep;
 pub mod systemd;
 pub mod terminal;
 pub mod tree;

@@ -9,4 +9,5 @@ mod restored_clients;
 mod restores;
 mod scenarios;
 mod stores;
+mod sweep;
 mod versions;

@@ -1,0 +1,101 @@
+//! The cells of the sweep, and the choice among them.
+
+use std::fmt;
+
+use ring::digest::{SHA256, digest};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    Create,
+    ScaleOut,
+    ScaleIn,
+    RollingUpdate,
+    CertificateChange,
+    Move,
+    Restore,
+    Adoption,
+    Uninstall,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    PermissionDenied,
+    IoError,
+    FullDisk,
+    ReadOnlyDisk,
+    /// A file or a Secret is missing.
+    MissingFile,
+    AdmissionRefusal,
+    MachineDown,
+    TruncatedDatabase,
+    /// Root runs the commands on the cluster of an ordinary user.
+    OtherUser,
+}
+
+/// Which members have the fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    One,
+    All,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cell {
+    pub operation: Operation,
+    pub fault: Fault,
+    pub scope: Scope,
+}
+
+impl Operation {
+    /// Returns the size that the operation leads to, from three members.
+    pub fn size(self) -> usize {
+        match self {
+            Self::ScaleOut => 5,
+            Self::ScaleIn => 1,
+            Self::Uninstall => 0,
+            _ => 3,
+        }
+    }
+}
+
+impl fmt::Display for Cell {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}/{:?}/{:?}", self.operation, self.fault, self.scope)
+    }
+}
+
+impl Cell {
+    /// Returns all cells, in an order that depends only on `seed`.
+    pub(super) fn shuffled(seed: u64) -> Vec<Self> {
+        use {Fault::*, Operation::*};
+        let mut cells = Vec::new();
+        for operation in
+            [Create, ScaleOut, ScaleIn, RollingUpdate, CertificateChange, Move, Restore, Adoption, Uninstall]
+        {
+            for fault in [
+                PermissionDenied,
+                IoError,
+                FullDisk,
+                ReadOnlyDisk,
+                MissingFile,
+                AdmissionRefusal,
+                MachineDown,
+                TruncatedDatabase,
+                OtherUser,
+            ] {
+                cells.extend([Scope::One, Scope::All].map(|scope| Self { operation, fault, scope }));
+            }
+        }
+        cells.sort_by_cached_key(|cell| {
+            digest(&SHA256, format!("{seed} {cell}").as_bytes()).as_ref().to_vec()
+        });
+        cells
+    }
+
+    /// Returns whether the cell has all parts of one of the patterns, as in `Move/One,IoError`.
+    pub(super) fn matches(self, patterns: &str) -> bool {
+        let name = self.to_string();
+        let has = |part| name.split('/').any(|own| own == part);
+        patterns.split(',').any(|pattern| pattern.split('/').all(has))
+    }
+}
