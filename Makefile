@@ -33,7 +33,7 @@ test: setup ## test the main path of every feature against real etcd
 e2e: setup ## test the main path of every feature on the Kubernetes of $KUBECONFIG, with an unoptimized image
 	@scripts/test e2e
 
-test-all: setup ## run every test, or one suite of tests/suites.txt with SUITE=NAME
+test-all: setup ## run every suite that has not yet passed on these files, or one suite of tests/suites.txt with SUITE=NAME
 	@scripts/test $(or $(SUITE),all)
 
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME

@@ -33,6 +33,8 @@ jobs:
       - uses: ./.github/actions/setup
       - run: scripts/setup promtool:prometheus
       - run: make lint
+      # The nightly run repeats the suites that have already passed on this commit.
+      - run: rm -rf ~/.cache/quorate/results
       # Test hosts and mounts need root.
       - run: sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME" make "$TARGET"
         env:

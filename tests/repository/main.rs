@@ -8,8 +8,10 @@
     reason = "tests report failure by panicking"
 )]
 
+mod checkout;
 mod directions;
 mod docs;
 mod layout;
 mod purity;
+mod results;
 mod suites;

@@ -1,9 +1,8 @@
 //! Tests of `scripts/suites`, which assigns tests to suites and selects the long suites for CI.
 
-use std::{fs, process::Command};
-
 use quorate_test::tree;
-use tempfile::TempDir;
+
+use crate::checkout::Checkout;
 
 const TABLE: &str = "
 [suite hosts]
@@ -24,30 +23,7 @@ tests local::tls::renew
 tests hosts::
 ";
 
-/// A directory with a copy of the script, a table and a cache of its own.
-struct Checkout(TempDir);
-
 impl Checkout {
-    fn new(table: &str) -> Self {
-        let checkout = Self(tempfile::tempdir().unwrap());
-        let script = tree::path("scripts/suites");
-        checkout.sh(&format!("mkdir -p a/scripts a/tests; cp '{}' a/scripts", script.display())).unwrap();
-        fs::write(checkout.0.path().join("a/tests/suites.txt"), table).unwrap();
-        checkout
-    }
-
-    fn sh(&self, script: &str) -> Result<String, String> {
-        let mut command = Command::new("bash");
-        command.args(["-eo", "pipefail", "-c", script]).current_dir(&self.0).env_clear();
-        command.env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", self.0.path());
-        tree::output_text(&command.output().unwrap())
-    }
-
-    /// Runs a script in the copy, and joins the lines of its output with commas.
-    fn run(&self, script: &str) -> String {
-        self.sh(&format!("cd a; {script}")).unwrap().lines().collect::<Vec<_>>().join(", ")
-    }
-
     fn plan(&self, minutes: u32, paths: &str) -> String {
         self.run(&format!("printf '%s\\n' {paths} | scripts/suites plan {minutes}"))
     }
@@ -55,7 +31,7 @@ impl Checkout {
 
 #[test]
 fn the_module_assigns_a_test_and_every_pattern_must_match() {
-    let checkout = Checkout::new(TABLE);
+    let checkout = Checkout::new(TABLE, &["suites"]);
     let list = |local: &str| {
         format!(
             "binary() {{ echo \"Running $1 (deps/$2-0a1b)\"; printf '%s: test\\n' \"${{@:3}}\"; }}
@@ -83,7 +59,7 @@ fn the_module_assigns_a_test_and_every_pattern_must_match() {
 
 #[test]
 fn a_suite_runs_in_the_targets_that_have_its_module_or_a_repeated_test() {
-    let checkout = Checkout::new(TABLE);
+    let checkout = Checkout::new(TABLE, &["suites"]);
     checkout.run(
         "mkdir -p tests/{formats/long/{hosts,mixed_versions},hosts/long/hosts,kubernetes/long}
          touch tests/kubernetes/long/mixed_versions.rs",
@@ -95,7 +71,7 @@ fn a_suite_runs_in_the_targets_that_have_its_module_or_a_repeated_test() {
 
 #[test]
 fn the_most_relevant_suites_run_within_the_budget() {
-    let checkout = Checkout::new(TABLE);
+    let checkout = Checkout::new(TABLE, &["suites"]);
     assert_eq!(checkout.plan(0, "README.md"), "");
     assert_eq!(checkout.plan(0, "tests/hosts/long/hosts/power.rs"), "run hosts");
     assert_eq!(checkout.plan(0, "tests/local/tls/mod.rs"), "run disk");
@@ -119,7 +95,7 @@ fn the_most_relevant_suites_run_within_the_budget() {
 
 #[test]
 fn changes_count_from_the_previous_landing_or_else_from_recent_commits() {
-    let checkout = Checkout::new(TABLE);
+    let checkout = Checkout::new(TABLE, &["suites"]);
     let changed = |before: &str| checkout.run(&format!("{before}; scripts/suites changed | sort -V"));
     let count = |before: &str| changed(before).split(", ").count();
     assert_eq!(changed(":"), "scripts/suites, tests/suites.txt", "without git, every file counts");
@@ -145,7 +121,7 @@ fn changes_count_from_the_previous_landing_or_else_from_recent_commits() {
 #[test]
 fn every_source_file_selects_a_suite_and_every_suite_can_be_selected() {
     let table = tree::read("tests/suites.txt");
-    let checkout = Checkout::new(&table);
+    let checkout = Checkout::new(&table, &["suites"]);
     let root = tree::path("");
     let files =
         checkout.run(&format!("cd '{}'; find * -path target -prune -o -type f -print", root.display()));

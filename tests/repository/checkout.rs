@@ -1,0 +1,33 @@
+//! Runs the test scripts outside the repository.
+
+use std::{fs, process::Command};
+
+use quorate_test::tree;
+use tempfile::TempDir;
+
+/// A directory with copies of scripts, a table and a cache of its own.
+pub struct Checkout(TempDir);
+
+impl Checkout {
+    pub fn new(table: &str, scripts: &[&str]) -> Self {
+        let checkout = Self(tempfile::tempdir().unwrap());
+        for name in scripts {
+            let script = tree::path("scripts").join(name);
+            checkout.sh(&format!("mkdir -p a/scripts a/tests; cp '{}' a/scripts", script.display())).unwrap();
+        }
+        fs::write(checkout.0.path().join("a/tests/suites.txt"), table).unwrap();
+        checkout
+    }
+
+    pub fn sh(&self, script: &str) -> Result<String, String> {
+        let mut command = Command::new("bash");
+        command.args(["-eo", "pipefail", "-c", script]).current_dir(&self.0).env_clear();
+        command.env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", self.0.path());
+        tree::output_text(&command.output().unwrap())
+    }
+
+    /// Runs a script in the copy, and joins the lines of its output with commas.
+    pub fn run(&self, script: &str) -> String {
+        self.sh(&format!("cd a; {script}")).unwrap().lines().collect::<Vec<_>>().join(", ")
+    }
+}

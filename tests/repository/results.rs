@@ -1,0 +1,110 @@
+//! How `scripts/test` records results and continues an interrupted run, with a stand-in for cargo.
+
+use crate::checkout::Checkout;
+
+const TABLE: &str = "
+[suite first]
+[suite second]
+[needs nodes]
+tests local::long::second::on_nodes
+";
+
+/// Logs each test that it runs, and then runs the commands in the variable `ON_<test>`.
+const CARGO: &str = r#"#!/usr/bin/env bash
+case $* in
+  *kubernetes*--list*) echo 'Running main.rs (deps/kubernetes-0a)'; echo 'permissions::audit: test' ;;
+  *--list*)
+    echo 'Running main.rs (deps/local-0a)'
+    printf '%s: test\n' short long::first::{one,two} long::second::{three,on_nodes} ;;
+  *--exact*)
+    arguments=$*
+    for test in ${arguments#*--exact}; do
+      echo "${test##*::}" >>~/ran
+      hook=ON_${test##*::}
+      eval "${!hook}"
+      echo 'test result: ok. 1 passed; 0 failed'
+    done ;;
+esac
+"#;
+
+const EVERY_TEST: &str = "short audit one two three on_nodes";
+const PASSED: &str = "main passed, e2e passed, first passed, second passed";
+
+fn checkout() -> Checkout {
+    let checkout = Checkout::new(TABLE, &["suites", "results", "test"]);
+    checkout.run(&format!(
+        "mkdir -p ~/bin tests/local/long/{{first,second}}
+         cat >~/bin/cargo <<'END'\n{CARGO}END
+         echo 'exit 1' >scripts/tool; echo 'exit 0' >scripts/test-etcd; chmod +x ~/bin/* scripts/*
+         git config --global user.name Test; git config --global user.email test@example.com
+         git init; git add .; git commit --message=first"
+    ));
+    checkout
+}
+
+/// Runs a command, and returns its exit code, the tests that ran, and the results in the table.
+fn run(checkout: &Checkout, command: &str) -> [String; 3] {
+    let machine = "export PATH=~/bin:$PATH QUORATE_NODES=true QUORATE_LOAD_IMAGE=true";
+    [
+        &format!("{machine}; : >~/ran; set +e; {command} >~/output; echo $?"),
+        "xargs <~/ran",
+        "awk 'table { print $1, $2 } /^SUITE/ { table = 1 }' ~/output",
+    ]
+    .map(|script| checkout.run(script))
+}
+
+#[test]
+fn an_interrupted_run_continues_and_a_named_suite_always_runs() {
+    let checkout = checkout();
+    let run = |command| run(&checkout, command);
+    let interrupted = run("ON_one='kill $RUNNER' bash -c 'RUNNER=$$ exec scripts/test all'");
+    assert_eq!(interrupted, ["143", "short audit one two", ""]);
+    assert_eq!(run("scripts/test all"), ["0", "one two three on_nodes", PASSED]);
+    assert_eq!(run("scripts/test all"), ["0", "", PASSED]);
+    assert_eq!(run("scripts/test first"), ["0", "one two", "first passed"]);
+}
+
+#[test]
+fn a_failure_replaces_a_pass_also_in_a_filtered_run() {
+    let checkout = checkout();
+    let run = |command| run(&checkout, command);
+    let failed = PASSED.replace("first passed", "first failed");
+    assert_eq!(run("ON_two='exit 1' scripts/test all"), ["1", EVERY_TEST, &failed]);
+    assert_eq!(run("scripts/test all"), ["0", "one two", PASSED]);
+    assert_eq!(
+        run("ON_two='exit 1' QUORATE_TEST_FILTER=two scripts/test first"),
+        ["1", "two", "first failed"]
+    );
+    assert_eq!(run("scripts/test all"), ["0", "one two", PASSED]);
+}
+
+#[test]
+fn only_a_whole_suite_on_unchanged_files_passes() {
+    let checkout = checkout();
+    let run = |command| run(&checkout, command);
+    assert_eq!(run("ON_short='touch new' scripts/test main"), ["0", "short", "main outdated"]);
+    assert_eq!(run("rm new; ON_audit='exit 0' scripts/test e2e"), ["1", "audit", "e2e failed"]);
+    assert_eq!(run("QUORATE_TEST_FILTER=one scripts/test first"), ["0", "one", "first filtered"]);
+    assert_eq!(run("QUORATE_NODES= scripts/test second"), ["0", "three", "second incomplete"]);
+    assert_eq!(run("scripts/test all"), ["0", EVERY_TEST, PASSED]);
+    assert_eq!(run("QUORATE_TEST_FILTER=one scripts/test all")[..2], ["0", "one"]);
+    assert_eq!(run("QUORATE_TEST_FILTER=typo scripts/test first")[..2], ["1", ""]);
+    assert_eq!(run("scripts/test all"), ["0", "", PASSED]);
+}
+
+#[test]
+fn a_result_belongs_to_the_files_and_the_settings() {
+    let checkout = checkout();
+    let run = |command| run(&checkout, command);
+    for command in
+        ["scripts/test all", "QUORATE_CHAOS_SEED=2 scripts/test all", "touch new; scripts/test all"]
+    {
+        assert_eq!(run(command), ["0", EVERY_TEST, PASSED], "{command}");
+    }
+    let tested = checkout.run("git rev-parse --short HEAD; git add .; git commit --quiet --message=second");
+    assert_eq!(run("scripts/test all"), ["0", "", PASSED]);
+    assert_eq!(checkout.run("awk '/^second / { print $3 }' ~/output"), tested + "-dirty");
+    for _ in 0..2 {
+        assert_eq!(run("rm -rf .git; scripts/test all"), ["0", EVERY_TEST, PASSED]);
+    }
+}
