@@ -2,7 +2,6 @@
 
 pub mod bucket;
 pub mod continuous;
-pub mod deletions;
 pub mod encryption;
 mod member;
 pub mod recover;

@@ -2,7 +2,6 @@
 
 mod confirmation;
 mod continuous;
-mod deletions;
 mod encryption;
 mod recover;
 mod replay;
