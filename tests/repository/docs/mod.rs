@@ -9,7 +9,7 @@
 //! * ```` ```sh ```` is not run, and needs the comment `<!-- not run: REASON -->` above it.
 //!
 //! A tutorial runs from top to bottom. The troubleshooting pages and runbooks run section by section in a
-//! [`terminal::Terminal`], after a test has caused the failure. `convention.rs` lists those tests.
+//! [`quorate_test::terminal::Terminal`], after a test has caused the failure. `convention.rs` lists those tests.
 
 mod chinese;
 mod clients;
