@@ -91,12 +91,15 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
         all.contains(REFUSED) && !all.contains(r#"/replace-data":"#)
     });
     namespace.wait_ready("demo", 3);
+    let phase = || kubectl.must(&["get", "etcd", "demo", "--output=jsonpath={.status.restore.phase}"], "");
+    until("the status reports the withdrawal", phase, |phase| phase == "Withdrawn");
     until("only the previous members are left", || namespace.names(), |names| *names == members);
 
     // Restore in place. The cluster keeps serving until a member serves the restored data.
     let time = output.lines().find_map(|line| line.strip_prefix("time      ")).unwrap();
     let (before, elapsed) = (namespace.status("demo"), Instant::now());
     let restored = namespace.quorate(&["restore", "demo", "--at", time, "--yes"]);
+    assert_eq!(phase(), "Completed");
     println!("the data of three members was replaced after {:.1} s", elapsed.elapsed().as_secs_f64());
     assert!(restored.contains(&format!("restored  {location}")), "{restored}");
     assert_ne!(namespace.status("demo").cluster_id, before.cluster_id);

@@ -1,6 +1,7 @@
 //! Tests of races and failures that need the operator and a mock API server together.
 
 mod added_fields;
+mod passes;
 
 use std::{
     collections::BTreeMap,

@@ -199,4 +199,29 @@ mod tests {
         let running = cluster("the restore is refused: ", Some(json!({"operation": "Restore"})));
         assert_eq!(stage("now", &running, &running).unwrap(), Stage::InProgress);
     }
+
+    #[test]
+    fn the_losses_in_the_status_count_unless_an_older_operator_has_taken_over() {
+        let with_status = |annotation| {
+            let mut cluster = cluster("", annotation);
+            let added =
+                json!({"decision": {"rule": "r"}, "losses": {"survivors": [{"name": "c", "revision": 9}]}});
+            cluster.status.as_mut().unwrap().added = serde_json::from_value(added).unwrap();
+            candidates(&cluster, None).unwrap()
+        };
+        assert_eq!(with_status(None), ["c (revision 9)"]);
+        let newer = json!({"rule": "r", "operation": "Restore", "losses": {"survivors": {"b": 12}}});
+        assert_eq!(with_status(Some(newer)), ["b (revision 12)"]);
+    }
+
+    #[test]
+    fn a_command_follows_only_its_own_request() {
+        let mut now = cluster("", None);
+        let restore = json!({"asked": "earlier", "phase": "Withdrawn", "message": "no backup"});
+        now.status.as_mut().unwrap().added =
+            serde_json::from_value(json!({"decision": {}, "restore": restore})).unwrap();
+        assert_eq!(stage("now", &now, &now).unwrap(), Stage::InProgress);
+        assert!(stage("earlier", &now, &now).unwrap_err().to_string().starts_with("no backup"));
+        assert!(stage("replaced", &now, &now).unwrap_err().to_string().contains("was canceled"));
+    }
 }

@@ -10,6 +10,7 @@ use quorate_test::{
 use serde_json::json;
 
 use crate::{
+    adoption::{etcdctl, until},
     backup::s3,
     external_certificates::{
         ROLLOUT_TIMEOUT, YEAR, apply_secret, authority, leaf, member_files, reported, usable,
@@ -151,4 +152,47 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
     home.quorate(&["restore", "demo", "--yes"]);
     wait_recording();
     assert!(home.quorate(&["backup", "demo"]).contains("verified  yes"));
+}
+
+/// Only the operator can replace the lost member, and only a new certificate gives the operator the role for that.
+#[test]
+fn a_corrected_certificate_is_used_while_a_member_is_down() {
+    let (home, authority) = (TestNamespace::new("quorate-tls-locked-out"), authority("ours"));
+    let connect_as = |user: &str| {
+        let request = Request { common_name: user.into(), names: Vec::new() };
+        let issued = authority.issue(&request, Timestamp::now(), YEAR).unwrap();
+        apply_secret(&home, "my-client", authority.certificate(), &issued);
+    };
+    connect_as("nobody");
+    apply_secret(&home, "my-server", authority.certificate(), &leaf(&home, &authority, "client"));
+    home.apply_spec(
+        "demo",
+        "size: 3\ntls: {client: {mode: Secret, secretName: my-server, clientSecretName: my-client}}",
+    );
+    home.wait_ready("demo", 3);
+    let lost = home.follower();
+    for command in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        etcdctl(&home, &Vec::from_iter(command.split(' ')));
+    }
+    let wait_degraded = |reason: &str| {
+        home.wait("demo", reason, ROLLOUT_TIMEOUT, |status| {
+            status.condition("Degraded").is_some_and(|condition| condition.reason == reason)
+        })
+    };
+    wait_degraded("RoleMissing");
+    home.delete_with_data(&lost);
+    wait_degraded("MembersUnhealthy");
+    let field = "--output=jsonpath={.status.roleMissing}";
+    until(
+        "the status still reports the role",
+        || home.kubectl.must(&["get", "etcd", "demo", field], ""),
+        |missing| missing == "true",
+    );
+
+    connect_as("root");
+    home.wait("demo", "the lost member is replaced", ROLLOUT_TIMEOUT, |status| {
+        status.is("Ready")
+            && !status.is("Degraded")
+            && status.members.iter().all(|member| member.name != lost)
+    });
 }

@@ -1,6 +1,7 @@
 //! The long suite `failures`.
 
 mod divergence;
+mod explain;
 mod faults;
 mod guard;
 mod join;

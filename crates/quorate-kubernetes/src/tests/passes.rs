@@ -1,0 +1,197 @@
+//! Edits of an EtcdCluster between the stages of a reconcile pass, and what a pass writes to the EtcdCluster.
+
+use axum::http::{Request, Response};
+use kube::client::Body;
+use quorate_engine::{Engine, Platform};
+use quorate_plan::{ClusterId, MemberName, Policy, restore::Withdrawal};
+
+use super::*;
+use crate::{
+    cache::{cached::PvcView, store::Entry},
+    compat, labels,
+};
+
+/// A request whose member is refused, because `at` is not a point in time.
+const REQUEST: &str = r#"{"asked":"first","from":{"store":{"url":"s3://a"},"at":"never"}}"#;
+const NEXT_REQUEST: &str = r#"{"asked":"second","from":{"store":{"url":"s3://b"}}}"#;
+
+/// An API server that stores one formed EtcdCluster, and accepts any write to another object.
+struct Api {
+    cluster: Mutex<Value>,
+    /// The method and the path, from the resource on, of each write.
+    writes: Mutex<Vec<String>>,
+    /// The fields of the status that the CRD lacks.
+    pruned: &'static [&'static str],
+    stores: Arc<Stores>,
+}
+
+fn merge(object: &mut Value, patch: &Value) {
+    let Some(fields) = patch.as_object() else { return object.clone_from(patch) };
+    for (name, value) in fields {
+        merge(&mut object[name], value);
+        object.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+    }
+}
+
+impl Api {
+    async fn start(request: Option<&str>, pruned: &'static [&str]) -> (Arc<Self>, KubernetesPlatform) {
+        let (_server, shared) = operator(BTreeMap::new(), Identity::default()).await;
+        shared.setbacks.lock().insert(key("demo-b"), "no Pod can be rendered".into());
+        let stores = Arc::clone(&shared.writer.stores);
+        let api = Arc::new(Self { cluster: cluster().into(), writes: Mutex::default(), pruned, stores });
+        api.edit(&json!({ "metadata": { "annotations": { labels::FORMED: "c/1a", labels::REPLACE_DATA: request } } }));
+        api.deliver();
+        let server = Arc::clone(&api);
+        let client = Client::new(tower::service_fn(move |request| Arc::clone(&server).serve(request)), "ns");
+        let shared = Shared { writer: ApiWriter::new(client, Arc::clone(&api.stores)), ..shared };
+        (api, KubernetesPlatform::new(Arc::new(shared), &key("demo"), "c".into(), Arc::default()))
+    }
+
+    async fn serve(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
+        let (head, body) = request.into_parts();
+        let body: Value = serde_json::from_slice(&body.collect_bytes().await?).unwrap_or_default();
+        let path = head.uri.path().rsplit("/ns/").next().unwrap();
+        if head.method != Method::GET {
+            self.writes.lock().push(format!("{} {path}", head.method));
+        }
+        let version = &body["metadata"]["resourceVersion"];
+        let is_stale = !version.is_null() && *version != self.cluster.lock()["metadata"]["resourceVersion"];
+        let failure =
+            |code: u16, reason| (code, json!({ "status": "Failure", "reason": reason, "code": code }));
+        let (code, response) = match (head.method, path.split('/').next().unwrap()) {
+            (Method::GET | Method::DELETE, _) => failure(404, "NotFound"),
+            (_, "etcdclusters") if is_stale => failure(409, "Conflict"),
+            (_, "etcdclusters") => (200, self.edit(&body)),
+            (Method::PATCH, "etcdmembers") => (200, member(1, false)),
+            (Method::PATCH, "persistentvolumeclaims") => (200, json!({ "metadata": {} })),
+            _ => (200, body),
+        };
+        Ok(Response::builder().status(code).body(response.to_string().into_bytes().into()).unwrap())
+    }
+
+    fn edit(&self, patch: &Value) -> Value {
+        let mut cluster = self.cluster.lock();
+        let version: u64 = cluster["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
+        merge(&mut cluster, patch);
+        cluster["metadata"]["resourceVersion"] = (version + 1).to_string().into();
+        if let Some(Value::Object(status)) = cluster.get_mut("status") {
+            status.retain(|name, _| !self.pruned.contains(&name.as_str()));
+        }
+        cluster.clone()
+    }
+
+    fn request(&self, request: Option<&str>) {
+        self.edit(&json!({ "metadata": { "annotations": { labels::REPLACE_DATA: request } } }));
+    }
+
+    /// Sends the EtcdCluster to the cache, as the watch does.
+    fn deliver(&self) {
+        let cluster = serde_json::from_value(self.cluster.lock().clone()).unwrap();
+        self.stores.clusters.learn_entry(Entry::of_parsed(Ok(cluster), ClusterView::of));
+    }
+
+    fn annotation(&self, name: &str) -> Value {
+        self.cluster.lock()["metadata"]["annotations"][name].clone()
+    }
+
+    /// Returns the writes to a resource since the last call.
+    fn take_writes(&self, resource: &str) -> Vec<String> {
+        self.writes.lock().drain(..).filter(|write| write.contains(resource)).collect()
+    }
+}
+
+#[tokio::test]
+async fn a_step_does_not_remove_a_request_that_was_made_after_the_observation() {
+    for is_cached in [true, false] {
+        let (api, platform) = Api::start(Some(REQUEST), &[]).await;
+        platform.observe().await.unwrap();
+        api.request(Some(NEXT_REQUEST));
+        if is_cached {
+            api.deliver();
+        }
+        let withdrawn = platform.withdraw_restore(&Withdrawal::Source("no backup".into())).await;
+        let formed = platform.record_formed(ClusterId(0x2b)).await;
+        assert_eq!((withdrawn.is_ok(), formed.is_ok()), (is_cached, is_cached));
+        assert_eq!(api.annotation(labels::REPLACE_DATA), NEXT_REQUEST);
+        assert_eq!(api.annotation(labels::REPLACE_DATA_REFUSED), Value::Null);
+    }
+}
+
+#[tokio::test]
+async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() {
+    let (api, platform) = Api::start(Some(REQUEST), &[]).await;
+    let identity = Identity { cluster: Some("demo".into()), ..recreated().identity };
+    api.stores.claims.learn(PvcView { identity, cluster_uid: Some("c".into()), ..PvcView::default() });
+    platform.observe().await.unwrap();
+    api.request(None);
+    api.deliver();
+    platform.discard(&MemberName("demo-a".into())).await.unwrap();
+    assert_eq!(api.take_writes("persistentvolumeclaims"), ["PATCH persistentvolumeclaims/demo-a"]);
+}
+
+#[tokio::test]
+async fn a_new_member_gets_the_observed_spec() {
+    let (api, platform) = Api::start(None, &[]).await;
+    let template = platform.observe().await.unwrap().incarnations[0].template();
+    api.edit(&json!({ "spec": { "imagePullPolicy": "Never" } }));
+    api.deliver();
+    let name = MemberName("demo-b".into());
+    platform.reserve(&name, 2, &template, None).await.unwrap();
+    assert_eq!(platform.objects.member(&name).unwrap().object.spec.image_pull_policy, None);
+}
+
+#[tokio::test]
+async fn the_released_platform_withdraws_a_refused_restore() {
+    let (api, platform) = Api::start(Some(REQUEST), &[]).await;
+    let mut successor = member(1, false);
+    let metadata = json!({ "name": "demo-b", "uid": "n", "annotations": { labels::REPLACE_DATA: REQUEST } });
+    let from = &serde_json::from_str::<Value>(REQUEST).unwrap()["from"];
+    merge(&mut successor, &json!({ "metadata": metadata, "spec": { "serial": 2, "restores": from } }));
+    api.stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(successor).unwrap())));
+    compat::ensure(&platform).await.unwrap();
+    assert_eq!(api.annotation(labels::REPLACE_DATA), Value::Null);
+    assert!(api.annotation(labels::REPLACE_DATA_REFUSED).to_string().contains("invalid at"));
+    assert_eq!(api.take_writes("DELETE"), ["DELETE etcdmembers/demo-b"]);
+}
+
+#[tokio::test]
+async fn a_decision_is_written_once_and_can_be_read_with_an_older_crd() {
+    for pruned in [&[][..], &["decision", "restore"]] {
+        let (api, platform) = Api::start(Some(REQUEST), pruned).await;
+        api.edit(&json!({ "spec": { "paused": true } }));
+        api.deliver();
+        let mut engine = Engine::new(platform, Policy::kubernetes(), Arc::default(), None);
+        for _ in 0..3 {
+            engine.pass().await.unwrap();
+        }
+        assert_eq!(api.take_writes(""), ["PATCH etcdclusters/demo", "PATCH etcdclusters/demo/status"]);
+        assert_eq!(api.annotation(labels::DECISION), r#"{"rule":"paused"}"#);
+        let added = crate::admin::added_status(&serde_json::from_value(api.cluster.lock().clone()).unwrap());
+        let decision = added.decision.unwrap();
+        assert_eq!(
+            (decision.rule.as_deref(), decision.waiting_on.is_some()),
+            (Some("paused"), pruned.is_empty())
+        );
+        assert_eq!(added.restore.unwrap().asked, "first");
+    }
+}
+
+#[tokio::test]
+async fn the_status_reports_how_a_request_ended() {
+    for (annotations, phase) in [
+        (json!({}), "Canceled"),
+        (json!({ labels::REPLACE_DATA_REFUSED: "no backup" }), "Withdrawn"),
+        (json!({ labels::FORMED: "c/2b" }), "Completed"),
+    ] {
+        let (api, platform) = Api::start(Some(REQUEST), &[]).await;
+        api.edit(&json!({ "spec": { "paused": true } }));
+        let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
+        for expected in ["InProgress", phase, phase] {
+            api.deliver();
+            engine.pass().await.unwrap();
+            assert_eq!(api.cluster.lock()["status"]["restore"]["phase"], expected);
+            api.request(None);
+            api.edit(&json!({ "metadata": { "annotations": annotations } }));
+        }
+    }
+}
