@@ -1644,10 +1644,45 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              dataDiverged:
+                description: Whether the members were found to have different data.
+                type: boolean
               db:
                 default: ""
                 description: The size of the largest member database, such as `1.2Gi`. Empty if unknown.
                 type: string
+              decision:
+                description: >-
+                  The last decision, as `quorate explain` prints it. Absent while the cluster
+                  matches the spec.
+                nullable: true
+                properties:
+                  rule:
+                    description: The rule that decided. Absent if the cluster cannot be observed.
+                    nullable: true
+                    type: string
+                  steps:
+                    description: The steps, in order. Absent during a wait.
+                    items:
+                      description: A step of a decision.
+                      properties:
+                        member:
+                          default: ""
+                          description: The member that the step applies to. Empty if the step applies to the cluster.
+                          type: string
+                        step:
+                          default: ""
+                          description: The kind of step, such as `Promote`.
+                          type: string
+                      type: object
+                    type: array
+                  waitingOn:
+                    description: >-
+                      What ends the wait, such as `Quorum`, `Member`, `Certificates` or
+                      `Administrator`.
+                    nullable: true
+                    type: string
+                type: object
               join:
                 description: >-
                   The state of the migration. Absent unless the cluster was migrated from an
@@ -1708,6 +1743,37 @@ spec:
                 description: The name of the leader.
                 nullable: true
                 type: string
+              losses:
+                description: >-
+                  What `quorate recover` can start from. Absent unless a majority of the voters
+                  has lost its data.
+                nullable: true
+                properties:
+                  lost:
+                    default: []
+                    description: A description of each of the other voters.
+                    items:
+                      type: string
+                    type: array
+                  survivors:
+                    default: []
+                    description: The voters that still have their data, sorted by name.
+                    items:
+                      description: A voter that still has its data.
+                      properties:
+                        name:
+                          description: The member name.
+                          type: string
+                        revision:
+                          description: The revision of the member's data. Absent if the member does not respond.
+                          format: int64
+                          nullable: true
+                          type: integer
+                      required:
+                      - name
+                      type: object
+                    type: array
+                type: object
               members:
                 default: []
                 description: The members, sorted by name.
@@ -1809,6 +1875,29 @@ spec:
                 description: The number of ready members.
                 format: int64
                 type: integer
+              restore:
+                description: >-
+                  The progress of the last `quorate restore` or `quorate recover`. Kubernetes
+                  only.
+                nullable: true
+                properties:
+                  asked:
+                    default: ""
+                    description: When the request was made, which identifies the request.
+                    type: string
+                  message:
+                    description: Why the request was refused or withdrawn.
+                    nullable: true
+                    type: string
+                  phase:
+                    default: ""
+                    description: "`InProgress` or `Refused` while the request exists, and then `Completed`, `Withdrawn` (by the operator) or `Canceled` (by a user)."
+                    type: string
+                  replaces:
+                    description: The cluster ID before the restore.
+                    nullable: true
+                    type: string
+                type: object
               revision:
                 description: >-
                   The highest revision that any member has reported. A restored cluster continues
@@ -1816,6 +1905,11 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              roleMissing:
+                description: >-
+                  Whether etcd refuses Quorate's requests because Quorate's user lacks the root
+                  role.
+                type: boolean
               selector:
                 default: ""
                 description: The label selector for the cluster's objects, used by the scale subresource.
