@@ -1,4 +1,4 @@
-//! Validates an EtcdCluster's spec and converts it to the planner's desired state.
+//! Parses an EtcdCluster: validates its spec and converts that to the planner's desired state.
 
 use std::sync::Arc;
 
@@ -10,13 +10,15 @@ use quorate_plan::{Admission, Desired, Record, Side, Sides, certificates::Source
 
 use super::{
     effective::{Effective, check_added_fields, core_spec},
-    formed::{formed, parse_own_annotation},
+    formed::{formed, parse_own_annotation, record},
+    parsed::ParsedCluster,
 };
 use crate::{
     api_server::cluster::ClusterObjects,
     cache::cached::{MemberView, PvcView},
     error::KubernetesError,
-    labels, render,
+    labels,
+    render::{self, RestoreRequest},
 };
 
 /// Parses an annotation of an EtcdCluster as a timestamp.
@@ -24,8 +26,29 @@ pub(super) fn annotation(cluster: &EtcdCluster, name: &str) -> Option<Timestamp>
     cluster.annotations().get(name)?.parse().ok()
 }
 
+impl ParsedCluster {
+    /// Parses the cached EtcdCluster.
+    pub fn of(objects: &ClusterObjects) -> Result<Arc<Self>, KubernetesError> {
+        Self::new(objects, Effective::of(objects)?)
+    }
+
+    /// Fails if the spec in effect is invalid.
+    pub fn new(objects: &ClusterObjects, effective: Effective) -> Result<Arc<Self>, KubernetesError> {
+        let cluster = Arc::clone(&effective.cluster);
+        let (record, request) = (record(&cluster), RestoreRequest::of(&*cluster).transpose());
+        Ok(Arc::new(Self {
+            desired: desired(objects, &effective, &record, request.as_ref().err())?,
+            added: effective.added,
+            record,
+            request: request.ok().flatten(),
+            provenance: render::lineage(&cluster),
+            cluster,
+        }))
+    }
+}
+
 /// Validates the spec in effect and returns the desired state. `request_error` is why the restore request is invalid.
-pub(super) fn desired(
+fn desired(
     objects: &ClusterObjects,
     effective: &Effective,
     record: &Record,
