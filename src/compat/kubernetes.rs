@@ -7,7 +7,7 @@ use quorate_kubernetes::{
 };
 use quorate_member::guard::protocol::GuardState;
 use quorate_plan::{
-    PeerDomain, Scheme,
+    Data, PeerDomain, Scheme,
     compat::{Incarnation, blocker, drift},
 };
 
@@ -41,6 +41,8 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         pvc: facts.claim,
         guard: facts.guard,
         guard_blocker: facts.guard.and_then(|guard| blocker(guard.why.as_ref()?)),
+        guard_contents: facts.guard.map(|guard| Data::known(guard.started, guard.present).contents),
+        node_failed: false,
         clock_offset: facts.ahead,
         seen: facts.seen,
         formed: facts.formed,

@@ -127,6 +127,7 @@ impl KubernetesPlatform {
         let now = Timestamp::now();
         let (report, date) = response.unzip();
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
+        let guard_contents = report.as_ref().and_then(|report| report.data.clone()).map(Contents::from);
         let (guard, measured) = report.map(|report| (report.state, report.resources)).unzip();
         let measured = pod.as_ref().map(|pod| self.last_resource_report(pod, measured)).unwrap_or_default();
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
@@ -138,6 +139,8 @@ impl KubernetesPlatform {
             pvc: pvc.as_deref(),
             guard: guard.as_ref(),
             guard_blocker,
+            guard_contents,
+            node_failed: host.as_ref().is_some_and(|host| host.trouble.is_some()),
             clock_offset,
             seen: pod.as_deref().and_then(|pod| self.seen(pod)),
             formed: formed.is_some(),
@@ -166,7 +169,7 @@ impl KubernetesPlatform {
         if lingers && incarnation.ephemeral {
             incarnation.data.contents = Contents::Absent;
         }
-        let first_start = is_first_start(member, guard.as_ref());
+        let first_start = is_first_start(member, guard.as_ref()) && !incarnation.data.is_unreadable();
         let transport = &member.object.spec.transport;
         let ready = pod.as_ref().is_some_and(|pod| !pod.identity.deleting && pod.ready.is);
         let endpoint = pod.and_then(|pod| pod.address.clone()).map(|address| Endpoint {

@@ -72,7 +72,10 @@ fn read(files: &CertificateFiles) -> Result<Identity, String> {
 
 /// Validates a certificate, its key and the CA bundle. etcd starts with almost any certificate, and only its
 /// TLS handshakes fail later.
-fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timestamp) -> Result<(), String> {
+///
+/// # Errors
+/// Returns why a guard would not start etcd with them.
+pub fn validate(identity: &Identity, trust: &BTreeSet<AuthorityId>, now: Timestamp) -> Result<(), String> {
     let authorities = bundle(&identity.authorities).map_err(|error| error.to_string())?;
     let missing: Vec<_> = trust
         .iter()

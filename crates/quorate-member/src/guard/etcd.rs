@@ -1,7 +1,7 @@
 //! Starts and stops the etcd process.
 
 use std::{
-    collections::BTreeMap, os::unix::process::ExitStatusExt, path::Path, process::ExitStatus, time::Duration,
+    collections::BTreeMap, os::unix::process::ExitStatusExt, path::Path, process::{ExitStatus, Stdio}, time::Duration,
 };
 
 use quorate_util::subprocess;
@@ -17,7 +17,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval for checking whether etcd has closed its data.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Starts etcd, which inherits the guard's output streams. Only the proxy variables in `extra_env` reach etcd.
+/// Starts etcd, which logs to `stderr`. Only the proxy variables in `extra_env` reach etcd.
 ///
 /// # Errors
 /// Fails if the binary cannot be executed.
@@ -26,11 +26,13 @@ pub(super) fn spawn(
     flags: &[String],
     extra_env: &BTreeMap<String, String>,
     go_memory_limit: Option<u64>,
+    stderr: Stdio,
 ) -> std::io::Result<Child> {
     let proxies = extra_env.iter().filter(|(name, _)| subprocess::is_proxy(name));
     subprocess::command_in_container(binary, flags)
         .envs(proxies)
         .envs(go_memory_limit.map(|bytes| (GO_MEMORY_LIMIT, bytes.to_string())))
+        .stderr(stderr)
         .kill_on_drop(true)
         .env_remove(ASSIGNMENT)
         .spawn()
@@ -81,10 +83,10 @@ mod tests {
         for (script, expected) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -15 $$", 143)] {
             let flags = ["-c".to_owned(), script.to_owned()];
             let status =
-                spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None).unwrap().wait().await.unwrap();
+                spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None, Stdio::null()).unwrap().wait().await.unwrap();
             assert_eq!(code(status), expected, "{script}");
         }
-        assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None).is_err());
+        assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None, Stdio::null()).is_err());
     }
 
     #[tokio::test]
@@ -92,7 +94,7 @@ mod tests {
         let flags = ["-c".to_owned(), r#"[ "$https_proxy" = chosen ]"#.to_owned()];
         let extra_env = [("https_proxy".to_owned(), "chosen".to_owned())].into();
         assert!(
-            spawn(Path::new("/bin/sh"), &flags, &extra_env, None).unwrap().wait().await.unwrap().success()
+            spawn(Path::new("/bin/sh"), &flags, &extra_env, None, Stdio::null()).unwrap().wait().await.unwrap().success()
         );
     }
 
@@ -104,7 +106,7 @@ mod tests {
         let database = File::create(snap.join("db")).unwrap();
         let script = format!("trap '' TERM; : > {}; exec sleep 60", unresponsive.display());
         let mut child =
-            spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None).unwrap();
+            spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None, Stdio::null()).unwrap();
         while !unresponsive.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }

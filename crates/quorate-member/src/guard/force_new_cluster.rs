@@ -18,10 +18,13 @@ use crate::EtcdReadiness;
 impl Guard {
     /// Returns whether a new cluster must still be forced, which is the case while the volume marker has the
     /// UID of the previous member instance.
-    pub(super) fn must_force_new_cluster(&self) -> bool {
+    pub(super) fn must_force_new_cluster(&self) -> Result<bool, String> {
         let assignment = &self.state.assignment;
-        let before = matches!(self.state.markers.owner(), Owner::Marked(mark) if mark.uid != assignment.uid);
-        assignment.alone && before
+        match self.state.markers.owner() {
+            Owner::Marked(mark) => Ok(assignment.alone && mark.uid != assignment.uid),
+            Owner::Unmarked => Ok(false),
+            Owner::Unreadable(error) => Err(error),
+        }
     }
 
     /// Runs etcd until it serves as a single-member cluster, stops it and marks the volume. Returns the exit

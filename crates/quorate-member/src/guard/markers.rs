@@ -1,17 +1,19 @@
 //! The guard's persistent state: marker files on the member's volume and in its Pod.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::{
     io::ErrorKind,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
-use quorate_plan::Admission;
+use quorate_plan::{Admission, Contents};
 use quorate_util::files::{self, FileError};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::start_check::{Owner, VolumeMark};
-use crate::data_present;
+use super::{protocol::DataReport, start_check::{Owner, VolumeMark}};
+use crate::data;
 
 /// The paths of the guard's files on the volume and in the Pod directory.
 #[derive(Debug, Clone)]
@@ -64,25 +66,38 @@ impl Markers {
         self.pod.join("admission.json")
     }
 
-    /// Returns whether the data directory has a write-ahead log and a database.
-    pub fn present(&self) -> bool {
-        data_present(&self.data())
+    /// Observes the data directory, and whether a new etcd process could start on it.
+    pub fn inspect(&self) -> DataReport {
+        let path = self.data();
+        match (data::contents(&path), data::check_access(&path), self.owner()) {
+            (Contents::Absent, ..) => DataReport::Absent,
+            (_, Err(error), _) => DataReport::Unreadable(self.refusal(&error)),
+            (Contents::Unreadable(error), ..) | (.., Owner::Unreadable(error)) => DataReport::Unreadable(error),
+            (Contents::Truncated, ..) => DataReport::Truncated,
+            (Contents::Present | Contents::Terminating, ..) => DataReport::Present,
+        }
     }
 
     /// Reads the owner of the volume from its marker.
     pub fn owner(&self) -> Owner {
-        match read_json(&self.volume_mark()) {
+        let path = self.volume_mark();
+        match files::read(&path).map(|text| text.map(|text| serde_json::from_str(&text))) {
             Ok(None) => Owner::Unmarked,
-            Ok(Some(mark)) => Owner::Marked(mark),
-            Err(error) => Owner::Unreadable(format!(
-                "{error}; this file identifies the owner of the volume, so restore it or bind another volume"
+            Ok(Some(Ok(mark))) => Owner::Marked(mark),
+            Ok(Some(Err(error))) => Owner::Unreadable(format!(
+                "{} is corrupt: {error}; this file identifies the owner of the volume, so restore it or bind another volume",
+                path.display()
             )),
+            Err(error) => Owner::Unreadable(self.refusal(&error)),
         }
     }
 
-    /// Returns whether etcd was started before in this Pod. Assumes so if the marker cannot be checked.
-    pub fn started_in_pod(&self) -> bool {
-        self.pod_mark().try_exists().unwrap_or(true)
+    /// Returns whether etcd was started before in this Pod.
+    ///
+    /// # Errors
+    /// Fails if the marker cannot be checked.
+    pub fn started_in_pod(&self) -> Result<bool, FileError> {
+        files::exists(&self.pod_mark())
     }
 
     /// Returns the bootstrap settings from an earlier start request in this Pod.
@@ -109,19 +124,20 @@ impl Markers {
         if self.owner() != Owner::Marked(mark.clone()) {
             write_json(&self.volume_mark(), mark)?;
         }
-        match self.started_in_pod() {
+        match self.started_in_pod()? {
             true => Ok(()),
             false => files::write(&self.pod_mark(), ""),
         }
     }
 
-    /// Describes a failed write to the volume, with its owner if permission was denied. Kubernetes does not
+    /// Describes a failed access to the volume, with its owner if permission was denied. Kubernetes does not
     /// change the ownership of some volume types, such as hostPath and NFS.
     pub fn refusal(&self, error: &FileError) -> String {
         let denied =
             matches!(error, FileError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
-        match std::fs::metadata(&self.volume).ok().filter(|_| denied) {
-            Some(volume) => format!(
+        // The mount point may belong to root although the data belongs to the user who ran etcd.
+        match std::fs::metadata(self.data()).or_else(|_| std::fs::metadata(&self.volume)) {
+            Ok(volume) if denied => format!(
                 "{error}: the volume belongs to user {} and group {}, but the container runs as user {}; \
                  change the owner of the volume, or run as its owner by setting \
                  spec.podTemplate.spec.securityContext",
@@ -129,7 +145,7 @@ impl Markers {
                 volume.gid(),
                 rustix::process::geteuid().as_raw()
             ),
-            None => error.to_string(),
+            _ => error.to_string(),
         }
     }
 
@@ -169,14 +185,14 @@ mod tests {
             std::fs::create_dir(item).unwrap();
         }
         let markers = Markers::new(&volume, &pod);
-        assert_eq!((markers.owner(), markers.started_in_pod()), (Owner::Unmarked, false));
+        assert_eq!((markers.owner(), markers.started_in_pod().unwrap()), (Owner::Unmarked, false));
         let mark = VolumeMark { name: MemberName("demo-a".into()), uid: "u-1".into(), started: true };
         markers.mark(&mark).unwrap();
-        assert_eq!((markers.owner(), markers.started_in_pod()), (Owner::Marked(mark.clone()), true));
+        assert_eq!((markers.owner(), markers.started_in_pod().unwrap()), (Owner::Marked(mark.clone()), true));
         std::fs::write(volume.join("quorate.json"), "{").unwrap();
         assert!(matches!(markers.owner(), Owner::Unreadable(why) if why.contains("quorate.json is corrupt")));
         markers.unmark().unwrap();
-        assert_eq!((markers.owner(), markers.started_in_pod()), (Owner::Unmarked, false));
+        assert_eq!((markers.owner(), markers.started_in_pod().unwrap()), (Owner::Unmarked, false));
         std::fs::remove_dir(&volume).unwrap();
         let error = markers.mark(&mark).unwrap_err().to_string();
         assert!(error.starts_with("writing ") && error.contains("quorate.json"), "{error}");

@@ -11,6 +11,7 @@ mod etcd;
 mod force_new_cluster;
 mod install;
 mod leadership;
+mod log;
 mod markers;
 mod names;
 mod peers;
@@ -25,6 +26,7 @@ mod start_check;
 mod state;
 mod version;
 
+pub use certificates::validate as validate_certificate;
 pub use command::{addresses, flags, wildcard_address};
 pub use install::{InstallError, install};
 pub use run::{GuardError, Setup, run};

@@ -65,8 +65,12 @@ impl Pressure {
         let throttled =
             ratio(100 * increase(|of| of.throttling.throttled), increase(|of| of.throttling.periods));
         let wait = ratio(increase(|of| of.cpu_wait.as_millis() as u64), increase(|of| of.time_slices));
-        // A throttled thread waits too, but a higher request would not help it.
-        let wait = if throttled < THROTTLED.end { wait } else { 0 };
+        // A throttled thread waits too, but a higher request would not help it. A long wait then counts against the limit.
+        let (throttled, wait) = match (throttled >= THROTTLED.end, wait >= STARVED.begin) {
+            (true, true) => (THROTTLED.begin, 0),
+            (true, false) => (throttled, 0),
+            (false, _) => (throttled, wait),
+        };
         [
             self.memory.update(memory, MEMORY).then_some(Shortage::NearMemoryLimit),
             self.throttled.update(throttled, THROTTLED).then_some(Shortage::Throttled),
@@ -142,7 +146,7 @@ mod tests {
     #[test]
     fn waiting_for_a_cpu_is_attributed_to_the_limit_or_to_other_processes() {
         for (wait_ms, throttled, expected) in
-            [(1, 2, None), (80, 0, Some(Shortage::Starved)), (80, 45, Some(Shortage::Throttled))]
+            [(1, 2, None), (80, 0, Some(Shortage::Starved)), (80, 45, Some(Shortage::Throttled)), (80, 18, Some(Shortage::Throttled)), (1, 18, None)]
         {
             let mut pressure = Pressure::default();
             let sample = |n: u64| Sample {

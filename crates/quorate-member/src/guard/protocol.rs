@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
-    Admission, Blocker, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Transport, compat,
+    Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Transport, compat,
     version::Minor,
 };
 use serde::{Deserialize, Serialize};
@@ -185,6 +185,54 @@ pub struct GuardReport {
     /// Empty for a guard up to 08effe3.
     #[serde(default)]
     pub resources: ResourceReport,
+    /// A guard up to 7304d5e sends only [`GuardState::present`], which it also sets to `false` after an error.
+    pub data: Option<DataReport>,
+}
+
+/// What a guard finds on its volume. A new variant would make the whole report invalid for an older operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DataReport {
+    /// See [`Contents::Present`].
+    Present,
+    /// See [`Contents::Truncated`].
+    Truncated,
+    /// See [`Contents::Absent`].
+    Absent,
+    /// The data or a marker cannot be opened, with this error.
+    Unreadable(String),
+}
+
+impl From<DataReport> for Contents {
+    fn from(report: DataReport) -> Self {
+        match report {
+            DataReport::Present => Self::Present,
+            DataReport::Truncated => Self::Truncated,
+            DataReport::Absent => Self::Absent,
+            DataReport::Unreadable(error) => Self::Unreadable(error),
+        }
+    }
+}
+
+/// The line of JSON that a guard prints after etcd has crashed, followed by the lines of etcd's log that state the cause.
+/// The guard then exits, and Kubernetes copies the end of its log into the Pod's status.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExitReport {
+    /// The state of the volume.
+    pub data_after_exit: DataReport,
+}
+
+impl ExitReport {
+    /// Splits a container's termination message into the report and etcd's log. There is no report if the guard was
+    /// killed, or is from a release up to 7304d5e.
+    pub fn split(message: &str) -> (Option<Self>, &str) {
+        for line in message.split_inclusive('\n') {
+            if let (Ok(report), Some((before, after))) = (serde_json::from_str(line), message.split_once(line)) {
+                return (Some(report), if after.is_empty() { before } else { after });
+            }
+        }
+        (None, message)
+    }
 }
 
 /// What a guard has measured about etcd's CPU and memory.
@@ -236,7 +284,7 @@ pub struct GuardState {
     pub unfit: Option<String>,
     /// Whether the guard has evidence that the member has started before.
     pub started: bool,
-    /// Whether the data directory has both a write-ahead log and a database.
+    /// Whether the data directory has both a write-ahead log and a database. Unreadable data counts as present.
     pub present: bool,
     /// The time when etcd was started.
     #[serde(default, skip_serializing_if = "Option::is_none")]

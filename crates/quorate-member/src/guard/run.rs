@@ -1,5 +1,7 @@
 //! The guard's main loop: wait until etcd may start, start it, and exit when it exits.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::{io, net::SocketAddr, path::PathBuf, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use quorate_etcd::http::Http;
@@ -9,11 +11,12 @@ use tokio::{net::TcpListener, process::Child, time::MissedTickBehavior};
 
 use super::{
     command, etcd, leadership,
+    log::EtcdLog,
     markers::Markers,
     names,
     peers::{self, PeerReport},
     pressure::SAMPLE_INTERVAL,
-    protocol::{Assignment, Phase},
+    protocol::{Assignment, DataReport, ExitReport, Phase},
     readiness::Readiness,
     resources::Monitor,
     server,
@@ -21,7 +24,7 @@ use super::{
     state::SharedState,
     version,
 };
-use crate::{Addresses, has_log, is_unresponsive};
+use crate::{Addresses, data_present, has_log, is_unresponsive};
 
 /// The interval for rechecking whether etcd may start, and for checking the data directory while etcd runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,6 +88,7 @@ pub(super) struct Guard {
     pub(super) etcd: PathBuf,
     pub(super) addresses: Addresses,
     pub(super) readiness: Arc<Readiness>,
+    log: EtcdLog,
 }
 
 /// Supervises a member until etcd exits or a stop signal arrives. Returns etcd's exit code, or 0 if the guard
@@ -101,7 +105,7 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
     let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_dir), certificates));
     let readiness = Arc::new(Readiness::new(Http::keeping(), command::readyz(&addresses)));
     state.etcd.get_or_init(|| etcd.clone());
-    let guard = Guard { state: Arc::clone(&state), etcd, addresses, readiness: Arc::clone(&readiness) };
+    let guard = Guard { state: Arc::clone(&state), etcd, addresses, readiness: Arc::clone(&readiness), log: EtcdLog::default() };
     tokio::select! {
         ended = server::serve(listener, state, readiness) => {
             Err(failed(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())))
@@ -128,7 +132,7 @@ impl Guard {
                     status = status.to_string(),
                     "etcd exited while forcing a single-member cluster"
                 );
-                return Ok(etcd::code(status));
+                return Ok(self.report_exit(status).await);
             }
         }
         let source = self.state.assignment.restores.as_ref().filter(|_| ready.first);
@@ -155,15 +159,17 @@ impl Guard {
         let finished = self.until_exit(&mut child, &ready, monitor, signals, &mut seen).await;
         // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
         self.unmark_if(!seen && !has_log(&self.state.markers.data()));
-        finished.map_err(GuardError::Lost).map(|status| status.map_or(0, etcd::code))
+        match finished.map_err(GuardError::Lost)? {
+            Some(status) => Ok(self.report_exit(status).await),
+            None => Ok(0),
+        }
     }
 
     pub(super) fn not_run(&self, source: io::Error) -> GuardError {
         GuardError::NotRun(self.etcd.clone(), source)
     }
 
-    /// Waits until etcd may start. Writes the start markers, unless a restore or a forced new cluster comes
-    /// first.
+    /// Waits until etcd may start.
     async fn until_startable(&self) -> Ready {
         let mut report: Option<PeerReport> = None;
         let mut resolved = None;
@@ -187,18 +193,10 @@ impl Guard {
                 continue;
             }
             match (verdict, report.take()) {
-                (Verdict::Start { first }, Some(report)) => {
-                    let force_new_cluster = self.must_force_new_cluster();
-                    // These two cases write the markers later, after forcing the new cluster or restoring.
-                    let later = force_new_cluster || (first && self.state.assignment.restores.is_some());
-                    let marked = if later { Ok(()) } else { self.mark(first) };
-                    match marked {
-                        Ok(()) => {
-                            return Ready { first, initial_check: first || report.quorum, force_new_cluster };
-                        }
-                        Err(error) => self.back_off(Phase::Refused, error).await,
-                    }
-                }
+                (Verdict::Start { first }, Some(report)) => match self.approve(first, report) {
+                    Ok(ready) => return ready,
+                    Err(error) => self.back_off(Phase::Refused, error).await,
+                },
                 // A member with its own data always starts. The peers only determine whether the initial
                 // corruption check can run.
                 (Verdict::Start { .. }, None) => {
@@ -209,6 +207,22 @@ impl Guard {
                 (Verdict::Refuse(reason), _) => self.back_off(Phase::Refused, reason).await,
             }
         }
+    }
+
+    /// Writes the start markers, unless a restore or a forced new cluster comes first.
+    fn approve(&self, first: bool, report: PeerReport) -> Result<Ready, String> {
+        let force_new_cluster = self.must_force_new_cluster()?;
+        let restores = first && self.state.assignment.restores.is_some();
+        if !force_new_cluster && !restores {
+            self.mark(first)?;
+        }
+        Ok(Ready { first, initial_check: first || report.quorum, force_new_cluster })
+    }
+
+    /// Prints why etcd has exited, and returns its exit code.
+    async fn report_exit(&self, status: ExitStatus) -> u8 {
+        self.log.repeat_cause(status, &ExitReport { data_after_exit: self.state.markers.inspect() }).await;
+        etcd::code(status)
     }
 
     /// Returns an HTTP client with the member's current certificates.
@@ -289,7 +303,8 @@ impl Guard {
     }
 
     pub(super) fn spawn(&self, flags: &[String], monitor: &Monitor) -> io::Result<Child> {
-        etcd::spawn(&self.etcd, flags, &self.state.assignment.options.extra_env, monitor.go_memory_limit)
+        let extra_env = &self.state.assignment.options.extra_env;
+        etcd::spawn(&self.etcd, flags, extra_env, monitor.go_memory_limit, self.log.pipe()?)
     }
 
     pub(super) fn flags(&self, ready: &Ready, addresses: &Addresses) -> Vec<String> {
@@ -331,8 +346,8 @@ impl Guard {
                     joins = false;
                     tracing::info!("restarting etcd: it has caught up, but its client port does not respond");
                     etcd::stop(child, &self.state.markers.data()).await;
-                    // The data has just been lost. Exit, and let the restarted guard handle that.
-                    if !self.state.markers.present() {
+                    // The data has just become unusable. Exit, and let the restarted guard handle that.
+                    if self.state.markers.inspect() != DataReport::Present {
                         return Ok(None);
                     }
                     let again = Ready { first: false, initial_check: false, ..*ready };
@@ -345,7 +360,7 @@ impl Guard {
                     }
                 }
                 () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
-                    let now = self.state.markers.present();
+                    let now = data_present(&self.state.markers.data());
                     *seen |= now;
                     if *seen && present && !now {
                         tracing::error!(
@@ -359,6 +374,7 @@ impl Guard {
         self.state.set_phase(Phase::Stopping, None);
         leadership::transfer(&self.http(), &self.addresses).await;
         etcd::stop(child, &self.state.markers.data()).await;
+        self.log.finish().await;
         Ok(None)
     }
 }

@@ -1,5 +1,7 @@
 //! The state that the guard's HTTP server shares with its main loop.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
@@ -16,7 +18,7 @@ use tokio::sync::Notify;
 use super::{
     certificates,
     markers::Markers,
-    protocol::{Assignment, GuardReport, GuardState, Phase, ReasonCode, ResourceReport, Start},
+    protocol::{Assignment, DataReport, GuardReport, GuardState, Phase, ReasonCode, ResourceReport, Start},
     start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start},
 };
 use crate::Snapshots;
@@ -97,6 +99,11 @@ impl SharedState {
 
     /// Decides whether etcd may start, given the peers' responses.
     pub(super) fn check_start(&self, peers: Peers) -> Verdict {
+        let (present, pod_mark) = match (self.markers.inspect(), self.markers.started_in_pod()) {
+            (DataReport::Unreadable(error), _) => return Verdict::Refuse(error),
+            (_, Err(error)) => return Verdict::Refuse(error.to_string()),
+            (data, Ok(pod_mark)) => (data != DataReport::Absent, pod_mark),
+        };
         let mut current = self.current.lock();
         current.peers_saw_start |= peers == Peers::Started;
         if !current.may_start && current.admission.is_some() && self.started_at.elapsed() >= OPERATOR_TIMEOUT
@@ -112,9 +119,9 @@ impl SharedState {
             uid: &self.assignment.uid,
             admission: current.admission.as_ref().map(|admission| admission.state),
             told_started: self.assignment.started,
-            pod_mark: self.markers.started_in_pod(),
+            pod_mark,
             owner: self.markers.owner(),
-            present: self.markers.present(),
+            present,
             peers,
             word: current.may_start,
         })
@@ -183,6 +190,9 @@ impl SharedState {
     /// Returns the response to `GET /state`.
     pub(super) fn report(&self) -> GuardReport {
         let marked = matches!(self.markers.owner(), Owner::Marked(mark) if mark == self.mark());
+        let data = self.markers.inspect();
+        #[expect(clippy::disallowed_methods, reason = "the description is only displayed")]
+        let restored = files::read(&self.markers.restored()).ok().flatten();
         let current = self.current.lock();
         let state = GuardState {
             phase: current.phase,
@@ -191,14 +201,14 @@ impl SharedState {
             started: self.assignment.started
                 || current.peers_saw_start
                 || marked
-                || self.markers.started_in_pod(),
-            present: self.markers.present(),
+                || matches!(self.markers.started_in_pod(), Ok(true)),
+            present: data != DataReport::Absent,
             since: current.since,
             told: current.admission.clone().filter(|_| current.may_start),
             snapshots: self.snapshots.seen(),
-            restored: files::read(&self.markers.restored()).ok().flatten(),
+            restored,
         };
-        GuardReport { state, code: Some(current.code), resources: self.resources.lock().clone() }
+        GuardReport { state, code: Some(current.code), resources: self.resources.lock().clone(), data: Some(data) }
     }
 
     /// Accepts a request for the first start. Repeating the same request succeeds.
@@ -309,6 +319,25 @@ mod tests {
         let taken = state.accept_start(Start { admission: admission("t") });
         assert!(matches!(taken, Err(StartError::NotSaved(_))), "{taken:?}");
         assert_eq!(state.admission(), None);
+    }
+
+    #[test]
+    fn nothing_starts_on_unreadable_data_or_markers() {
+        for (broken, is_absent) in [("data", false), ("quorate.json", true), ("started", true)] {
+            let dir = tempfile::tempdir().unwrap();
+            let state = state(dir.path(), None);
+            state.accept_start(Start { admission: admission("t") }).unwrap();
+            // Unlike a permission, a link to itself stops root too.
+            std::os::unix::fs::symlink(broken, dir.path().join(broken)).unwrap();
+            let Verdict::Refuse(error) = state.check_start(Peers::Silent) else { panic!("{broken}") };
+            assert!(error.contains(broken) && error.contains("symbolic links"), "{error}");
+            let report = state.report();
+            let expected = if is_absent { DataReport::Absent } else { DataReport::Unreadable(error) };
+            assert_eq!(report.data, Some(expected));
+            assert_eq!((report.state.started, report.state.present), (false, !is_absent), "for an old operator");
+            std::fs::remove_file(dir.path().join(broken)).unwrap();
+            assert_eq!(state.check_start(Peers::Silent), Verdict::Start { first: true });
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::{
     certificates::Source,
     reason::Reason,
     transport::{AuthorityId, Listen, Side},
-    world::{Incarnation, World},
+    world::{Incarnation, PlatformKind, World},
 };
 
 /// A problem that prevents members from switching to the desired peer or client certificates.
@@ -19,7 +19,7 @@ pub struct Obstacle {
     pub passes: bool,
 }
 
-/// Returns the problem with the peer or client certificates, or `None` if there is none or TLS is disabled.
+/// Returns the problem with the peer or client certificates, or `None` if there is none.
 ///
 /// While there is a problem, the corresponding TLS settings of members are not changed. A restart reloads the
 /// CAs, so the problem would cut the restarted member off from the others.
@@ -27,6 +27,9 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
     let source = *world.desired.tls.get(side);
     let certificates = world.certificates.get(side);
     let stands = |reason, message| Some(Obstacle { reason, message, passes: false });
+    if let Some(message) = lost_secrets(world, side) {
+        return stands(Reason::AuthorityLost, message);
+    }
     if source == Source::None {
         return None;
     }
@@ -65,6 +68,34 @@ pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
         };
     }
     untrusted(world, side).and_then(|message| stands(Reason::Untrusted, message))
+}
+
+/// Describes members that have lost their Secrets together with the CA. They cannot restart, so TLS cannot be disabled
+/// either, and all members have to get a new CA at once.
+fn lost_secrets(world: &World, side: Side) -> Option<String> {
+    let certificates = world.certificates.get(side);
+    let is_lost = certificates.authorities.is_empty() && certificates.problem.is_none();
+    if world.platform != PlatformKind::Kubernetes || !is_lost {
+        return None;
+    }
+    let lacks_leaf = |member: &&Incarnation| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0);
+    let secrets: Vec<_> = listeners(world, side).filter(lacks_leaf).map(|member| format!("{}-tls", member.name)).collect();
+    if secrets.is_empty() {
+        return None;
+    }
+    let otherwise = match world.incarnations.iter().any(|member| member.ephemeral) {
+        true => "copy the keys to a new cluster",
+        false => {
+            "interrupt the clients for new CAs: set spec.deletionPolicy to Retain, delete the EtcdCluster, and create \
+             it again with spec.bootstrap.adopt: true"
+        }
+    };
+    Some(format!(
+        "the {side} CA is missing, so Secret {} cannot be recreated, and a deleted Pod would not start again; restore \
+         Secret {}-{side}-ca from a copy, or {otherwise}",
+        secrets.join(", "),
+        world.cluster
+    ))
 }
 
 /// Describes a certificate in use that is not trusted everywhere. Established peer connections keep working,

@@ -1,12 +1,14 @@
 //! Infers the state of a member's data. The operator cannot inspect a volume directly.
 
+#![deny(clippy::disallowed_methods)]
+
 use std::time::Duration;
 
-use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Admission, ClusterState, Data, elapsed};
+use quorate_member::guard::protocol::{ExitReport, GuardState, Phase};
+use quorate_plan::{Admission, ClusterState, Contents, Data, Drift, DriftCause, elapsed};
 
-use super::Facts;
-use crate::cache::cached::MemberView;
+use super::{Facts, container::restarts_soon};
+use crate::cache::cached::{ContainerView, MemberView, PodView};
 
 /// Returns whether etcd is known to have been started on the member's volume.
 ///
@@ -32,15 +34,53 @@ pub fn data(facts: &Facts<'_>) -> Data {
             && guard.since.is_some_and(|since| elapsed(since, facts.now) < STARTUP_GRACE_PERIOD)
     });
     let started = !starting && started(facts.member, facts.formed, facts.guard);
-    let present = match (facts.guard, facts.volume_gone) {
-        (_, Some(_)) => false,
-        // A PVC deletion cannot be canceled, and completes as soon as the Pod is gone.
-        _ if facts.pvc.is_some_and(|pvc| pvc.identity.deleting) => false,
-        (Some(guard), None) => guard.present,
-        // Without the guard, assume that the data exists as long as the volume does.
-        (None, None) => started && volume_exists(facts),
+    let contents = match contents(facts, started) {
+        _ if facts.volume_gone.is_some() || is_given_up(facts) => Contents::Absent,
+        Contents::Absent => Contents::Absent,
+        _ if facts.pvc.is_some_and(|pvc| pvc.identity.deleting) => Contents::Terminating,
+        contents => contents,
     };
-    Data::known(started, present)
+    Data { started, contents }
+}
+
+fn contents(facts: &Facts<'_>, started: bool) -> Contents {
+    match (&facts.guard_contents, facts.guard) {
+        (Some(contents), _) => contents.clone(),
+        (None, Some(guard)) if guard.present => Contents::Present,
+        (None, Some(_)) if started => Contents::Unreadable(format!(
+            "its guard finds no data, and is too old to report an error; check the volume, or run `quorate replace {}`",
+            facts.member.identity.name
+        )),
+        // Without the guard, assume that the data exists as long as the volume does.
+        (None, None) if started && volume_exists(facts) => after_crash(facts).unwrap_or(Contents::Present),
+        (None, _) => Contents::Absent,
+    }
+}
+
+/// Returns the damage or the error that the guard found before its container exited. Missing data is left to the next
+/// guard, because the data may be back by then.
+fn after_crash(facts: &Facts<'_>) -> Option<Contents> {
+    let ContainerView { running: None, ended: Some(termination), .. } = &facts.pod?.container else { return None };
+    let found = Contents::from(ExitReport::split(&termination.message).0?.data_after_exit);
+    (found != Contents::Absent).then_some(found)
+}
+
+/// Asks for a new Pod if etcd is down and only a current guard can tell whether its data is lost.
+pub fn outdated_guard(facts: &Facts<'_>, data: &Data) -> Option<Drift> {
+    (facts.guard?.phase == Phase::Refused && facts.guard_contents.is_none() && data.is_unreadable())
+        .then(|| Drift::new(DriftCause::Guard, "a newer guard must check whether its data is lost"))
+}
+
+/// Returns whether the member's PVC is being deleted, and etcd will not run on it again. The deletion cannot be canceled,
+/// and no new Pod can mount the PVC. This is how an administrator declares the data of a failed member lost.
+pub fn is_given_up(facts: &Facts<'_>) -> bool {
+    let may_serve = |pod: &PodView| match facts.guard {
+        _ if pod.identity.deleting || pod.has_terminated() => false,
+        Some(guard) => guard.phase != Phase::Refused,
+        None if facts.node_failed => false,
+        None => pod.container.running.is_some() || restarts_soon(&pod.container),
+    };
+    facts.pvc.is_some_and(|pvc| pvc.identity.deleting) && !facts.pod.is_some_and(may_serve)
 }
 
 /// Returns whether the member's data is in an emptyDir, and is therefore deleted with its Pod.
@@ -51,6 +91,6 @@ pub fn ephemeral(facts: &Facts<'_>) -> bool {
 fn volume_exists(facts: &Facts<'_>) -> bool {
     match ephemeral(facts) {
         true => facts.pod.is_some_and(|pod| !pod.identity.deleting),
-        false => facts.pvc.is_some_and(|pvc| !pvc.identity.deleting && pvc.phase != "Lost"),
+        false => facts.pvc.is_some_and(|pvc| pvc.phase != "Lost"),
     }
 }

@@ -1,6 +1,7 @@
 //! Builds the planner's view of a member from its Kubernetes objects and its guard's state. Does no I/O.
 
 mod clients;
+mod container;
 mod data;
 mod process;
 #[cfg(test)]
@@ -10,11 +11,11 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::data::started;
 use quorate_member::guard::protocol::GuardState;
-use quorate_plan::{Blocker, Drift, Incarnation, MemberName, MemberTemplate, PeerDomain, Scheme};
+use quorate_plan::{Blocker, Contents, Drift, Incarnation, MemberName, MemberTemplate, PeerDomain, Scheme};
 
 use self::{
     clients::{closed, draining, returned},
-    data::{data, ephemeral},
+    data::{data, ephemeral, outdated_guard},
     process::process,
 };
 use crate::{
@@ -35,6 +36,10 @@ pub struct Facts<'a> {
     pub guard: Option<&'a GuardState>,
     /// What keeps the guard from starting etcd, if the planner treats it specially.
     pub guard_blocker: Option<Blocker>,
+    /// What the guard finds on the volume. `None` also for a guard that cannot tell an error from missing data.
+    pub guard_contents: Option<Contents>,
+    /// Whether the member's node has stopped reporting, so that the Pod's status is out of date.
+    pub node_failed: bool,
     /// How far the node's clock is ahead of the operator's, according to the guard's response.
     pub clock_offset: Option<SignedDuration>,
     /// When the operator first observed the Pod in its current readiness state.
@@ -86,7 +91,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         blocker,
         supervised: true,
         supervisor_responded: facts.guard.is_some(),
-        drift: facts.drift.clone(),
+        drift: facts.drift.clone().or_else(|| outdated_guard(facts, &data)),
         ephemeral: ephemeral(facts),
         closed: closed(facts),
         unready_since: pod.filter(|pod| !pod.ready.is).and_then(|pod| pod.ready.since.or(pod.created)),

@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_member::guard::protocol::{GuardState, Phase};
+use quorate_member::guard::protocol::{ExitReport, GuardState, Phase};
 use quorate_plan::{Admission, Blocker, Process, elapsed};
 
 use super::{
     Facts,
     clients::to_operator_clock,
-    data::{ephemeral, started},
+    container::{BACK_OFF, is_creating, is_lost},
+    data::{ephemeral, is_given_up, started},
 };
 use crate::{
     cache::cached::{ContainerView, PodView, PvcView},
@@ -18,8 +19,6 @@ use crate::{
     render,
 };
 
-/// The reason of a container that exited and is waiting to be restarted.
-const BACK_OFF: &str = "CrashLoopBackOff";
 /// How long the stages of a start may take before they are reported as a problem.
 const START_PERIOD: Duration = Duration::from_secs(30);
 
@@ -34,7 +33,7 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
 /// Returns whether a member that was created a moment ago is in a stage that every start goes through.
 fn is_starting(facts: &Facts<'_>) -> bool {
     let is_normal = match (facts.pod, facts.guard) {
-        (Some(pod), _) if pod.owner.as_ref() != Some(&facts.member.identity.uid) => false,
+        (Some(pod), _) if pod.identity.deleting || pod.owner.as_ref() != Some(&facts.member.identity.uid) => false,
         // While a guard has to restore a backup, its message is either the progress or an error.
         (_, Some(guard)) => {
             let restores = facts.member.object.spec.restores.is_some() && guard.told.is_some();
@@ -57,9 +56,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     if let Some(reason) = facts.volume_gone {
         return blocked_by(reason.to_owned(), Some(Blocker::Volume));
     }
-    let is_given_up = facts.pvc.is_some_and(|pvc| pvc.identity.deleting)
-        && facts.pod.is_some_and(|pod| is_being_created(pod) || is_lost(&pod.container));
-    if is_given_up && let Some(reason) = volume_problem(facts) {
+    if is_given_up(facts) && let Some(reason) = volume_problem(facts) {
         return blocked_by(reason, Some(Blocker::Volume));
     }
     let Some(pod) = facts.pod else {
@@ -73,7 +70,7 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     };
     // The process is about to exit, so it must not count as running.
     if pod.identity.deleting {
-        return blocked(format!("its Pod is being deleted{}", on_node(pod)));
+        return blocked_by(format!("its Pod is being deleted{}", on_node(pod)), Some(Blocker::Stopping));
     }
     let adopted = facts.member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data);
     if adopted && velero::is_ownerless(pod) {
@@ -90,6 +87,10 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
             let process = from_guard(facts, guard);
             let blocker = facts.guard_blocker.clone().filter(|_| matches!(process, Process::Blocked { .. }));
             (process, blocker)
+        }
+        // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
+        _ if let Some(reason) = facts.setback && (is_being_created(pod) || is_lost(&pod.container)) => {
+            blocked(format!("its Pod has not started: {reason}"))
         }
         _ if is_lost(&pod.container) => unmounted(facts, pod, "again since its node restarted"),
         _ if is_stuck_on_node(facts, pod) => {
@@ -176,7 +177,7 @@ fn from_pod_status(pod: &PodView) -> Process {
         return Process::Exited {
             at: finished.at.unwrap_or(at),
             failures: (*restarts).max(1),
-            last_words: format!("{killed}{}", finished.message),
+            last_words: format!("{killed}{}", ExitReport::split(&finished.message).1),
         };
     }
     if let Some(reason) = &pod.unschedulable {
@@ -190,19 +191,6 @@ fn from_pod_status(pod: &PodView) -> Process {
             None => blocked("its Pod is being created".into()),
         },
     }
-}
-
-/// Returns whether the kubelet has lost track of a container, as after a reboot, and has not started it again.
-fn is_lost(ContainerView { running, waiting, ended: termination, .. }: &ContainerView) -> bool {
-    running.is_none()
-        && termination
-            .as_ref()
-            .is_some_and(|finished| ["Unknown", "ContainerStatusUnknown"].contains(&&*finished.reason))
-        && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
-}
-
-fn is_creating(reason: &str) -> bool {
-    reason == "PodInitializing" || reason == "ContainerCreating"
 }
 
 /// Returns the refusal of a restore request from which no Pod can be rendered.

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use quorate_api::{EtcdMember, EtcdMemberSpec};
 use quorate_member::guard::protocol::{GuardState, Phase};
-use quorate_plan::{Blocker, Data, Incarnation, PeerDomain, Process, Scheme};
+use quorate_plan::{Blocker, Contents, Data, Incarnation, PeerDomain, Process, Scheme};
 
 use super::{Facts, incarnation};
 use crate::cache::{
@@ -23,6 +23,9 @@ struct Fixture {
     pod: Option<PodView>,
     pvc: Option<PvcView>,
     guard: Option<GuardState>,
+    contents: Option<Contents>,
+    node_failed: bool,
+    setback: Option<&'static str>,
     volume_gone: Option<String>,
     seen: Option<Timestamp>,
 }
@@ -57,6 +60,9 @@ fn fixture() -> Fixture {
             unfit: None,
             snapshots: Vec::new(),
         }),
+        contents: None,
+        node_failed: false,
+        setback: None,
         volume_gone: None,
         seen: None,
     }
@@ -76,7 +82,9 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
         formed: true,
         peers_placed: true,
         volume_gone: fixture.volume_gone.as_deref(),
-        setback: None,
+        setback: fixture.setback,
+        guard_contents: fixture.contents.clone(),
+        node_failed: fixture.node_failed,
         restart_all: None,
         guard_blocker: None,
         drift: None,
@@ -119,11 +127,6 @@ fn data_counts_as_lost_only_when_that_is_certain() {
         fixture.pvc = Some(PvcView { phase: "Lost".into(), ..PvcView::default() });
     };
     assert_eq!(observed(lost).data, LOST);
-    let deleting = |fixture: &mut Fixture| {
-        let identity = Identity { deleting: true, ..Identity::default() };
-        fixture.pvc = Some(PvcView { identity, phase: "Bound".into(), ..PvcView::default() });
-    };
-    assert_eq!(observed(deleting).data, LOST, "a PVC deletion cannot be canceled");
     let foreign = |fixture: &mut Fixture| {
         (fixture.pod, fixture.guard) = (None, None);
         fixture.pvc.as_mut().unwrap().cluster_uid = Some("other".into());
@@ -131,7 +134,7 @@ fn data_counts_as_lost_only_when_that_is_certain() {
     assert!(blocked(&observed(foreign)).contains("its PVC demo-a belongs to another cluster"));
     let node_lost = |fixture: &mut Fixture| fixture.volume_gone = Some("its volume is on node x".into());
     assert_eq!(observed(node_lost).data, LOST);
-    let emptied = |fixture: &mut Fixture| fixture.guard.as_mut().unwrap().present = false;
+    let emptied = |fixture: &mut Fixture| fixture.contents = Some(Contents::Absent);
     assert_eq!(observed(emptied).data, LOST);
 }
 
@@ -305,6 +308,7 @@ fn a_member_is_blocked_if_its_guard_could_not_start_etcd() {
 fn a_terminating_or_foreign_pod_does_not_count_as_running() {
     let deleting = observed(|fixture| fixture.pod.as_mut().unwrap().identity.deleting = true);
     assert!(blocked(&deleting).contains("is being deleted"));
+    assert_eq!(deleting.blocker, Some(Blocker::Stopping));
     let foreign = observed(|fixture| fixture.pod.as_mut().unwrap().owner = Some("other".into()));
     assert!(blocked(&foreign).contains("not managed by the operator"));
 }
@@ -338,4 +342,64 @@ fn a_pod_that_stays_in_creation_names_its_volume_and_the_way_out() {
         since("2026-01-01T00:00:55Z", true).data_loss_evidence().unwrap(),
         "its PVC demo-a is being deleted"
     );
+}
+
+fn crash(fixture: &mut Fixture, restarts: u32, message: &str) {
+    let ended = Some(Termination { at: None, code: 2, reason: "Error".into(), message: message.into() });
+    fixture.guard = None;
+    fixture.pod.as_mut().unwrap().container = ContainerView { ended, restarts, ..ContainerView::default() };
+}
+
+#[test]
+fn a_deleted_pvc_keeps_its_data_while_etcd_can_serve_from_it() {
+    let after = |change: fn(&mut Fixture)| {
+        observed(|fixture| {
+            fixture.pvc.as_mut().unwrap().identity.deleting = true;
+            change(fixture);
+        })
+    };
+    for member in [after(|_| {}), after(|fixture| fixture.guard = None), after(|fixture| crash(fixture, 0, ""))] {
+        assert_eq!(member.data.contents, Contents::Terminating, "{member:?}");
+    }
+    for member in [
+        after(|fixture| (fixture.guard, fixture.node_failed) = (None, true)),
+        after(|fixture| fixture.guard.as_mut().unwrap().phase = Phase::Refused),
+        after(|fixture| crash(fixture, 2, "")),
+        after(|fixture| fixture.pod.as_mut().unwrap().identity.deleting = true),
+        after(|fixture| (fixture.guard, fixture.pod) = (None, None)),
+    ] {
+        assert_eq!(member.data_loss_evidence().as_deref(), Some("its PVC demo-a is being deleted"), "{member:?}");
+    }
+}
+
+#[test]
+fn an_old_guard_cannot_prove_a_loss_and_is_renewed_once_etcd_is_down() {
+    for (phase, is_renewed) in [(Phase::Running, false), (Phase::Refused, true)] {
+        let member = observed(|fixture| {
+            let guard = fixture.guard.as_mut().unwrap();
+            (guard.phase, guard.present) = (phase, false);
+        });
+        assert_eq!((member.data.is_unreadable(), member.drift.is_some()), (true, is_renewed));
+    }
+}
+
+#[test]
+fn the_exit_report_tells_damage_from_an_io_error() {
+    let evidence = |data: &str, cause: &str| {
+        let message = format!("\tmain.go:1\n{{\"dataAfterExit\":{data}}}\n{cause}\n");
+        observed(|fixture| crash(fixture, 2, &message)).data_loss_evidence()
+    };
+    assert!(evidence(r#""Truncated""#, "[signal SIGBUS").unwrap().contains("SIGBUS"));
+    assert_eq!(evidence(r#""Present""#, "[signal SIGBUS"), None);
+    assert_eq!(evidence(r#"{"Unreadable":"I/O error"}"#, "panic: invalid database"), None);
+}
+
+#[test]
+fn a_missing_secret_is_not_blamed_on_the_data_volume() {
+    let member = observed(|fixture| {
+        let pod = fixture.pod.as_mut().unwrap();
+        (pod.container, pod.ready.since) = (ContainerView::default(), Some(at("2026-01-01T00:00:10Z")));
+        (fixture.guard, fixture.setback) = (None, Some("Secret a is missing"));
+    });
+    assert_eq!(blocked(&member), "its Pod has not started: Secret a is missing");
 }

@@ -1,0 +1,24 @@
+//! Interprets the state of a container as the kubelet reports it.
+
+use crate::cache::cached::ContainerView;
+
+/// The reason of a container that exited and is waiting to be restarted.
+pub const BACK_OFF: &str = "CrashLoopBackOff";
+
+/// Returns whether the kubelet has lost track of a container, as after a reboot, and has not started it again.
+pub fn is_lost(ContainerView { running, waiting, ended: termination, .. }: &ContainerView) -> bool {
+    running.is_none()
+        && termination
+            .as_ref()
+            .is_some_and(|finished| ["Unknown", "ContainerStatusUnknown"].contains(&&*finished.reason))
+        && waiting.as_ref().is_none_or(|(reason, _)| is_creating(reason) || reason == BACK_OFF)
+}
+
+pub fn is_creating(reason: &str) -> bool {
+    reason == "PodInitializing" || reason == "ContainerCreating"
+}
+
+/// Returns whether a container has exited, and is not in a crash loop.
+pub fn restarts_soon(container: &ContainerView) -> bool {
+    container.ended.is_some() && container.restarts < 2 && !is_lost(container)
+}
