@@ -97,6 +97,10 @@ rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch, delete]
+# Checks that the ConfigMaps in spec.podTemplate exist before a member is restarted.
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get]
 # For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]

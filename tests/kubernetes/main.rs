@@ -9,6 +9,7 @@
     reason = "tests report failure by panicking"
 )]
 
+mod admission;
 mod adoption;
 mod backup;
 mod commands;

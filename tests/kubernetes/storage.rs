@@ -1,27 +1,27 @@
 //! Volumes that a test provides for its cluster.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
+use std::{fs, ops::Deref, os::unix::fs::PermissionsExt, path::PathBuf, process::Command};
 
 use quorate_test::kubernetes::namespace::TestNamespace;
 
 /// A test's StorageClass and its volumes, backed by directories on this machine, which is the only node.
-pub struct Volumes<'a> {
-    namespace: &'a TestNamespace,
+pub struct Volumes<N: Deref<Target = TestNamespace>> {
+    namespace: N,
     dir: PathBuf,
 }
 
-impl<'a> Volumes<'a> {
+impl<N: Deref<Target = TestNamespace>> Volumes<N> {
     /// Creates a StorageClass named after the namespace.
-    pub fn new(namespace: &'a TestNamespace) -> Self {
+    pub fn new(namespace: N) -> Self {
         Self::of_class(namespace, false)
     }
 
     /// Like `new`, but the StorageClass allows volume expansion. No driver performs the expansion.
-    pub fn expandable(namespace: &'a TestNamespace) -> Self {
+    pub fn expandable(namespace: N) -> Self {
         Self::of_class(namespace, true)
     }
 
-    fn of_class(namespace: &'a TestNamespace, expands: bool) -> Self {
+    fn of_class(namespace: N, expands: bool) -> Self {
         let name = namespace.kubectl.name();
         let class = format!(
             "apiVersion: storage.k8s.io/v1\nkind: StorageClass\nmetadata: {{name: {name}}}\n\
@@ -29,7 +29,7 @@ impl<'a> Volumes<'a> {
              allowVolumeExpansion: {expands}\n"
         );
         namespace.kubectl.must(&["apply", "--filename", "-"], &class);
-        Self { namespace, dir: std::env::temp_dir().join(name) }
+        Self { dir: std::env::temp_dir().join(name), namespace }
     }
 
     /// Creates a volume and returns its directory. `node` pins the volume to a node, as the ZFS driver of OpenEBS does.
@@ -68,7 +68,7 @@ impl<'a> Volumes<'a> {
     }
 }
 
-impl Drop for Volumes<'_> {
+impl<N: Deref<Target = TestNamespace>> Drop for Volumes<N> {
     fn drop(&mut self) {
         let class = self.namespace.kubectl.name();
         for number in 0..9 {
@@ -86,4 +86,11 @@ pub fn spec(class: &str, size: &str) -> String {
         "size: 3\nstorage:\n  volumeClaimTemplate:\n    spec:\n      storageClassName: {class}\n      \
          resources: {{requests: {{storage: {size}}}}}"
     )
+}
+
+/// Returns the directory on this machine that backs a member's volume.
+pub fn volume_dir(namespace: &TestNamespace, member: &str) -> PathBuf {
+    let volume = namespace.kubectl.must(&["get", "pvc", member, "--output=jsonpath={.spec.volumeName}"], "");
+    let path = namespace.kubectl.must(&["get", "pv", &volume, "--output=jsonpath={.spec.hostPath.path}"], "");
+    PathBuf::from(path)
 }

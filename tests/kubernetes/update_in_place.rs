@@ -62,20 +62,14 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
 
     // Kubernetes rejects this label value, so no Pod can be created with it.
     namespace.apply("demo", &template("'not a label'", "768Mi"));
-    namespace.wait("demo", "the rolling update stops at one member", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "the rolling update stops", UPDATE_TIMEOUT, |status| {
         status.condition("Progressing").is_some_and(|condition| condition.reason == "RolloutStopped")
-            && status.ready_members == 2
     });
-    let is_kept = pods_left(&namespace).iter().filter(|uid| before.contains(*uid)).count();
-    assert_eq!(is_kept, 2, "two members must be unchanged");
+    assert_eq!(uids(&pods(&namespace)), before, "no Pod may be deleted");
     namespace.apply("demo", &template("green", "768Mi"));
     namespace.wait("demo", "recovered", UPDATE_TIMEOUT, |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && pods(&namespace).iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))
     });
-}
-
-fn pods_left(namespace: &TestNamespace) -> Vec<Option<String>> {
-    namespace.names().iter().map(|name| namespace.pod_uid(name)).collect()
 }

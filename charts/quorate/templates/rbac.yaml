@@ -48,6 +48,10 @@ Only the permissions that the operator uses. tests/kubernetes/permissions compar
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, create, patch, delete]
+# Checks that the ConfigMaps in spec.podTemplate exist before a member is restarted.
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get]
 # For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]

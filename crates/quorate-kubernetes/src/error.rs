@@ -67,6 +67,11 @@ pub enum KubernetesError {
     Foreign { kind: &'static str, name: String },
 }
 
+/// Builds the error for an object that would not work as it is rendered.
+pub(crate) fn unworkable(object: String, cause: impl ToString) -> KubernetesError {
+    RenderError::NeverReady { object, why: cause.to_string() }.into()
+}
+
 /// The status cause that the API server returns when it rejects a create in a terminating namespace.
 const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
 
@@ -136,6 +141,11 @@ impl CallError {
     /// Returns whether the object was modified or replaced after it was read.
     pub fn conflict(&self) -> bool {
         self.status().is_some_and(Status::is_conflict)
+    }
+
+    /// Returns whether the request is not permitted.
+    pub(crate) fn forbidden(&self) -> bool {
+        self.status().is_some_and(|status| status.code == 403)
     }
 
     /// Returns whether the request was rejected because the namespace is terminating.
@@ -209,8 +219,8 @@ pub enum RenderError {
         /// The problem and its location in the template.
         why: String,
     },
-    /// The member's Pod would never become ready: its etcd version has no readiness endpoint, or its restore
-    /// request is invalid.
+    /// The member's Pod would never become ready, for example because its etcd version has no readiness endpoint,
+    /// or because it lacks a Secret.
     #[error("cannot create {object}: {why}")]
     NeverReady {
         /// The object being rendered.

@@ -15,6 +15,7 @@ mod e2e_procedures;
 mod e2e_recovery;
 mod e2e_resources;
 mod e2e_restored_clients;
+mod e2e_safety;
 mod e2e_scenarios;
 mod mixed_versions;
 mod upgrades;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::ExternalCertificates as Place;
-use quorate_pki::{self as pki, ExternalCertificate};
+use quorate_pki::{self as pki, ExternalCertificate, Usage};
 use quorate_plan::Side;
 
-use super::{ClusterCertificates, transition::ExternalFiles};
+use super::{ClusterCertificates, leaves, transition::ExternalFiles, trial};
 use crate::{
     labels,
     render::{self, SecretData},
@@ -44,13 +44,19 @@ impl ClusterCertificates<'_> {
         {
             return Err(format!("Secret {members}: {reason}"));
         }
+        let request = self.request(&format!("{name}-trial"), side, &[]);
+        // The operator issues its own client certificate from a CA.
+        let usages = if found.leaf.is_some() { leaves::usages(side) } else { &Usage::BOTH };
+        trial::sample(found.leaf.as_ref(), &found.authorities, &request, now)
+            .and_then(|certificate| pki::verify(&certificate, &found.authorities.bundle(), usages, now))
+            .map_err(|rejection| format!("Secret {members}: {rejection}"))?;
         if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
             let mut pair = self.key_pair(&clients, location, age).await?;
             // cert-manager renews each certificate separately, so they can have different CAs for weeks. Of the user's
             // Secrets, only the members' defines which CAs are trusted.
             add_cas(&mut files.members, pair.remove("ca.crt").filter(|_| is_issued));
             pair.insert("ca.crt".into(), ExternalCertificate::of(&files.members, now).authorities.bundle());
-            check_client(&ExternalCertificate::of(&pair, now))
+            check_client(&ExternalCertificate::of(&pair, now), now)
                 .map_err(|reason| format!("Secret {clients}: {reason}"))?;
             files.clients = Some(pair);
         }
@@ -118,10 +124,13 @@ fn add_cas(data: &mut SecretData, pem: Option<String>) {
     }
 }
 
-fn check_client(found: &ExternalCertificate) -> Result<(), String> {
-    match found.authorities.observed().problem.or_else(|| found.lacks(&[], false, true)) {
-        Some(reason) => Err(reason),
-        None if found.leaf.is_none() => Err("tls.crt is a CA certificate, not a client certificate".into()),
-        None => Ok(()),
+fn check_client(found: &ExternalCertificate, now: Timestamp) -> Result<(), String> {
+    match (found.authorities.observed().problem.or_else(|| found.lacks(&[], false, true)), &found.leaf) {
+        (Some(reason), _) => Err(reason),
+        (None, None) => Err("tls.crt is a CA certificate, not a client certificate".into()),
+        (None, Some((_, issued))) => {
+            pki::verify(&issued.certificate, &found.authorities.bundle(), &[Usage::Client], now)
+                .map_err(|rejection| rejection.to_string())
+        }
     }
 }

@@ -28,12 +28,13 @@ pub(super) fn sides(member: &EtcdMember) -> impl Iterator<Item = Side> {
 /// Returns the entries to write to a member's Secret. The result is empty if the Secret is up to date.
 ///
 /// The CA bundle depends only on the EtcdMember, so a container that restarts during a CA rotation finds
-/// the same bundle as before.
+/// the same bundle as before. The certificates of the sides in `kept` are not replaced.
 pub(super) fn of_member(
     member: &EtcdMember,
     data: &SecretData,
     known: &Sides<CertificateSource>,
     names: impl Fn(Side) -> Vec<String>,
+    kept: &[Side],
     now: Timestamp,
     lifetime: Duration,
 ) -> Result<Entries, LeafError> {
@@ -48,6 +49,7 @@ pub(super) fn of_member(
             entries.insert(files.authorities.to_owned(), Some(bundle));
         }
         entries.extend(match &source.members {
+            _ if kept.contains(&side) => continue,
             Some(leaf) => copy_external(side, files, data, source, leaf)?,
             None => {
                 let request = Request { common_name: holder.clone(), names: names(side) };
@@ -88,6 +90,35 @@ pub(super) fn of_clients(
         entries.insert(CLIENT_ENTRIES.authorities.to_owned(), Some(bundle));
     }
     Ok(entries)
+}
+
+/// Returns whether the source is ready to replace `stored`, the certificate in a member's Secret.
+pub(super) fn is_due(
+    side: Side,
+    data: &SecretData,
+    stored: &StoredCertificate,
+    source: &CertificateSource,
+    request: &Request,
+    now: Timestamp,
+) -> bool {
+    let renews = |issuer: &pki::Authority| {
+        source.trust.all_accept(issuer.id()) && issuer.renews(stored, request, now).is_some()
+    };
+    source.needs_external_copy(data, side) || source.authorities.issuer().is_some_and(renews)
+}
+
+/// Returns the contents of a Secret after `entries` are written.
+pub(super) fn merged(data: &SecretData, entries: &Entries) -> SecretData {
+    let written = entries.clone().into_iter().filter_map(|(name, text)| Some((name, text?)));
+    data.clone().into_iter().chain(written).collect()
+}
+
+/// Returns what a member's certificate must be valid for. A server certificate without `clientAuth` is only a warning.
+pub(super) fn usages(side: Side) -> &'static [pki::Usage] {
+    match side {
+        Side::Peer => &pki::Usage::BOTH,
+        Side::Client => &[pki::Usage::Server],
+    }
 }
 
 /// Issues a certificate and key if the current certificate is missing, unusable or due for renewal.
@@ -159,7 +190,11 @@ fn certificate_entries(files: EntryNames, issued: &Issued) -> Entries {
     ])
 }
 
-fn stored_certificate(data: &SecretData, files: EntryNames, authorities: &Authorities) -> StoredCertificate {
+pub(super) fn stored_certificate(
+    data: &SecretData,
+    files: EntryNames,
+    authorities: &Authorities,
+) -> StoredCertificate {
     let key = data.get(files.key).map(|text| SecretKey::new(text.as_str()));
     // The certificate may be signed by a CA that is being retired.
     let former = data.get(files.authorities).and_then(|pem| pki::bundle(pem).ok()).unwrap_or_default();

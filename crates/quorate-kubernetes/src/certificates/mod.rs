@@ -19,18 +19,22 @@ mod cert_manager;
 mod entries;
 mod external;
 mod from_backup;
+mod handshake;
 mod leaves;
+mod member_secret;
 mod secrets;
 mod source;
 mod source_record;
 mod transition;
+mod trial;
 mod users;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
+use parking_lot::Mutex;
 
 pub(super) use cert_manager::CertificateRequests;
 use entries::{CLIENT_ENTRIES, EntryNames};
@@ -38,9 +42,8 @@ use secrets::{CACHE_TTL, PASS_MAX_AGE};
 pub use secrets::{SecretView, Secrets};
 pub(super) use users::UserSource;
 
-use quorate_api::{EtcdCluster, Tls, added};
+use quorate_api::{EtcdCluster, added};
 use quorate_etcd::{Credentials, OperatorCredentials, OperatorIdentity};
-use quorate_member::guard::protocol::ADMINISTRATORS;
 use quorate_pki::Entries;
 use quorate_plan::{
     Desired, Policy, Side, Sides,
@@ -49,7 +52,7 @@ use quorate_plan::{
 
 use super::{
     cache::{cached::MemberView, store::Key},
-    error::KubernetesError,
+    error::{KubernetesError, unworkable},
     labels,
     render::{self, SecretData},
 };
@@ -63,6 +66,8 @@ pub(super) struct ClusterCertificates<'c> {
     pub(super) cluster_domain: &'c str,
     /// Whether etcd refuses the operator, so that another client certificate can only help.
     pub(super) lacks_role: bool,
+    /// The failed [`trial`]s of each member.
+    pub(super) rejected: &'c Mutex<BTreeMap<Key, Sides<Option<String>>>>,
 }
 
 /// The observed state of a cluster's certificates.
@@ -125,52 +130,6 @@ impl ClusterCertificates<'_> {
         Ok(self.secrets.get(&self.namespace(), name, age).await?)
     }
 
-    /// Creates or updates a member's Secret. Runs before the Pod is created and whenever an update is due.
-    pub(super) async fn ensure_member_secret(&self, member: &MemberView) -> Result<(), KubernetesError> {
-        if leaves::sides(&member.object).next().is_none() {
-            return Ok(());
-        }
-        let (peer, client) =
-            futures::join!(self.source(Side::Peer, CACHE_TTL), self.source(Side::Client, CACHE_TTL));
-        let known = Sides { peer, client };
-        let holder = &member.identity.name;
-        let name = labels::member_secret(holder);
-        let found = self.secret(&name, CACHE_TTL).await?;
-        if found.as_ref().is_some_and(|secret| !is_of_member(secret, member)) {
-            return Err(KubernetesError::Foreign { kind: "Secret", name });
-        }
-        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
-        let (cluster, namespace) = (&member.object.spec.cluster, &member.identity.namespace);
-        let outside = self.external_names().await?;
-        let names = |side| {
-            let mut names = render::certificate_names(cluster, namespace, self.cluster_domain, holder, side);
-            names.extend(outside.iter().filter(|_| side == Side::Client).cloned());
-            names
-        };
-        let lifetime = Policy::kubernetes().leaf_life;
-        let mut entries =
-            leaves::of_member(&member.object, &data, &known, names, Timestamp::now(), lifetime)?;
-        if found.is_none() && member.object.spec.restores.is_some() && self.enables_authentication() {
-            let names = known.client.administrators(self.cluster.spec.join().is_some());
-            entries.insert(ADMINISTRATORS.to_owned(), Some(serde_json::json!(names).to_string()));
-        }
-        let create = |data| render::member_secret(&member.object, name.clone(), data);
-        self.write(found.as_ref(), entries, create).await
-    }
-
-    /// Returns the spec's extra certificate names, and the addresses of the client Service's load balancer.
-    async fn external_names(&self) -> Result<Vec<String>, KubernetesError> {
-        let spec = &self.cluster.spec;
-        let mut names = Tls::extra_names(spec.tls.as_ref());
-        let kind =
-            spec.services.as_ref().and_then(|services| services.client.as_ref()?.pointer("/spec/type"));
-        if kind.is_some_and(|kind| kind == "LoadBalancer") {
-            let service = labels::client_service(&self.cluster.name_any());
-            names.extend(self.secrets.writer.load_balancer(&self.namespace(), &service).await?);
-        }
-        Ok(names)
-    }
-
     /// Creates or updates the client Secret if client TLS is enabled.
     pub(super) async fn ensure_client_secret(&self, desired: &Desired) -> Result<(), KubernetesError> {
         if desired.tls.client == Source::None {
@@ -186,6 +145,10 @@ impl ClusterCertificates<'_> {
         }
         let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
         let entries = leaves::of_clients(&data, &source, Timestamp::now(), Policy::kubernetes().leaf_life)?;
+        if entries.contains_key(CLIENT_ENTRIES.certificate) && found.is_some() {
+            let tried = Box::pin(self.try_client_certificate(&data, &entries)).await;
+            tried.map_err(|cause| unworkable(format!("the new certificate in Secret {name}"), cause))?;
+        }
         let create = |data| render::client_secret(self.cluster, name.clone(), data);
         self.write(found.as_ref(), entries, create).await
     }
@@ -247,6 +210,13 @@ impl ClusterCertificates<'_> {
         for member in listening {
             let holder = &member.identity.name;
             let name = labels::member_secret(holder);
+            // A problem would block the switch to another source, which may be the fix.
+            if source.change.as_ref().is_none_or(|change| change.is_switched)
+                && let Some(cause) =
+                    self.rejected.lock().get(&member.identity.key()).and_then(|sides| sides.get(side).clone())
+            {
+                certificates.problem.get_or_insert(cause);
+            }
             match self.secret(&name, PASS_MAX_AGE).await {
                 Ok(Some(secret)) if !is_of_member(&secret, member) => {
                     certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
@@ -269,14 +239,20 @@ impl ClusterCertificates<'_> {
         }
         if side == Side::Client {
             let name = labels::client_secret(&self.cluster.name_any());
-            if let Ok(Some(secret)) = self.secret(&name, PASS_MAX_AGE).await {
-                if is_owned(&secret, &self.uid()) {
+            match self.secret(&name, PASS_MAX_AGE).await {
+                Ok(None) => {}
+                Ok(Some(secret)) if is_owned(&secret, &self.uid()) => {
                     certificates
                         .leaves
                         .extend(leaves::observe_client_leaf(&secret.held, &source.authorities));
                     stored = CLIENT_ENTRIES.of(&secret.held);
-                } else {
-                    certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
+                }
+                Ok(Some(_)) => _ = certificates.problem.get_or_insert_with(|| foreign_secret_message(&name)),
+                // The clients may still have a certificate from a CA that is about to be dropped.
+                Err(error) => {
+                    _ = certificates
+                        .problem
+                        .get_or_insert_with(|| format!("cannot read Secret {name}: {error}"))
                 }
             }
         }
@@ -290,12 +266,16 @@ impl ClusterCertificates<'_> {
         credentials: &OperatorCredentials,
         identities: &Sides<OperatorIdentity>,
     ) -> Result<Credentials, KubernetesError> {
+        Ok(credentials.credentials(identities, &self.server_names(), Policy::kubernetes().leaf_life)?)
+    }
+
+    /// Returns the names that the certificates of all members share.
+    fn server_names(&self) -> Sides<String> {
         let (name, namespace, domain) = (self.cluster.name_any(), self.namespace(), self.cluster_domain);
-        let names = Sides {
+        Sides {
             peer: render::peer_domain(&name, &namespace, domain),
             client: format!("{}.{namespace}.svc.{domain}", labels::client_service(&name)),
-        };
-        Ok(credentials.credentials(identities, &names, Policy::kubernetes().leaf_life)?)
+        }
     }
 }
 

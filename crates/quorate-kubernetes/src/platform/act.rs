@@ -13,6 +13,7 @@ use quorate_plan::{
     auth::AuthStore,
     backlog::Backlog,
     join::Join,
+    preparation::Change,
     restore::Withdrawal,
     status::{AddedStatus, Status},
     transport::AuthorityId,
@@ -106,6 +107,10 @@ impl Platform for KubernetesPlatform {
             self.shared.guards.start(Some(&pod), &name.0, &member.identity.uid, admission).await?;
         }
         Ok(())
+    }
+
+    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), KubernetesError> {
+        Box::pin(self.try_change(&member.name, change)).await
     }
 
     /// Deletes the Pod. The member controller creates a new one from the same EtcdMember.
@@ -373,6 +378,9 @@ impl KubernetesPlatform {
         }
         self.objects.resource_defaults().mark(&mut member);
         let member = render::with_added_fields(member, cluster, &parsed.added);
+        if admission.is_none() {
+            Box::pin(self.try_reservation(&member, cluster)).await?;
+        }
         Ok(self.objects.writer.create_member(&member).await?)
     }
 

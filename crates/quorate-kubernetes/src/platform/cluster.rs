@@ -12,7 +12,7 @@ use quorate_api::EtcdCluster;
 use quorate_etcd::OperatorCredentials;
 use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
-use quorate_plan::{MemberName, MissingRole, backlog::Backlog, backups::Backups, status::Status};
+use quorate_plan::{MemberName, MissingRole, Sides, backlog::Backlog, backups::Backups, status::Status};
 use tokio::sync::{Notify, mpsc};
 
 use super::{
@@ -75,6 +75,8 @@ pub(crate) struct OperatorState {
     pub released: Arc<Shared>,
     /// The quota that last rejected one of each member's objects.
     pub exceeded_quotas: Mutex<BTreeMap<Key, ExceededQuota>>,
+    /// Why each member keeps a certificate that is due for replacement.
+    pub rejected_certificates: Mutex<BTreeMap<Key, Sides<Option<String>>>>,
     /// The backlog of each recorded cluster.
     pub backlogs: Mutex<BTreeMap<Key, Backlog>>,
     /// The clusters whose etcd refused the operator in the last observation, by UID.
@@ -90,6 +92,7 @@ impl OperatorState {
         Arc::new(Self {
             released,
             exceeded_quotas: Mutex::default(),
+            rejected_certificates: Mutex::default(),
             backlogs: Mutex::default(),
             missing_roles: Mutex::default(),
             rejected_logins: Mutex::default(),
@@ -110,6 +113,7 @@ impl OperatorState {
             cluster,
             cluster_domain: &self.cluster_domain,
             lacks_role,
+            rejected: &self.rejected_certificates,
         }
     }
 }

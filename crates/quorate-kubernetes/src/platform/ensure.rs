@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     cache::{cached::MemberView, watch::Stores},
-    error::KubernetesError,
+    error::{KubernetesError, RenderError},
     labels, render,
     resources::ensure::ensure,
 };
@@ -62,7 +62,12 @@ impl KubernetesPlatform {
         let desired = &parsed.desired;
         Box::pin(self.ensure_backup_credentials(&cluster, desired)).await;
         // Without permission to read nodes, no member would ever move, and every drain would hang.
-        let budget = match parsed.added.replaces_on_drain() && !self.nodes.is_forbidden() {
+        let moves_on_drain = parsed.added.replaces_on_drain() && !self.nodes.is_forbidden();
+        // A PVC that is being deleted goes with its Pod.
+        let needs_rescue = members.iter().any(|member| {
+            member.votes() && self.objects.pvc(&member.identity.name).is_some_and(|pvc| pvc.identity.deleting)
+        });
+        let budget = match moves_on_drain || needs_rescue {
             true => render::budget_without_evictions(&cluster, voters),
             false => render::budget(&cluster, voters),
         };
@@ -89,7 +94,7 @@ impl KubernetesPlatform {
         for (description, result) in ensured {
             match result {
                 // `render::not_applied` already reports invalid templates.
-                Ok(()) | Err(KubernetesError::Render(_)) => {}
+                Ok(()) | Err(KubernetesError::Render(RenderError::Template { .. })) => {}
                 Err(error) if retries && is_transient(&error) => return Err(error),
                 Err(error) => refused.push(format!("cannot reconcile {description}: {error}")),
             }

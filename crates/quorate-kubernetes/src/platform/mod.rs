@@ -17,6 +17,8 @@ pub(crate) mod nodes;
 mod observe;
 pub(crate) mod observe_member;
 pub(crate) mod parsed;
+mod prepare;
+mod quota;
 mod resources;
 pub(crate) mod restore;
 mod restore_source;

@@ -20,6 +20,7 @@ use super::{
     formed::formed_with,
     guards,
     incarnation::{self, Facts},
+    velero,
     volumes::{VolumeLocation, fit},
 };
 use crate::{
@@ -58,7 +59,10 @@ fn is_first_start(member: &MemberView, guard: Option<&GuardState>) -> bool {
 
 /// Detects a Pod that is older than its EtcdMember's spec. This happens if the operator exits between
 /// updating the EtcdMember and deleting the Pod.
-fn stale(member: &MemberView, pod: Option<&PodView>) -> Option<Drift> {
+fn stale(member: &MemberView, pod: Option<&PodView>, formed: bool) -> Option<Drift> {
+    if velero::is_orphaned_voter(pod?, formed) {
+        return Some(Drift::new(DriftCause::Guard, "its Pod no longer belongs to its EtcdMember"));
+    }
     // Recreating a restored Pod too early would interrupt Velero, which may be copying files through it.
     let fingerprint =
         pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
@@ -73,6 +77,12 @@ fn still_running(pod: &PodView) -> PodView {
     (pod.identity.deleting, pod.ready.is) = (false, false);
     pod.ready.why = "it was deleted, and stops as soon as its node returns".into();
     pod
+}
+
+/// Detects a failed node without permission to read nodes: unlike a kubelet, the node controller gives no message when
+/// it marks a Pod as not ready.
+fn is_on_failed_node(PodView { ready, .. }: &PodView) -> bool {
+    !ready.is && ready.since.is_some() && ready.why.is_empty()
 }
 
 /// Names a spec field that changed after the member was created and that only a new member can apply.
@@ -140,7 +150,8 @@ impl KubernetesPlatform {
             guard: guard.as_ref(),
             guard_blocker,
             guard_contents,
-            node_failed: host.as_ref().is_some_and(|host| host.trouble.is_some()),
+            node_failed: host.as_ref().is_some_and(|host| host.trouble.is_some())
+                || pod.as_deref().is_some_and(is_on_failed_node),
             clock_offset,
             seen: pod.as_deref().and_then(|pod| self.seen(pod)),
             formed: formed.is_some(),
@@ -193,7 +204,7 @@ impl KubernetesPlatform {
         let template = || DriftCause::Pod(render::pod_fingerprint(&member.object));
         render::difference(&member.object, cluster)
             .map(|message| Drift::new(template(), message))
-            .or_else(|| stale(member, pod))
+            .or_else(|| stale(member, pod, formed_with(cluster, &member.object).is_some()))
             .or_else(|| {
                 let restart = measured
                     .needs_restart

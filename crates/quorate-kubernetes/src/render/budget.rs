@@ -22,7 +22,7 @@ pub fn budget(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
     requiring(cluster, plan::quorum(largest_size(cluster, voters)))
 }
 
-/// Renders a budget that permits no eviction, for members that are replaced when their node is drained. An eviction
+/// Renders a budget that permits no eviction. For members that are replaced when their node is drained, an eviction
 /// would otherwise arrive before the operator has seen the cordon.
 pub(crate) fn budget_without_evictions(cluster: &EtcdCluster, voters: usize) -> PodDisruptionBudget {
     requiring(cluster, largest_size(cluster, voters))

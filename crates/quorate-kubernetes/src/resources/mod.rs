@@ -2,4 +2,5 @@
 
 pub(crate) mod adopt;
 pub(crate) mod ensure;
+pub(crate) mod references;
 pub(crate) mod update_in_place;

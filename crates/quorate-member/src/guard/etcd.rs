@@ -1,7 +1,11 @@
 //! Starts and stops the etcd process.
 
 use std::{
-    collections::BTreeMap, os::unix::process::ExitStatusExt, path::Path, process::{ExitStatus, Stdio}, time::Duration,
+    collections::BTreeMap,
+    os::unix::process::ExitStatusExt,
+    path::Path,
+    process::{ExitStatus, Stdio},
+    time::Duration,
 };
 
 use quorate_util::subprocess;
@@ -82,8 +86,11 @@ mod tests {
     async fn exit_statuses_become_shell_exit_codes() {
         for (script, expected) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -15 $$", 143)] {
             let flags = ["-c".to_owned(), script.to_owned()];
-            let status =
-                spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None, Stdio::null()).unwrap().wait().await.unwrap();
+            let status = spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None, Stdio::null())
+                .unwrap()
+                .wait()
+                .await
+                .unwrap();
             assert_eq!(code(status), expected, "{script}");
         }
         assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None, Stdio::null()).is_err());
@@ -94,7 +101,12 @@ mod tests {
         let flags = ["-c".to_owned(), r#"[ "$https_proxy" = chosen ]"#.to_owned()];
         let extra_env = [("https_proxy".to_owned(), "chosen".to_owned())].into();
         assert!(
-            spawn(Path::new("/bin/sh"), &flags, &extra_env, None, Stdio::null()).unwrap().wait().await.unwrap().success()
+            spawn(Path::new("/bin/sh"), &flags, &extra_env, None, Stdio::null())
+                .unwrap()
+                .wait()
+                .await
+                .unwrap()
+                .success()
         );
     }
 
@@ -106,7 +118,8 @@ mod tests {
         let database = File::create(snap.join("db")).unwrap();
         let script = format!("trap '' TERM; : > {}; exec sleep 60", unresponsive.display());
         let mut child =
-            spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None, Stdio::null()).unwrap();
+            spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None, Stdio::null())
+                .unwrap();
         while !unresponsive.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }

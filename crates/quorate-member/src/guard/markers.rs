@@ -12,7 +12,10 @@ use quorate_plan::{Admission, Contents};
 use quorate_util::files::{self, FileError};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{protocol::DataReport, start_check::{Owner, VolumeMark}};
+use super::{
+    protocol::DataReport,
+    start_check::{Owner, VolumeMark},
+};
 use crate::data;
 
 /// The paths of the guard's files on the volume and in the Pod directory.
@@ -72,7 +75,9 @@ impl Markers {
         match (data::contents(&path), data::check_access(&path), self.owner()) {
             (Contents::Absent, ..) => DataReport::Absent,
             (_, Err(error), _) => DataReport::Unreadable(self.refusal(&error)),
-            (Contents::Unreadable(error), ..) | (.., Owner::Unreadable(error)) => DataReport::Unreadable(error),
+            (Contents::Unreadable(error), ..) | (.., Owner::Unreadable(error)) => {
+                DataReport::Unreadable(error)
+            }
             (Contents::Truncated, ..) => DataReport::Truncated,
             (Contents::Present | Contents::Terminating, ..) => DataReport::Present,
         }

@@ -145,9 +145,13 @@ mod tests {
 
     #[test]
     fn waiting_for_a_cpu_is_attributed_to_the_limit_or_to_other_processes() {
-        for (wait_ms, throttled, expected) in
-            [(1, 2, None), (80, 0, Some(Shortage::Starved)), (80, 45, Some(Shortage::Throttled)), (80, 18, Some(Shortage::Throttled)), (1, 18, None)]
-        {
+        for (wait_ms, throttled, expected) in [
+            (1, 2, None),
+            (80, 0, Some(Shortage::Starved)),
+            (80, 45, Some(Shortage::Throttled)),
+            (80, 18, Some(Shortage::Throttled)),
+            (1, 18, None),
+        ] {
             let mut pressure = Pressure::default();
             let sample = |n: u64| Sample {
                 memory: 1 << 40,

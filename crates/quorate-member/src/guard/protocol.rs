@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
-    Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Transport, compat,
-    version::Minor,
+    Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Transport,
+    compat, version::Minor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -227,7 +227,9 @@ impl ExitReport {
     /// killed, or is from a release up to 7304d5e.
     pub fn split(message: &str) -> (Option<Self>, &str) {
         for line in message.split_inclusive('\n') {
-            if let (Ok(report), Some((before, after))) = (serde_json::from_str(line), message.split_once(line)) {
+            if let (Ok(report), Some((before, after))) =
+                (serde_json::from_str(line), message.split_once(line))
+            {
                 return (Some(report), if after.is_empty() { before } else { after });
             }
         }

@@ -105,7 +105,13 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
     let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_dir), certificates));
     let readiness = Arc::new(Readiness::new(Http::keeping(), command::readyz(&addresses)));
     state.etcd.get_or_init(|| etcd.clone());
-    let guard = Guard { state: Arc::clone(&state), etcd, addresses, readiness: Arc::clone(&readiness), log: EtcdLog::default() };
+    let guard = Guard {
+        state: Arc::clone(&state),
+        etcd,
+        addresses,
+        readiness: Arc::clone(&readiness),
+        log: EtcdLog::default(),
+    };
     tokio::select! {
         ended = server::serve(listener, state, readiness) => {
             Err(failed(ended.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())))

@@ -208,7 +208,12 @@ impl SharedState {
             snapshots: self.snapshots.seen(),
             restored,
         };
-        GuardReport { state, code: Some(current.code), resources: self.resources.lock().clone(), data: Some(data) }
+        GuardReport {
+            state,
+            code: Some(current.code),
+            resources: self.resources.lock().clone(),
+            data: Some(data),
+        }
     }
 
     /// Accepts a request for the first start. Repeating the same request succeeds.
@@ -334,7 +339,11 @@ mod tests {
             let report = state.report();
             let expected = if is_absent { DataReport::Absent } else { DataReport::Unreadable(error) };
             assert_eq!(report.data, Some(expected));
-            assert_eq!((report.state.started, report.state.present), (false, !is_absent), "for an old operator");
+            assert_eq!(
+                (report.state.started, report.state.present),
+                (false, !is_absent),
+                "for an old operator"
+            );
             std::fs::remove_file(dir.path().join(broken)).unwrap();
             assert_eq!(state.check_start(Peers::Silent), Verdict::Start { first: true });
         }

@@ -78,8 +78,10 @@ fn lost_secrets(world: &World, side: Side) -> Option<String> {
     if world.platform != PlatformKind::Kubernetes || !is_lost {
         return None;
     }
-    let lacks_leaf = |member: &&Incarnation| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0);
-    let secrets: Vec<_> = listeners(world, side).filter(lacks_leaf).map(|member| format!("{}-tls", member.name)).collect();
+    let lacks_leaf =
+        |member: &&Incarnation| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0);
+    let secrets: Vec<_> =
+        listeners(world, side).filter(lacks_leaf).map(|member| format!("{}-tls", member.name)).collect();
     if secrets.is_empty() {
         return None;
     }

@@ -8,6 +8,7 @@ use crate::{
     consistency::assert_one_state,
     load_report::{interrupted, unplanned},
     loss::all_ready,
+    storage::volume_dir,
 };
 
 #[test]
@@ -24,13 +25,6 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
     interrupted("all Pods deleted", elapsed, load);
     assert_one_state(&namespace, "all Pods deleted");
     assert_eq!(namespace.names(), before, "no member may be replaced");
-}
-
-/// Returns the directory on this machine that backs a member's volume.
-fn volume_dir(namespace: &TestNamespace, member: &str) -> PathBuf {
-    let volume = namespace.kubectl.must(&["get", "pvc", member, "--output=jsonpath={.spec.volumeName}"], "");
-    let path = namespace.kubectl.must(&["get", "pv", &volume, "--output=jsonpath={.spec.hostPath.path}"], "");
-    PathBuf::from(path)
 }
 
 fn empty(dir: &PathBuf) {

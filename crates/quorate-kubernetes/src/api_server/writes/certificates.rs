@@ -14,6 +14,13 @@ use serde_json::json;
 use super::{ApiWriter, Result};
 use crate::{cache::store::Identity, error::failed, labels, render::FullCertificate};
 
+fn encoded(entries: &Entries) -> BTreeMap<&String, Option<ByteString>> {
+    entries
+        .iter()
+        .map(|(name, text)| (name, text.clone().map(|text| ByteString(text.into_bytes()))))
+        .collect()
+}
+
 impl ApiWriter {
     /// Creates a Secret.
     pub async fn create_secret(&self, secret: &Secret) -> Result<Secret> {
@@ -22,11 +29,17 @@ impl ApiWriter {
 
     /// Updates entries of a Secret. Fails if the Secret changed after it was read.
     pub async fn change_secret(&self, secret: &Identity, entries: &Entries) -> Result<Secret> {
-        let bytes = |text: &String| ByteString(text.clone().into_bytes());
-        let data: BTreeMap<_, _> =
-            entries.iter().map(|(name, text)| (name, text.as_ref().map(bytes))).collect();
         let version = secret.version.to_string();
-        self.patch(secret, json!({ "metadata": { "resourceVersion": version }, "data": data })).await
+        self.patch(secret, json!({ "metadata": { "resourceVersion": version }, "data": encoded(entries) }))
+            .await
+    }
+
+    /// Updates entries of a Secret in a dry run.
+    pub(crate) async fn try_secret(&self, secret: &Identity, entries: &Entries) -> Result<()> {
+        let (api, change) =
+            (self.api::<Secret>(&secret.namespace), Patch::Merge(json!({ "data": encoded(entries) })));
+        let changed = api.patch(&secret.name, &PatchParams::default().dry_run(), &change).await;
+        changed.map(drop).map_err(|source| failed::<Secret>("patch", &secret.name, source))
     }
 
     /// Deletes a Secret. Fails if the Secret was recreated after it was read.

@@ -58,6 +58,14 @@ impl ApiWriter {
         }
     }
 
+    /// Returns the EtcdMember as the API server would store it.
+    pub(crate) async fn try_member(
+        &self,
+        member: &Extended<EtcdMember, added::Member>,
+    ) -> Result<EtcdMember> {
+        self.post(member, true).await
+    }
+
     /// Applies a merge patch to an object and caches the result. Fails if the object's UID has changed.
     pub async fn change<K: CachedKind>(&self, object: &Identity, change: Value) -> Result<()> {
         let changed = self.patch::<Response<K>>(object, change).await?;

@@ -12,26 +12,34 @@ use crate::{cache::partial_types::Pod, error::CallError, render};
 impl ApiWriter {
     /// Creates a member's Pod and caches it. `template` is the user's template, which `pod` already includes.
     pub(crate) async fn create_member_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<()> {
-        self.remember(self.create_pod::<Response<Pod>>(pod, template).await?);
+        self.remember(self.create_pod::<Response<Pod>>(pod, template, false).await?);
         Ok(())
     }
 
     /// Creates a Pod that works with backups. The result is not added to the cache of member Pods.
     pub(crate) async fn create_backup_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<Pod> {
-        self.create_pod(pod, template).await
+        self.create_pod(pod, template, false).await
     }
 
-    async fn create_pod<K>(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<K>
+    /// Creates a member's Pod in a dry run. The API server notices the member's current Pod only after admission.
+    pub(crate) async fn try_member_pod(&self, pod: &v1::Pod, template: Option<&Value>) -> Result<()> {
+        match self.create_pod::<Pod>(pod, template, true).await {
+            Err(error) if error.already_exists() => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    async fn create_pod<K>(&self, pod: &v1::Pod, template: Option<&Value>, dry_run: bool) -> Result<K>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
-        let mut refusal = match self.create(pod).await {
+        let mut refusal = match self.post(pod, dry_run).await {
             Err(refusal) => refusal,
             created => return created,
         };
         let other = Pod::otherwise(pod, &refusal).map(Box::new);
         if let Some(other) = other.as_deref() {
-            refusal = match self.create(other).await {
+            refusal = match self.post(other, dry_run).await {
                 Err(refusal) => refusal,
                 created => return created,
             };
@@ -40,7 +48,8 @@ impl ApiWriter {
             return Err(refusal);
         }
         // Boxed, because this rare path holds several copies of the Pod.
-        Box::pin(self.create_within_limit_range(other.as_deref().unwrap_or(pod), template, refusal)).await
+        Box::pin(self.create_within_limit_range(other.as_deref().unwrap_or(pod), template, refusal, dry_run))
+            .await
     }
 
     /// A dry run shows which limits the namespace applies, so this needs no permission to read LimitRanges.
@@ -49,6 +58,7 @@ impl ApiWriter {
         pod: &v1::Pod,
         template: Option<&Value>,
         refusal: CallError,
+        dry_run: bool,
     ) -> Result<K>
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
@@ -56,6 +66,10 @@ impl ApiWriter {
         let bare = render::without_default_resources(pod, template);
         if bare == *pod {
             return Err(refusal);
+        }
+        // The last resort below is this Pod, so a dry run need not find the limits.
+        if dry_run {
+            return self.post(&bare, true).await;
         }
         let admitted: v1::Pod = self.post(&bare, true).await?;
         info!(

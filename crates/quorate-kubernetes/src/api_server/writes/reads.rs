@@ -67,6 +67,14 @@ impl ApiWriter {
         Ok(same)
     }
 
+    /// Gets an object of any namespaced kind.
+    pub(crate) async fn get<K>(&self, namespace: &str, name: &str) -> Result<Option<K>>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + Debug,
+    {
+        find(self.api(namespace), name).await
+    }
+
     /// Gets a Secret.
     pub async fn secret(&self, namespace: &str, name: &str) -> Result<Option<Secret>> {
         find(self.api(namespace), name).await

@@ -93,7 +93,7 @@ fn entries(
 ) -> Result<Entries, String> {
     let known = Sides { peer: source(peer), client: CertificateSource::default() };
     let names = |side| render::certificate_names("demo", "ns", "cluster.local", "demo-a", side);
-    of_member(member, data, &known, names, at, YEAR).map_err(|error| error.to_string())
+    of_member(member, data, &known, names, &[], at, YEAR).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn an_external_certificate_is_copied_once_every_member_trusts_its_ca() {
     let external = |signs, trusted: &[&pki::Authority]| external_source(signs, &[&old, &new], trusted);
     let files = |member: &EtcdMember, data: &SecretData, peer| {
         let known = Sides { peer, client: CertificateSource::default() };
-        let created = of_member(member, data, &known, |_| Vec::new(), now(), YEAR);
+        let created = of_member(member, data, &known, |_| Vec::new(), &[], now(), YEAR);
         created.map_err(|error| error.to_string())
     };
     let mut data = SecretData::new();

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::EtcdMember;
-use quorate_plan::Eviction;
+use quorate_plan::{Eviction, elapsed};
 use serde_json::json;
 use tracing::info;
 
@@ -35,7 +35,11 @@ use crate::{
         formed, incarnation,
     },
     render,
+    resources::references,
 };
+
+/// How long a Pod may take to start before the controller looks for the cause.
+const POD_STARTUP: Duration = Duration::from_secs(5);
 
 /// A member that needs reconciling, with its cached objects.
 struct MemberObjects {
@@ -114,6 +118,7 @@ impl MemberController {
             return Ok(None);
         }
         let Some(MemberObjects { member, cluster, pod, pvc, started }) = find(stores, key) else {
+            self.state.rejected_certificates.lock().remove(key);
             return Ok(None);
         };
         if !member.object.labels().contains_key(labels::CLUSTER) {
@@ -129,14 +134,14 @@ impl MemberController {
         // An EtcdCluster that cannot be parsed has no certificate settings to apply.
         let renewed = match &cluster.object {
             Ok(cluster) => self.state.certificates(cluster).ensure_member_secret(&member).await,
-            Err(_) => Ok(()),
+            Err(_) => Ok(None),
         };
         // A member that has run gets its Pod with the certificates that it has, if no new ones can be issued.
         match &renewed {
             Err(KubernetesError::Leaf(_)) if started => {}
             Err(KubernetesError::Call(error)) if started && !error.passes() => {}
-            Err(_) => return renewed.map(|()| None),
-            Ok(()) => {}
+            Err(_) => return renewed,
+            Ok(_) => {}
         }
         // The member may have been discarded in the meantime, and a PVC created for it would be leaked.
         let Some(found) = find(stores, key) else { return Ok(None) };
@@ -145,7 +150,29 @@ impl MemberController {
             let change = json!({ "metadata": { "ownerReferences": owners } });
             self.shared.writer.change::<EtcdMember>(&found.member.identity, change).await?;
         }
-        renewed.map(|()| delay)
+        let trial = renewed?;
+        self.explain_wait(&found).await?;
+        Ok(delay.into_iter().chain(trial).min())
+    }
+
+    /// Fails if the member's Pod has been waiting for a while, and an object that it needs is missing.
+    async fn explain_wait(
+        &self,
+        MemberObjects { member, pod, .. }: &MemberObjects,
+    ) -> Result<(), KubernetesError> {
+        let is_late = |pod: &PodView| {
+            pod.container.running.is_none()
+                && pod.created.is_some_and(|at| elapsed(at, Timestamp::now()) >= POD_STARTUP)
+        };
+        if !pod.as_deref().is_some_and(is_late) {
+            return Ok(());
+        }
+        let pod = Box::new(render::pod(
+            &member.object,
+            true,
+            &self.shared.render_context(&member.identity.namespace),
+        )?);
+        Box::pin(references::check(&self.shared.writer, &pod)).await
     }
 
     /// Creates the member's missing PVC and Pod, restores their labels, and deletes a terminated Pod.
@@ -200,6 +227,7 @@ impl MemberController {
                     let created = self.shared.writer.create_member_pod(&pod, template).await;
                     self.refresh_if_exists(member, created).await?;
                     self.attempts.record_creation(key.clone(), Instant::now());
+                    delay = Some(POD_STARTUP);
                     info!(member = name, namespace, "created member Pod");
                 }
                 MemberPlan::LabelPod => {

@@ -1,4 +1,4 @@
-//! Runs the member controller, which keeps every member's Pod and PVC in place. It never contacts etcd.
+//! Runs the member controller, which keeps every member's Pod and PVC in place. It needs no quorum.
 
 use std::{sync::Arc, time::Duration};
 

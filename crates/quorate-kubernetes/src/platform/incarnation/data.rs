@@ -60,7 +60,9 @@ fn contents(facts: &Facts<'_>, started: bool) -> Contents {
 /// Returns the damage or the error that the guard found before its container exited. Missing data is left to the next
 /// guard, because the data may be back by then.
 fn after_crash(facts: &Facts<'_>) -> Option<Contents> {
-    let ContainerView { running: None, ended: Some(termination), .. } = &facts.pod?.container else { return None };
+    let ContainerView { running: None, ended: Some(termination), .. } = &facts.pod?.container else {
+        return None;
+    };
     let found = Contents::from(ExitReport::split(&termination.message).0?.data_after_exit);
     (found != Contents::Absent).then_some(found)
 }

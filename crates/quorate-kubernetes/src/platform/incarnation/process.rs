@@ -33,7 +33,9 @@ pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
 /// Returns whether a member that was created a moment ago is in a stage that every start goes through.
 fn is_starting(facts: &Facts<'_>) -> bool {
     let is_normal = match (facts.pod, facts.guard) {
-        (Some(pod), _) if pod.identity.deleting || pod.owner.as_ref() != Some(&facts.member.identity.uid) => false,
+        (Some(pod), _) if pod.identity.deleting || pod.owner.as_ref() != Some(&facts.member.identity.uid) => {
+            false
+        }
         // While a guard has to restore a backup, its message is either the progress or an error.
         (_, Some(guard)) => {
             let restores = facts.member.object.spec.restores.is_some() && guard.told.is_some();
@@ -56,7 +58,9 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
     if let Some(reason) = facts.volume_gone {
         return blocked_by(reason.to_owned(), Some(Blocker::Volume));
     }
-    if is_given_up(facts) && let Some(reason) = volume_problem(facts) {
+    if is_given_up(facts)
+        && let Some(reason) = volume_problem(facts)
+    {
         return blocked_by(reason, Some(Blocker::Volume));
     }
     let Some(pod) = facts.pod else {
@@ -73,10 +77,12 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
         return blocked_by(format!("its Pod is being deleted{}", on_node(pod)), Some(Blocker::Stopping));
     }
     let adopted = facts.member.object.spec.admission.as_ref().is_some_and(Admission::is_over_data);
-    if adopted && velero::is_ownerless(pod) {
+    let is_own = pod.owner.as_ref() == Some(&facts.member.identity.uid)
+        || velero::is_orphaned_voter(pod, facts.formed);
+    if !is_own && adopted && velero::is_ownerless(pod) {
         return blocked("its restored Pod is replaced as soon as that Pod has started".into());
     }
-    if pod.owner.as_ref() != Some(&facts.member.identity.uid) {
+    if !is_own {
         return blocked(format!(
             "a Pod named {} already exists and is not managed by the operator; delete that Pod",
             pod.identity.name
@@ -89,7 +95,9 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
             (process, blocker)
         }
         // A missing Secret or ConfigMap looks like a volume that cannot be mounted.
-        _ if let Some(reason) = facts.setback && (is_being_created(pod) || is_lost(&pod.container)) => {
+        _ if let Some(reason) = facts.setback
+            && (is_being_created(pod) || is_lost(&pod.container)) =>
+        {
             blocked(format!("its Pod has not started: {reason}"))
         }
         _ if is_lost(&pod.container) => unmounted(facts, pod, "again since its node restarted"),

@@ -358,7 +358,9 @@ fn a_deleted_pvc_keeps_its_data_while_etcd_can_serve_from_it() {
             change(fixture);
         })
     };
-    for member in [after(|_| {}), after(|fixture| fixture.guard = None), after(|fixture| crash(fixture, 0, ""))] {
+    for member in
+        [after(|_| {}), after(|fixture| fixture.guard = None), after(|fixture| crash(fixture, 0, ""))]
+    {
         assert_eq!(member.data.contents, Contents::Terminating, "{member:?}");
     }
     for member in [
@@ -368,7 +370,11 @@ fn a_deleted_pvc_keeps_its_data_while_etcd_can_serve_from_it() {
         after(|fixture| fixture.pod.as_mut().unwrap().identity.deleting = true),
         after(|fixture| (fixture.guard, fixture.pod) = (None, None)),
     ] {
-        assert_eq!(member.data_loss_evidence().as_deref(), Some("its PVC demo-a is being deleted"), "{member:?}");
+        assert_eq!(
+            member.data_loss_evidence().as_deref(),
+            Some("its PVC demo-a is being deleted"),
+            "{member:?}"
+        );
     }
 }
 

@@ -46,6 +46,12 @@ pub(crate) fn is_ownerless(pod: &PodView) -> bool {
     pod.owner.is_none() && pod.identity.cluster.is_some() && !pod.identity.deleting
 }
 
+/// Returns whether a Pod has served a formed cluster and has lost its owner, as after `kubectl delete etcdmember
+/// --cascade=orphan`. Only a rolling update may replace it. A restored Pod has no status for its readiness gate.
+pub(crate) fn is_orphaned_voter(pod: &PodView, formed: bool) -> bool {
+    formed && is_ownerless(pod) && pod.in_service.is_some()
+}
+
 /// Returns the PVCs of the former cluster, adopted or not. Returns `None` if there are also others.
 fn volumes(objects: &ClusterObjects, former: &FormerCluster<'_>) -> Option<Vec<Arc<PvcView>>> {
     let mut pvcs = objects.pvcs();
@@ -77,7 +83,7 @@ impl KubernetesPlatform {
         let requested = cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         let has_formed = formed(cluster).is_some();
         if has_formed || requested || former.is_some() {
-            self.delete_restored_members().await?;
+            self.delete_restored_members(has_formed).await?;
         }
         let origin = evidence::origin(cluster);
         if has_formed && cluster.annotations().get(ORIGIN) != Some(&origin) {
@@ -132,14 +138,16 @@ impl KubernetesPlatform {
     }
 
     /// Deletes the restored EtcdMembers, and the restored Pods of the adopted members.
-    async fn delete_restored_members(&self) -> Result<(), KubernetesError> {
+    async fn delete_restored_members(&self, formed: bool) -> Result<(), KubernetesError> {
         let objects = &self.objects;
         for member in objects.orphaned_members().iter().filter(|member| is_restored(objects, member)) {
             objects.writer.delete::<EtcdMember>(&member.identity).await?;
         }
         for member in objects.members().iter().filter(|member| is_adopted(member)) {
             // A Pod is pending while Velero's init container waits for the files to be copied to the volume.
-            let replaceable = |pod: &Arc<PodView>| is_ownerless(pod) && pod.phase != "Pending";
+            let replaceable = |pod: &Arc<PodView>| {
+                is_ownerless(pod) && pod.phase != "Pending" && !is_orphaned_voter(pod, formed)
+            };
             if let Some(pod) = objects.pod(&member.identity.name).filter(replaceable) {
                 objects.writer.delete::<Pod>(&pod.identity).await?;
                 info!(member = member.identity.name, "replacing a restored Pod");

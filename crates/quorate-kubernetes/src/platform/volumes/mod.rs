@@ -12,7 +12,7 @@ use std::{
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdMember, Quantity};
-use quorate_plan::{Incarnation, Process};
+use quorate_plan::{Admission, Incarnation, Process};
 use serde_json::json;
 
 use self::fit::Fit;
@@ -76,6 +76,24 @@ pub struct Storage {
 }
 
 impl Storage {
+    /// Asks for a new volume, unless the member's PVC was requested exactly as its successor's would be.
+    fn replace(&mut self, member: &MemberView, cluster: &EtcdCluster, reason: String) {
+        let (name, spec, desired) =
+            (&member.identity.name, &member.object.spec, cluster.spec.storage.as_ref());
+        let is_adopted = spec.admission.as_ref().is_some_and(Admission::is_over_data);
+        let was_expanded = satisfied_size(member)
+            .is_some_and(|size| Some(size) != quorate_api::Storage::volume_size(desired));
+        if is_adopted || was_expanded || fit::volume_spec_differs(spec.storage.as_ref(), desired) {
+            self.misplaced.insert(name.clone(), reason);
+        } else {
+            self.shrinking.remove(name);
+            self.refused.insert(format!(
+                "the API server altered the PVC of {name}: {reason}; adapt spec.storage, or fix the mutating admission \
+                 and then run `quorate replace {name}`"
+            ));
+        }
+    }
+
     /// Adds these facts to the observed members.
     pub fn complete(&self, members: &mut [Incarnation]) {
         for member in members {
@@ -226,7 +244,7 @@ impl Volumes {
                 (pvc, Fit::Replace(reason)) => {
                     let smaller = pvc.and_then(|pvc| fit::smaller_size(pvc, cluster.spec.storage.as_ref()?));
                     storage.shrinking.extend(smaller.and_then(|size| Some((name.clone(), size.whole()?))));
-                    storage.misplaced.insert(name.clone(), reason);
+                    storage.replace(member, cluster, reason);
                 }
                 (Some(_), Fit::Larger { has, .. }) if cluster.spec.paused => {
                     storage
@@ -239,7 +257,7 @@ impl Volumes {
                         Ok(Some(reason)) => {
                             let reason =
                                 format!("its volume has {has}, but the spec requests {desired} and {reason}");
-                            storage.misplaced.insert(name.clone(), reason);
+                            storage.replace(member, cluster, reason);
                         }
                         Err(error) => {
                             storage.refused.insert(format!("the volume of {name} stays at {has}: {error}"));

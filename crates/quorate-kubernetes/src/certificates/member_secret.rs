@@ -1,0 +1,195 @@
+//! Writes a member's Secret, and checks that the member could restart with it.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use quorate_api::{EtcdMember, Tls};
+use quorate_member::guard::{protocol::ADMINISTRATORS, validate_certificate};
+use quorate_pki::{self as pki, Entries, Request};
+use quorate_plan::{Policy, Side, Sides, Transport, transport::Listen};
+use serde_json::json;
+
+use super::{
+    CACHE_TTL, ClusterCertificates, EntryNames, PASS_MAX_AGE, SecretView, is_of_member, leaves,
+    source::CertificateSource,
+    trial::{self, Verdict},
+};
+use crate::{
+    cache::{cached::MemberView, partial_types::Pod},
+    error::{KubernetesError, unworkable},
+    labels,
+    render::{self, SecretData},
+};
+
+/// How often a member that waits for the trial of a new certificate checks the result.
+const TRIAL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// A member's Secret, and what its contents are derived from.
+pub(super) struct Inputs {
+    pub sources: Sides<CertificateSource>,
+    /// The names under which clients outside Kubernetes reach the members.
+    pub outside: Vec<String>,
+    found: Option<SecretView>,
+    pub data: SecretData,
+}
+
+impl ClusterCertificates<'_> {
+    /// Creates or updates a member's Secret. Runs before the Pod is created and whenever an update is due. Returns when to
+    /// run again if a new certificate is still on trial.
+    pub(crate) async fn ensure_member_secret(
+        &self,
+        member: &MemberView,
+    ) -> Result<Option<Duration>, KubernetesError> {
+        if leaves::sides(&member.object).next().is_none() {
+            self.rejected.lock().remove(&member.identity.key());
+            return Ok(None);
+        }
+        let inputs = self.inputs(member, CACHE_TTL).await?;
+        let (mut kept, mut rejected, mut delay) = (Vec::new(), Sides::default(), None);
+        for side in leaves::sides(&member.object) {
+            match Box::pin(self.trial(member, side, &inputs)).await? {
+                Verdict::Replace => continue,
+                Verdict::Keep => {}
+                Verdict::Wait => delay = Some(TRIAL_INTERVAL),
+                Verdict::Rejected(cause) => *rejected.get_mut(side) = Some(cause),
+            }
+            kept.push(side);
+        }
+        match rejected {
+            Sides { peer: None, client: None } => self.rejected.lock().remove(&member.identity.key()),
+            _ => self.rejected.lock().insert(member.identity.key(), rejected),
+        };
+        let entries = self.entries(&member.object, &inputs, &kept)?;
+        let replaces =
+            Side::ALL.into_iter().any(|side| entries.contains_key(EntryNames::of_member(side).certificate));
+        self.store(member, &inputs, entries).await?;
+        if replaces && let Some(pod) = self.running_pod(member) {
+            // Any change of a Pod makes the kubelet update its mounted Secrets, which otherwise takes a minute or more.
+            let change =
+                json!({ "metadata": { "annotations": { labels::CERTIFICATES_CHANGED: Timestamp::now() } } });
+            self.secrets.writer.change::<Pod>(&pod.identity, change).await?;
+        }
+        Ok(delay)
+    }
+
+    /// Writes the certificates that a member lacks for `next`, and checks that it could start with them. A CA bundle that
+    /// is in use changes only with the EtcdMember, so that write is a dry run.
+    pub(crate) async fn prepare_member_secret(
+        &self,
+        member: &MemberView,
+        next: &Transport,
+    ) -> Result<(), KubernetesError> {
+        let mut object = member.object.clone();
+        object.spec.transport.clone_from(next);
+        let sides: Vec<_> = leaves::sides(&object).collect();
+        if sides.is_empty() {
+            return Ok(());
+        }
+        let (inputs, now) = (self.inputs(member, PASS_MAX_AGE).await?, Timestamp::now());
+        let is_in_use = |side: Side| member.object.spec.transport.get(side).listen != Listen::Plain;
+        let works = |side: &Side| {
+            let authorities = &inputs.sources.get(*side).authorities;
+            let stored = leaves::stored_certificate(&inputs.data, EntryNames::of_member(*side), authorities);
+            is_in_use(*side) && !trial::is_urgent(&stored, now)
+        };
+        let kept: Vec<_> = Side::ALL.into_iter().filter(works).collect();
+        let mut entries = self.entries(&object, &inputs, &kept)?;
+        let data = leaves::merged(&inputs.data, &entries);
+        let mut later = Entries::new();
+        for side in sides {
+            let files = EntryNames::of_member(side);
+            let unusable = |cause| {
+                let secret = labels::member_secret(&member.identity.name);
+                unworkable(format!("Secret {secret} with usable {side} certificates"), cause)
+            };
+            let identity = files.of(&data).ok_or_else(|| unusable("an entry is missing".to_owned()))?;
+            validate_certificate(&identity, &next.get(side).trust, now).map_err(unusable)?;
+            let verify =
+                |trusted: &String| pki::verify(&identity.certificate, trusted, leaves::usages(side), now);
+            // If the certificate in use fails already, the restart may be a step toward another CA.
+            let current = inputs.data.get(files.authorities);
+            if !kept.contains(&side) || current.is_some_and(|trusted| verify(trusted).is_ok()) {
+                verify(&identity.authorities).map_err(|rejection| unusable(rejection.to_string()))?;
+            }
+            if is_in_use(side) && current.is_some() {
+                later.extend(entries.remove_entry(files.authorities));
+            }
+        }
+        if let Some(secret) = &inputs.found
+            && !later.is_empty()
+        {
+            self.secrets.writer.try_secret(&secret.identity, &later).await?;
+        }
+        self.store(member, &inputs, entries).await
+    }
+
+    /// Returns the request for the certificate of the member `holder`.
+    pub(super) fn request(&self, holder: &str, side: Side, outside: &[String]) -> Request {
+        let mut names = render::certificate_names(
+            &self.cluster.name_any(),
+            &self.namespace(),
+            self.cluster_domain,
+            holder,
+            side,
+        );
+        if side == Side::Client {
+            names.extend_from_slice(outside);
+        }
+        Request { common_name: holder.to_owned(), names }
+    }
+
+    async fn inputs(&self, member: &MemberView, age: Duration) -> Result<Inputs, KubernetesError> {
+        let (peer, client) = futures::join!(self.source(Side::Peer, age), self.source(Side::Client, age));
+        let name = labels::member_secret(&member.identity.name);
+        let found = self.secret(&name, age).await?;
+        if found.as_ref().is_some_and(|secret| !is_of_member(secret, member)) {
+            return Err(KubernetesError::Foreign { kind: "Secret", name });
+        }
+        let data = found.as_ref().map(|secret| secret.held.clone()).unwrap_or_default();
+        Ok(Inputs { sources: Sides { peer, client }, outside: self.external_names().await?, found, data })
+    }
+
+    fn entries(
+        &self,
+        member: &EtcdMember,
+        inputs: &Inputs,
+        kept: &[Side],
+    ) -> Result<Entries, KubernetesError> {
+        let (holder, lifetime) = (member.name_any(), Policy::kubernetes().leaf_life);
+        let names = |side| self.request(&holder, side, &inputs.outside).names;
+        leaves::of_member(member, &inputs.data, &inputs.sources, names, kept, Timestamp::now(), lifetime)
+            .map_err(|error| match inputs.found {
+                Some(_) => error.into(),
+                None => unworkable(format!("Secret {}", labels::member_secret(&holder)), error),
+            })
+    }
+
+    async fn store(
+        &self,
+        member: &MemberView,
+        inputs: &Inputs,
+        mut entries: Entries,
+    ) -> Result<(), KubernetesError> {
+        if inputs.found.is_none() && member.object.spec.restores.is_some() && self.enables_authentication() {
+            let names = inputs.sources.client.administrators(self.cluster.spec.join().is_some());
+            entries.insert(ADMINISTRATORS.to_owned(), Some(json!(names).to_string()));
+        }
+        let create =
+            |data| render::member_secret(&member.object, labels::member_secret(&member.identity.name), data);
+        self.write(inputs.found.as_ref(), entries, create).await
+    }
+
+    /// Returns the spec's extra certificate names, and the addresses of the client Service's load balancer.
+    async fn external_names(&self) -> Result<Vec<String>, KubernetesError> {
+        let spec = &self.cluster.spec;
+        let mut names = Tls::extra_names(spec.tls.as_ref());
+        let kind =
+            spec.services.as_ref().and_then(|services| services.client.as_ref()?.pointer("/spec/type"));
+        if kind.is_some_and(|kind| kind == "LoadBalancer") {
+            let service = labels::client_service(&self.cluster.name_any());
+            names.extend(self.secrets.writer.load_balancer(&self.namespace(), &service).await?);
+        }
+        Ok(names)
+    }
+}

@@ -1,0 +1,250 @@
+//! Tries a new certificate on one member before it replaces the working certificates of the others.
+//!
+//! etcd loads its certificate for every connection, so no rolling update protects this change. The stage of a trial is
+//! not stored: it follows from the members' Secrets and from the certificates that they present. A member with nothing
+//! to lose never waits.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::try_join_all;
+use jiff::Timestamp;
+use kube::ResourceExt;
+use quorate_pki::{Authorities, Entries, Issued, Rejection, Request, verify_strictly};
+use quorate_plan::{
+    Policy, Side,
+    certificates::{LeafFacts, StoredCertificate},
+    elapsed,
+};
+
+use super::{
+    CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames,
+    handshake::{Handshake, handshake},
+    leaves,
+    member_secret::Inputs,
+};
+use crate::{
+    cache::cached::{MemberView, PodView},
+    error::KubernetesError,
+    labels,
+    render::SecretData,
+};
+
+/// A certificate that expires within this time is replaced without a trial. The kubelet may need two minutes to deliver
+/// the new one.
+const URGENT: Duration = Duration::from_secs(300);
+
+/// What happens to one of a member's certificates.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It is not due.
+    Keep,
+    /// It is replaced if it is due.
+    Replace,
+    /// Another member goes first.
+    Wait,
+    /// Its replacement would not work, for this reason.
+    Rejected(String),
+}
+
+/// A running member during a trial.
+struct Participant {
+    name: String,
+    is_ready: bool,
+    /// Whether its Secret has an up-to-date certificate.
+    is_updated: bool,
+    handshake: Handshake,
+}
+
+/// Returns whether a certificate does not work, or is about to expire.
+pub(super) fn is_urgent(stored: &StoredCertificate, now: Timestamp) -> bool {
+    !matches!(stored, StoredCertificate::Leaf(leaf) if leaf.not_before <= now && elapsed(now, leaf.not_after) > URGENT)
+}
+
+/// Returns a certificate like the one that a member would get: the `external` one, or one that is issued for `request`.
+pub(super) fn sample(
+    external: Option<&(LeafFacts, Issued)>,
+    authorities: &Authorities,
+    request: &Request,
+    now: Timestamp,
+) -> Result<String, Rejection> {
+    match (external, authorities.issuer()) {
+        (Some((_, issued)), _) => Ok(issued.certificate.clone()),
+        (None, Some(issuer)) => Ok(issuer.issue(request, now, Policy::kubernetes().leaf_life)?.certificate),
+        (None, None) => Err(Rejection::Untrusted),
+    }
+}
+
+/// Decides for the member `name`, whose certificate is due.
+fn judge(name: &str, all: &[Participant]) -> Verdict {
+    let has_failed = |member: &Participant| matches!(member.handshake, Handshake::Failed(_));
+    let updated = || all.iter().filter(|member| member.is_updated);
+    let is_proven =
+        updated().any(|member| member.is_ready && member.handshake == Handshake::Done { is_expected: true });
+    let own = all.iter().find(|member| member.name == name);
+    if is_proven || own.is_some_and(has_failed) {
+        return Verdict::Replace;
+    }
+    for Participant { name: first, handshake, .. } in updated() {
+        if let Handshake::Failed(error) = handshake {
+            return Verdict::Rejected(format!(
+                "the new certificate does not work on {first} ({error}), so the other members keep theirs; provide another \
+                 certificate"
+            ));
+        }
+    }
+    // A member that an earlier trial has broken goes first again. A member that is down proves nothing.
+    let can_prove = |member: &&Participant| {
+        has_failed(member) || (member.is_ready && member.handshake != Handshake::Unreachable)
+    };
+    match all
+        .iter()
+        .filter(can_prove)
+        .min_by_key(|member| (!member.is_updated, !has_failed(member), &member.name))
+    {
+        Some(first) if first.name != name && own.is_some_and(|own| own.is_ready) => Verdict::Wait,
+        _ => Verdict::Replace,
+    }
+}
+
+impl ClusterCertificates<'_> {
+    /// Decides whether a member gets a new peer or server certificate now.
+    pub(super) async fn trial(
+        &self,
+        member: &MemberView,
+        side: Side,
+        inputs: &Inputs,
+    ) -> Result<Verdict, KubernetesError> {
+        let (source, files, now) = (inputs.sources.get(side), EntryNames::of_member(side), Timestamp::now());
+        let stored = leaves::stored_certificate(&inputs.data, files, &source.authorities);
+        let request = self.request(&member.identity.name, side, &inputs.outside);
+        let (Some(current), false) = (files.of(&inputs.data), is_urgent(&stored, now)) else {
+            return Ok(Verdict::Replace);
+        };
+        if !leaves::is_due(side, &inputs.data, &stored, source, &request, now) {
+            return Ok(Verdict::Keep);
+        }
+        let trusted = source.authorities.bundle();
+        let verify = |certificate: &str| verify_strictly(certificate, &trusted, leaves::usages(side), now);
+        if verify(&current.certificate).is_err() {
+            return Ok(Verdict::Replace);
+        }
+        if let Err(rejection) =
+            sample(source.members.as_ref(), &source.authorities, &request, now).and_then(|new| verify(&new))
+        {
+            return Ok(Verdict::Rejected(format!(
+                "the members keep their certificates, because a new one would fail: {rejection}"
+            )));
+        }
+        // A member that is down may be down because of its certificate, and its Pod must not wait for handshakes.
+        if self.running_pod(member).is_none() {
+            let rejection =
+                self.rejected.lock().get(&member.identity.key()).and_then(|sides| sides.get(side).clone());
+            return Ok(rejection.map_or(Verdict::Replace, Verdict::Rejected));
+        }
+        let members = self.members();
+        let all = try_join_all(members.iter().map(|member| self.participant(member, side, inputs))).await?;
+        Ok(judge(&member.identity.name, &Vec::from_iter(all.into_iter().flatten())))
+    }
+
+    async fn participant(
+        &self,
+        member: &MemberView,
+        side: Side,
+        inputs: &Inputs,
+    ) -> Result<Option<Participant>, KubernetesError> {
+        let (name, source, files) =
+            (&member.identity.name, inputs.sources.get(side), EntryNames::of_member(side));
+        let Some(pod) = self.running_pod(member) else { return Ok(None) };
+        let data = self
+            .secret(&labels::member_secret(name), CACHE_TTL)
+            .await?
+            .map(|secret| secret.held)
+            .unwrap_or_default();
+        let (Some(address), Some(own)) = (&pod.address, files.of(&data)) else { return Ok(None) };
+        // Peers also connect with their certificates, so etcd is asked to accept its own.
+        let client = match side {
+            Side::Peer => None,
+            Side::Client => self.secret(&labels::client_secret(&self.cluster.name_any()), CACHE_TTL).await?,
+        };
+        let client = client.and_then(|secret| CLIENT_ENTRIES.of(&secret.held));
+        let stored = leaves::stored_certificate(&data, files, &source.authorities);
+        let request = self.request(name, side, &inputs.outside);
+        Ok(Some(Participant {
+            name: name.clone(),
+            is_ready: pod.ready.is,
+            is_updated: !leaves::is_due(side, &data, &stored, source, &request, Timestamp::now()),
+            handshake: handshake(
+                address,
+                side,
+                self.server_names().get(side),
+                client.as_ref().unwrap_or(&own),
+                &own.certificate,
+            )
+            .await,
+        }))
+    }
+
+    /// Fails if a member accepts the certificate in the client Secret, but not the one in `entries`.
+    pub(super) async fn try_client_certificate(
+        &self,
+        data: &SecretData,
+        entries: &Entries,
+    ) -> Result<(), String> {
+        let pod =
+            self.members().iter().filter_map(|member| self.running_pod(member)).find(|pod| pod.ready.is);
+        let identities = CLIENT_ENTRIES.of(data).zip(CLIENT_ENTRIES.of(&leaves::merged(data, entries)));
+        let (Some(address), Some((old, new))) = (pod.and_then(|pod| pod.address.clone()), identities) else {
+            return Ok(());
+        };
+        let name = self.server_names().client;
+        if let Handshake::Failed(error) = handshake(&address, Side::Client, &name, &new, "").await
+            && let Handshake::Done { .. } = handshake(&address, Side::Client, &name, &old, "").await
+        {
+            return Err(format!("etcd rejects it ({error}), so the previous certificate stays in use"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn running_pod(&self, member: &MemberView) -> Option<Arc<PodView>> {
+        let pod = self.secrets.writer.stores.pods.get(&member.identity.namespace, &member.identity.name);
+        pod.filter(|pod| pod.container.running.is_some() && !pod.identity.deleting)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_member_goes_first_and_no_member_waits_in_vain() {
+        let participant = |(index, state): (usize, &str)| Participant {
+            name: index.to_string(),
+            is_ready: !state.contains("unready"),
+            is_updated: state.contains("new"),
+            handshake: match state {
+                _ if state.contains("broken") => Handshake::Failed("alert".into()),
+                _ if state.contains("silent") => Handshake::Unreachable,
+                _ => Handshake::Done { is_expected: !state.contains("undelivered") },
+            },
+        };
+        for (states, expected) in [
+            (["old", "old", "old"], "Replace Wait Wait"),
+            (["old", "new, undelivered", "old"], "Wait Wait"),
+            (["new", "old", "old"], "Replace Replace"),
+            (["new, broken", "old", "old"], "Rejected Rejected"),
+            (["new, broken", "old, unready", "old"], "Rejected Rejected"),
+            (["old", "old, broken", "old"], "Wait Replace Wait"),
+            (["new, silent, unready", "old", "old"], "Replace Wait"),
+            (["old, silent"; 3], "Replace Replace Replace"),
+            (["old, unready"; 3], "Replace Replace Replace"),
+        ] {
+            let all: Vec<_> = states.into_iter().enumerate().map(participant).collect();
+            let verdict = |member: &Participant| match judge(&member.name, &all) {
+                Verdict::Rejected(_) => "Rejected".to_owned(),
+                other => format!("{other:?}"),
+            };
+            let verdicts: Vec<_> = all.iter().filter(|member| !member.is_updated).map(verdict).collect();
+            assert_eq!(verdicts.join(" "), expected, "{states:?}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Tries a member's next objects before its Pod is deleted or its PVC is created.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use quorate_api::{
+    EtcdCluster, EtcdMember, EtcdMemberSpec,
+    added::{self, Extended},
+};
+use quorate_plan::{MemberName, preparation::Change};
+
+use super::{cluster::KubernetesPlatform, quota, volumes::fit};
+use crate::{
+    error::{KubernetesError, unworkable},
+    labels, render,
+    resources::references,
+};
+
+impl KubernetesPlatform {
+    /// Checks that the Pod that follows the Pod of member `name` can be created, and has its Secrets and ConfigMaps.
+    pub(super) async fn try_change(&self, name: &MemberName, change: &Change) -> Result<(), KubernetesError> {
+        let (parsed, writer) = (self.parsed()?, &self.objects.writer);
+        let (template, successor) = match change {
+            Change::Restart(template) => (template, None),
+            Change::Replace(template) => {
+                let successor = self.objects.members().into_iter().find(|other| {
+                    other.object.spec.admission.is_none()
+                        && other.object.annotations().get(labels::SUCCEEDS) == Some(&name.0)
+                });
+                (template, successor)
+            }
+        };
+        // A second Pod of the successor would count toward the quotas twice.
+        let has_pod =
+            successor.as_ref().is_some_and(|member| self.objects.pod(&member.identity.name).is_some());
+        let member = successor.map_or_else(|| self.objects.existing_member(name), Ok)?;
+        let EtcdMemberSpec { serial, admission, storage, .. } = member.object.spec.clone();
+        let fresh = render::member_spec(&parsed.cluster, name, serial.cast_unsigned(), template, admission);
+        let next = EtcdMember { spec: EtcdMemberSpec { storage, ..fresh.spec }, ..member.object.clone() };
+        let pod = render::pod(&next, true, &self.shared.render_context(&self.objects.namespace))?;
+        Box::pin(
+            self.shared.certificates(&parsed.cluster).prepare_member_secret(&member, &template.transport),
+        )
+        .await?;
+        references::check(writer, &pod).await?;
+        if has_pod {
+            return Ok(());
+        }
+        let Err(refusal) = writer.try_member_pod(&pod, next.spec.pod_template.as_ref()).await else {
+            return Ok(());
+        };
+        // Quotas are the last stage of admission, and the old Pod still counts toward them.
+        if let Some(exceeded) = refusal.exceeded_quota()
+            && let Some(Pod { spec: Some(old), .. }) =
+                writer.get::<Pod>(&self.objects.namespace, &name.0).await?
+            && quota::fits_without(&exceeded, &old)
+        {
+            return Ok(());
+        }
+        Err(refusal.into())
+    }
+
+    /// Checks that the API server would store a reserved member as it is. An altered member would be outdated at once,
+    /// and so would each member that replaces it, with a new PVC every time.
+    pub(super) async fn try_reservation(
+        &self,
+        member: &Extended<EtcdMember, added::Member>,
+        cluster: &EtcdCluster,
+    ) -> Result<(), KubernetesError> {
+        let stored = match self.objects.writer.try_member(member).await {
+            Err(error) if error.already_exists() => return Ok(()),
+            stored => stored?,
+        };
+        let (sent, kept) = (&member.spec, &stored.spec);
+        // The planner compares the version and the options only for a planned move.
+        let moves = member.annotations().contains_key(labels::SUCCEEDS);
+        let fields = [
+            ("storage", fit::volume_spec_differs(kept.storage.as_ref(), sent.storage.as_ref())),
+            ("transport", kept.transport != sent.transport),
+            ("version", moves && kept.version != sent.version),
+            ("options", moves && kept.options != sent.options),
+        ];
+        let altered = fields.into_iter().find_map(|(field, differs)| differs.then(|| field.to_owned()));
+        let Some(altered) = altered.or_else(|| render::difference(&stored, cluster)) else { return Ok(()) };
+        Err(unworkable(
+            format!("EtcdMember {}", member.name_any()),
+            format!(
+                "the API server alters its spec ({altered}); exempt EtcdMembers from mutating admission, or update the CRDs"
+            ),
+        ))
+    }
+}

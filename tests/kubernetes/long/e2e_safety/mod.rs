@@ -1,0 +1,36 @@
+//! The long suite `e2e-safety`: the operator never makes a fault or a mistake worse.
+
+mod certificates;
+mod data;
+mod preparation;
+
+use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+
+use crate::adoption::etcdctl;
+
+/// Creates a ready cluster with one key.
+fn cluster(prefix: &str, spec: &str) -> TestNamespace {
+    let namespace = TestNamespace::new(prefix);
+    namespace.apply("demo", spec);
+    namespace.wait_ready("demo", 3);
+    etcdctl(&namespace, &["put", "key", "kept"]);
+    namespace
+}
+
+fn assert_key_is_kept(namespace: &TestNamespace) {
+    assert_eq!(etcdctl(namespace, &["get", "key", "--print-value-only"]), "kept");
+}
+
+/// Waits until the reason and the message of a condition contain all of `expected`.
+fn wait_for(namespace: &TestNamespace, condition: &str, expected: &[&str]) {
+    namespace.wait("demo", &format!("{condition} has {expected:?}"), SECONDS(45), |status| {
+        let Some(found) = status.condition(condition) else { return false };
+        let text = format!("{} {}: {}", found.status, found.reason, found.message);
+        expected.iter().all(|part| text.contains(part)).then(|| println!("{condition}={text}")).is_some()
+    });
+}
+
+/// Gives the operator time for a step that it must not take.
+fn linger() {
+    std::thread::sleep(SECONDS(8));
+}
