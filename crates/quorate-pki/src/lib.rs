@@ -37,7 +37,7 @@ pub use seal::{seal, unseal};
 pub use secret::SecretKey;
 pub use stored_certificate::{first_expiring_ca, in_use, stored_certificate};
 pub use user::{USER_FILES, UserCredentials};
-pub use verify::{Rejection, Usage, verify, verify_strictly};
+pub use verify::{Rejection, Usage, may_certify, verify, verify_strictly};
 
 /// The reason why a certificate cannot be created or used. No message contains key material.
 #[derive(Debug, thiserror::Error)]

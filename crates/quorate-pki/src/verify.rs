@@ -3,13 +3,13 @@
 //! webpki, which rustls uses, builds the chain. etcd uses Go's verifier, which differs in two ways: it also checks
 //! the validity and the key usages of a trusted CA, and it supports more algorithms and kinds of names.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use jiff::Timestamp;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::{
-    extensions::{GeneralName, ParsedExtension},
+    extensions::{GeneralName, GeneralSubtree, ParsedExtension},
     prelude::{FromDer, X509Certificate},
 };
 
@@ -95,6 +95,48 @@ pub fn verify_strictly(
     })
 }
 
+/// Returns whether the name constraints of `authority` permit a DNS name or an IP address. A single name that they do
+/// not permit invalidates a whole certificate.
+pub fn may_certify(authority: &Certificate, name: &str) -> bool {
+    let matches = |subtrees: &Option<Vec<GeneralSubtree<'_>>>| -> Vec<bool> {
+        subtrees.iter().flatten().filter_map(|subtree| is_within(name, &subtree.base)).collect()
+    };
+    !has_extension(authority, |extension| {
+        let ParsedExtension::NameConstraints(constraints) = extension else { return false };
+        let permitted = matches(&constraints.permitted_subtrees);
+        matches(&constraints.excluded_subtrees).contains(&true)
+            || !(permitted.is_empty() || permitted.contains(&true))
+    })
+}
+
+/// Returns `None` if the subtree constrains another kind of name.
+fn is_within(name: &str, subtree: &GeneralName<'_>) -> Option<bool> {
+    match (name.parse::<IpAddr>(), subtree) {
+        (Ok(address), GeneralName::IPAddress(range)) => {
+            let address = match address {
+                IpAddr::V4(address) => address.octets().to_vec(),
+                IpAddr::V6(address) => address.octets().to_vec(),
+            };
+            let (network, mask) = range.split_at(range.len() / 2);
+            let mut bytes = address.iter().zip(network).zip(mask);
+            Some(
+                address.len() == network.len()
+                    && bytes.all(|((own, other), mask)| own & mask == other & mask),
+            )
+        }
+        (Err(_), GeneralName::DNSName(domain)) => {
+            let (name, domain) = (name.to_ascii_lowercase(), domain.to_ascii_lowercase());
+            // A leading dot leaves out the domain itself.
+            Some(
+                domain.is_empty()
+                    || name == domain
+                    || name.ends_with(&format!(".{}", domain.trim_start_matches('.'))),
+            )
+        }
+        _ => None,
+    }
+}
+
 fn verify_against(
     leaf: &Certificate,
     intermediates: &[Certificate],
@@ -171,7 +213,7 @@ fn allows(certificate: &Certificate, usage: Usage, now: Timestamp) -> Result<(),
     }
 }
 
-fn has_extension(certificate: &Certificate, wanted: fn(&ParsedExtension<'_>) -> bool) -> bool {
+fn has_extension(certificate: &Certificate, wanted: impl Fn(&ParsedExtension<'_>) -> bool) -> bool {
     X509Certificate::from_der(&certificate.der)
         .is_ok_and(|(_, parsed)| parsed.extensions().iter().any(|one| wanted(one.parsed_extension())))
 }
@@ -194,5 +236,72 @@ fn has_unsupported_names(extension: &ParsedExtension<'_>) -> bool {
             .flatten()
             .any(|subtree| matches!(subtree.base, GeneralName::DirectoryName(_))),
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{
+        BasicConstraints, CertificateParams, CidrSubnet, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa,
+        KeyPair, KeyUsagePurpose, NameConstraints,
+    };
+
+    use super::*;
+    use crate::{
+        Authority, Request, SecretKey,
+        samples::{YEAR, now},
+    };
+
+    fn authority(edit: impl FnOnce(&mut CertificateParams)) -> Authority {
+        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        edit(&mut params);
+        Authority::load(&params.self_signed(&key).unwrap().pem(), SecretKey::new(key.serialize_pem()))
+            .unwrap()
+    }
+
+    fn issue(authority: &Authority, name: &str) -> String {
+        let request = Request { common_name: "member".into(), names: vec![name.into()] };
+        authority.issue(&request, now(), YEAR).unwrap().certificate
+    }
+
+    #[test]
+    fn exactly_the_permitted_names_pass_verification() {
+        let dns = |name: &str| GeneralSubtree::DnsName(name.into());
+        let network = GeneralSubtree::IpAddress(CidrSubnet::from_v4_prefix([10, 0, 0, 0], 8));
+        let ca = authority(|params| {
+            params.name_constraints = Some(NameConstraints {
+                permitted_subtrees: vec![dns(".corp.test"), dns("lab.test"), network],
+                excluded_subtrees: vec![dns("secret.lab.test")],
+            });
+        });
+        let permitted = ["a.corp.test", "lab.test", "a.lab.test", "10.1.2.3"];
+        let forbidden = ["corp.test", "slab.test", "a.secret.lab.test", "localhost", "127.0.0.1", "a00::1"];
+        for name in permitted.into_iter().chain(forbidden) {
+            let passes = verify(&issue(&ca, name), ca.certificate(), &Usage::BOTH, now()).is_ok();
+            assert_eq!([may_certify(ca.facts(), name), passes], [permitted.contains(&name); 2], "{name}");
+        }
+    }
+
+    #[test]
+    fn the_trusted_ca_is_checked_too() {
+        let check = |ca: &Authority, usage, at| verify(&issue(ca, "a.test"), ca.certificate(), &[usage], at);
+        let servers =
+            authority(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+        check(&servers, Usage::Server, now()).unwrap();
+        assert!(matches!(check(&servers, Usage::Client, now()), Err(Rejection::KeyUsage(_, "clientAuth"))));
+        assert!(matches!(check(&servers, Usage::Server, now() + 2 * YEAR), Err(Rejection::Validity(..))));
+        let lists = authority(|params| params.key_usages = vec![KeyUsagePurpose::CrlSign]);
+        assert!(matches!(check(&lists, Usage::Server, now()), Err(Rejection::KeyUsage(_, "keyCertSign"))));
+        let stranger = verify(&issue(&lists, "a.test"), servers.certificate(), &Usage::BOTH, now());
+        assert!(matches!(stranger, Err(Rejection::Untrusted)));
+    }
+
+    #[test]
+    fn a_certificate_that_only_go_accepts_fails_only_the_strict_verification() {
+        let ca = authority(|_| {});
+        let own = ca.certificate();
+        verify(own, own, &Usage::BOTH, now()).unwrap();
+        assert!(matches!(verify_strictly(own, own, &Usage::BOTH, now()), Err(Rejection::Unsupported(_))));
     }
 }

@@ -315,11 +315,10 @@ impl StoredState {
     /// Returns the names for the certificates that an agent issues.
     pub(super) fn names(&self, agent: &AgentId) -> Names {
         let mut names = Names { admin: self.admin_name(), ..Names::of(&self.cluster.spec) };
-        let Sides { peer, client } = &mut names.extra;
+        let client = &mut names.for_clients;
         client.extend(self.extras.server_names.iter().cloned());
         if let Some(HostEntry { spec, .. }) = self.host_of(agent) {
-            peer.push(spec.host());
-            client.push(spec.host());
+            names.address = spec.host();
             client.extend(Some(spec.name.to_ascii_lowercase()).filter(|name| is_dns_name(name)));
         }
         names

@@ -1,16 +1,27 @@
 //! Issues and renews the certificates of the members on this machine, on every reconcile pass.
 
-use std::time::{Duration, Instant};
+#![deny(clippy::disallowed_methods)]
 
-use quorate_api::{EtcdClusterSpec, Tls};
-use quorate_etcd::Credentials;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use jiff::Timestamp;
+use quorate_etcd::{Credentials, Endpoint, http::Http, tls_config};
 use quorate_pki::Authorities;
-use quorate_plan::{Side, Sides, auth::CLIENT, certificates::Certificates, transport::Listen};
+use quorate_plan::{
+    Side, Sides,
+    certificates::Certificates,
+    transport::{AuthorityId, Listen},
+};
 use quorate_util::files::FileError;
 
+pub(crate) use super::tls::Names;
 use super::{
     Members, ProcessError,
     cluster_dir::MemberDir,
+    network::{Network, Site},
     observe::readable_members,
     state::MemberFile,
     tls::{self, TlsError, UserFiles},
@@ -18,31 +29,8 @@ use super::{
 
 /// How often the users' directories are checked when nothing has changed.
 const USERS_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The names in the certificates that are issued on this machine.
-#[derive(Debug)]
-pub(crate) struct Names {
-    /// The names of a member besides those of the loopback interface and its own addresses.
-    pub extra: Sides<Vec<String>>,
-    /// The common name of the cluster's client certificate.
-    pub admin: &'static str,
-}
-
-impl Default for Names {
-    fn default() -> Self {
-        Self { extra: Sides::default(), admin: CLIENT }
-    }
-}
-
-impl Names {
-    /// Returns the names that the spec asks for.
-    pub fn of(spec: &EtcdClusterSpec) -> Self {
-        Self {
-            extra: Sides { peer: Vec::new(), client: Tls::extra_names(spec.tls.as_ref()) },
-            ..Self::default()
-        }
-    }
-}
+/// How long a member has to respond to a connection with a trial certificate.
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Members {
     pub(crate) fn set_names(&self, names: Names) {
@@ -52,7 +40,8 @@ impl Members {
     /// Returns a task that updates the users' directories, or `None` if no update is due. The task takes
     /// seconds for a thousand new users.
     pub(crate) fn distribute_credentials(&self, files: &UserFiles) -> Option<impl FnOnce() + use<>> {
-        let known = tls::read_authorities(&self.dir, Side::Client).ok()?;
+        // The observation reports this error.
+        let Ok(known) = tls::read_authorities(&self.dir, Side::Client) else { return None };
         let mut last = self.last_distribution.lock();
         if last.as_ref().is_some_and(|(same, mark, at)| {
             same == files && *mark == known.mark() && at.elapsed() < USERS_INTERVAL
@@ -87,72 +76,134 @@ impl Members {
         let members = readable_members(&self.dir)?;
         let mut observed = Sides { peer: known.peer.observed(), client: known.client.observed() };
         for side in Side::ALL {
-            let leaves = &mut observed.get_mut(side).leaves;
-            for (dir, file) in members.iter().filter(|(_, file)| under_tls(file, side)) {
-                leaves.extend(tls::leaf(dir, &file.name, side, known.get(side))?);
+            let holders = members.iter().filter(|(_, file)| under_tls(file, side));
+            let mut leaves =
+                Vec::from_iter(holders.map(|(dir, file)| tls::leaf(dir, &file.name, side, known.get(side))));
+            if side == Side::Client && !known.client.certificates().is_empty() {
+                leaves.push(tls::client_leaf(&self.dir, &known.client));
             }
-        }
-        if !known.client.certificates().is_empty() {
-            observed.client.leaves.extend(tls::client_leaf(&self.dir, &known.client)?);
+            let observed = observed.get_mut(side);
+            observed.shortcoming.clone_from(self.renewal_failures.lock().get(side));
+            for leaf in leaves {
+                match leaf {
+                    Ok(leaf) => observed.leaves.extend(leaf),
+                    Err(error) => _ = observed.shortcoming.get_or_insert_with(|| error.to_string()),
+                }
+            }
         }
         Ok(observed)
     }
 
-    /// Issues the certificates that are due. A failure is only logged: the member continues with its current
-    /// certificate, and the rest of the pass must still run.
+    /// Issues the certificates that are due. After a failure, the holder continues with its current certificate, and
+    /// the next observation has the cause.
     pub(crate) fn renew_certificates(&self) {
-        if let Err(error) = self.try_renew_certificates() {
-            tracing::warn!(%error, "failed to issue certificate");
+        for side in Side::ALL {
+            let failure = self
+                .renew_side(side)
+                .err()
+                .map(|error| format!("cannot issue a {side} certificate: {error}"));
+            let previous = std::mem::replace(self.renewal_failures.lock().get_mut(side), failure.clone());
+            if failure != previous
+                && let Some(error) = failure
+            {
+                tracing::warn!(%error, "failed to issue certificate");
+            }
         }
     }
 
-    fn try_renew_certificates(&self) -> Result<(), TlsError> {
-        let known = self.authorities()?;
-        for (dir, file) in readable_members(&self.dir)? {
-            self.renew_leaves(&dir, &file, &known)?;
+    /// A failure affects no other holder, and the first error is returned.
+    fn renew_side(&self, side: Side) -> Result<(), TlsError> {
+        let known = tls::read_authorities(&self.dir, side)?;
+        let mut result = Ok(());
+        for (dir, file) in readable_members(&self.dir)?.iter().filter(|(_, file)| under_tls(file, side)) {
+            result = result.and(self.renew_leaf(dir, file, side, &known));
         }
-        if known.client.issuer().is_some() {
-            tls::renew_client_leaf(&self.dir, &known.client, self.names.lock().admin, self.policy.leaf_life)?;
+        if side == Side::Client && known.issuer().is_some() {
+            let admin = self.names.lock().admin;
+            result = result.and(tls::renew_client_leaf(&self.dir, &known, admin, self.policy.leaf_life));
         }
-        Ok(())
+        result
     }
 
-    fn renew_leaves(
+    fn renew_leaf(
         &self,
-        member_dir: &MemberDir,
+        dir: &MemberDir,
         file: &MemberFile,
-        known: &Sides<Authorities>,
+        side: Side,
+        known: &Authorities,
     ) -> Result<(), TlsError> {
-        for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            tls::renew_leaf(
-                member_dir,
-                file,
-                side,
-                known.get(side),
-                self.names.lock().extra.get(side),
-                self.policy.leaf_life,
-            )?;
+        if let Some(issued) =
+            tls::next_leaf(dir, file, side, known, &self.names.lock(), self.policy.leaf_life)?
+        {
+            tls::write_leaf(dir, side, &issued)?;
+            tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
         }
         Ok(())
     }
 
     /// Writes the TLS files that etcd reads at startup: the member's certificates and the trusted CAs.
-    pub(super) fn prepare_certificates(
-        &self,
-        member_dir: &MemberDir,
-        file: &MemberFile,
-    ) -> Result<(), TlsError> {
-        let known = self.authorities()?;
-        self.renew_leaves(member_dir, file, &known)?;
+    pub(super) fn prepare_certificates(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
-            tls::write_trust(member_dir, side, &file.transport.get(side).trust, known.get(side))?;
-            if tls::leaf(member_dir, &file.name, side, known.get(side))?.is_none() {
-                return Err(TlsError::Authority(format!(
-                    "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
-                     issue a new one",
-                    member_dir.certificate(side).display()
-                )));
+            let known = tls::read_authorities(&self.dir, side)?;
+            let renewed = self.renew_leaf(dir, file, side, &known);
+            tls::write_trust(dir, side, &tls::trust_bundle(side, &file.transport.get(side).trust, &known)?)?;
+            // A failed renewal does not keep a member with a certificate from starting.
+            if let Err(missing) = tls::stored_leaf(dir, side) {
+                return renewed.and(Err(missing));
             }
+        }
+        Ok(())
+    }
+
+    /// Verifies the certificates that a member would start with, given its `file`. Changes nothing.
+    pub(super) fn try_certificates(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
+        for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
+            let known = tls::read_authorities(&self.dir, side)?;
+            let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &known)?;
+            let certificate =
+                match tls::next_leaf(dir, file, side, &known, &self.names.lock(), self.policy.leaf_life)? {
+                    Some(issued) => issued.certificate,
+                    None => tls::stored_leaf(dir, side)?,
+                };
+            let optional = Network::read(dir)?.optional_client_certificates;
+            tls::verify_leaf(&certificate, side, &trusted, tls::usages(side, optional))?;
+            tls::check_writable(dir, side)?;
+        }
+        Ok(())
+    }
+
+    /// Tries a trusted CA before it issues any certificate that is used. The future certificate of each member on this
+    /// machine is verified, and presented to the running member `other`, or else to its own member.
+    pub(crate) async fn try_authority(
+        &self,
+        side: Side,
+        id: &AuthorityId,
+        other: Option<&Endpoint>,
+    ) -> Result<(), TlsError> {
+        let issuer = tls::read_authority(&self.dir, side, id)?;
+        let trusted = tls::read_authorities(&self.dir, side)?.bundle();
+        for (dir, file) in readable_members(&self.dir)? {
+            if !under_tls(&file, side) || self.running_since(&file.name, Timestamp::now()).is_none() {
+                continue;
+            }
+            let (site, request) =
+                (Site::of(&dir, &file)?, tls::leaf_request(&file, side, &issuer, &self.names.lock()));
+            let issued = issuer.issue(&request, Timestamp::now(), self.policy.leaf_life)?;
+            let usages = tls::usages(side, site.network.optional_client_certificates);
+            tls::verify_leaf(&issued.certificate, side, issuer.certificate(), usages)?;
+            let config = tls_config(&trusted, Some((&issued.certificate, &issued.key)));
+            let config = Some(Arc::new(config.map_err(|error| TlsError::Authority(error.to_string()))?));
+            let http =
+                Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() });
+            let endpoint = other.cloned().unwrap_or_else(|| site.endpoint(&file.transport));
+            let url = if side == Side::Peer { endpoint.peer_url } else { endpoint.client_url };
+            http.get_as(side, &format!("{url}/version"), TRIAL_TIMEOUT).await.map_err(|error| {
+                TlsError::Authority(format!(
+                    "etcd at {url} does not accept a trial certificate of {} from the new {side} CA {id}, so the \
+                     members keep their certificates: {error}",
+                    file.name
+                ))
+            })?;
         }
         Ok(())
     }

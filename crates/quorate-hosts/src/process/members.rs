@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quorate_etcd::OperatorCredentials;
 use quorate_member::Snapshots;
 use quorate_member::v2::Precheck;
-use quorate_plan::{MemberName, MemberTemplate, Policy, status::ClusterStatus, version::Minor};
+use quorate_plan::{MemberName, MemberTemplate, Policy, Sides, status::ClusterStatus, version::Minor};
 use quorate_util::files;
 use tokio::sync::Notify;
 
@@ -35,6 +35,8 @@ pub struct Members {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(super) certificates: OperatorCredentials,
     pub(super) names: Mutex<Names>,
+    /// Why the last renewal of the peer or client certificates failed.
+    pub(super) renewal_failures: Mutex<Sides<Option<String>>>,
     /// The input, the CAs and the time of the last update of the users' directories.
     pub(super) last_distribution: Mutex<Option<(UserFiles, String, Instant)>>,
     pub(super) policy: Policy,
@@ -51,6 +53,7 @@ impl Members {
             exited: Arc::default(),
             certificates: OperatorCredentials::default(),
             names: Mutex::default(),
+            renewal_failures: Mutex::default(),
             last_distribution: Mutex::default(),
             policy: Policy::default(),
         }

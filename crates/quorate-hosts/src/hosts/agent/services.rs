@@ -83,8 +83,8 @@ impl Agent {
 
     async fn notify(&self, user: &str) -> Result<()> {
         let shared = Path::new(SHARED).join(user);
-        let dir = if shared.is_dir() { shared } else { self.dir.users().join(user) };
-        let data = read_user_files(&dir);
+        let dir = if files::is_dir(&shared)? { shared } else { self.dir.users().join(user) };
+        let data = read_user_files(&dir)?;
         let sum = digest(&SHA256, &serde_json::to_vec(&(&dir, &data))?);
         let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         // The mark is on disk, so that a renewal is not missed when the agent restarts.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use quorate_pki::{Authorities, Entries};
-use quorate_plan::Side;
+use quorate_pki::{Authorities, Authority, Entries, SecretKey};
+use quorate_plan::{Side, transport::AuthorityId};
 use quorate_util::files::{self, FileError};
 
-use super::set;
+use super::{TlsError, set};
 use crate::process::cluster_dir::ClusterDir;
 
 /// The file name suffix of certificates.
@@ -30,6 +30,19 @@ pub fn read_authorities(dir: &ClusterDir, side: Side) -> Result<Authorities, Fil
     })
 }
 
+/// Reads one CA with its key, whether or not it issues certificates yet.
+pub(in crate::process) fn read_authority(
+    dir: &ClusterDir,
+    side: Side,
+    id: &AuthorityId,
+) -> Result<Authority, TlsError> {
+    let read = |suffix| {
+        let path = dir.authorities(side).join(format!("{id}{suffix}"));
+        files::read(&path)?.ok_or_else(|| TlsError::Authority(format!("{} is missing", path.display())))
+    };
+    Ok(Authority::load(&read(CERTIFICATE)?, SecretKey::new(read(".key")?))?)
+}
+
 /// Makes the CA files match `desired`, the entries from the cluster state.
 pub(crate) fn mirror_authorities(
     dir: &ClusterDir,
@@ -39,7 +52,7 @@ pub(crate) fn mirror_authorities(
     let path = dir.authorities(side);
     let mut changes: Entries = files::names(&path)?.into_iter().map(|name| (name, None)).collect();
     changes.extend(desired.into_iter().map(|(name, text)| (name, Some(text))));
-    changes.retain(|name, text| files::read(&path.join(name)).ok().as_ref() != Some(text));
+    changes.retain(|name, text| !matches!(files::read(&path.join(name)), Ok(stored) if stored == *text));
     change_authorities(dir, side, &changes)
 }
 

@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use jiff::Timestamp;
+use quorate_api::{EtcdClusterSpec, Tls};
 use quorate_etcd::{Identity, OperatorIdentity};
 use quorate_member::CertificateFiles;
-use quorate_pki::{self as pki, Authorities, Issued, Request, SecretKey};
+use quorate_pki::{self as pki, Authorities, Authority, Issued, Request, SecretKey, Usage};
 use quorate_plan::{
     MemberName, Side, Sides,
     auth::CLIENT,
@@ -13,6 +14,10 @@ use quorate_plan::{
     transport::AuthorityId,
 };
 use quorate_util::files::{self, FileError};
+use rustix::{
+    fs::{Access, access},
+    io::Errno,
+};
 
 use super::{TlsError, set};
 use crate::process::{
@@ -24,6 +29,30 @@ use crate::process::{
 /// The names at which members are reached in local mode.
 const NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
 
+/// The names in the certificates that are issued on this machine.
+#[derive(Debug)]
+pub(crate) struct Names {
+    /// The IP address or DNS name in a member's URLs.
+    pub address: String,
+    /// The other names by which clients may know a member.
+    pub for_clients: Vec<String>,
+    /// The common name of the cluster's client certificate.
+    pub admin: &'static str,
+}
+
+impl Default for Names {
+    fn default() -> Self {
+        Self { address: "127.0.0.1".into(), for_clients: Vec::new(), admin: CLIENT }
+    }
+}
+
+impl Names {
+    /// Returns the names that the spec asks for.
+    pub fn of(spec: &EtcdClusterSpec) -> Self {
+        Self { for_clients: Tls::extra_names(spec.tls.as_ref()), ..Self::default() }
+    }
+}
+
 /// Returns a member's peer or client certificate for the planner, or `None` if it is missing or unusable.
 pub(in crate::process) fn leaf(
     member: &MemberDir,
@@ -34,29 +63,95 @@ pub(in crate::process) fn leaf(
     Ok(pki::in_use(&read(&member.certificate(side), ["tls.crt", "tls.key"], known)?, &name.0))
 }
 
-/// Issues a member's peer or client certificate if it is due and a CA can sign it.
-pub(in crate::process) fn renew_leaf(
+/// Returns the subject of a member's certificate from `issuer`. Of the names that the CA may not certify, it has only
+/// the member's address, without which the certificate is useless anyway.
+pub(in crate::process) fn leaf_request(
+    file: &MemberFile,
+    side: Side,
+    issuer: &Authority,
+    names: &Names,
+) -> Request {
+    let mut all = BTreeSet::from(NAMES.map(str::to_owned));
+    if side == Side::Client {
+        all.extend(names.for_clients.iter().cloned());
+    }
+    if let Some(address) = file.ports.address {
+        // etcd rejects a peer whose source address is not in its certificate.
+        all.extend(addresses::of_this_host().iter().map(ToString::to_string));
+        all.extend((!address.is_unspecified()).then(|| address.to_string()));
+    }
+    all.retain(|name| pki::may_certify(issuer.facts(), name));
+    all.insert(names.address.clone());
+    Request { common_name: file.name.0.clone(), names: all.into_iter().collect() }
+}
+
+/// Returns a new peer or client certificate for a member, if one is due and a CA can sign it. Writes nothing.
+///
+/// # Errors
+/// Returns an error if the new certificate fails a verification that the current one passes.
+pub(in crate::process) fn next_leaf(
     member: &MemberDir,
     file: &MemberFile,
     side: Side,
     known: &Authorities,
-    extra_names: &[String],
+    names: &Names,
     lifetime: Duration,
-) -> Result<(), TlsError> {
+) -> Result<Option<Issued>, TlsError> {
+    let Some(issuer) = known.issuer() else { return Ok(None) };
     let dir = member.certificate(side);
-    let stored = read(&dir, ["tls.crt", "tls.key"], known)?;
-    let mut names = BTreeSet::from(NAMES.map(str::to_owned));
-    names.extend(extra_names.iter().cloned());
-    if let Some(address) = file.ports.address {
-        // etcd rejects a peer whose source address is not in its certificate.
-        names.extend(addresses::of_this_host().iter().map(ToString::to_string));
-        names.extend((!address.is_unspecified()).then(|| address.to_string()));
+    // etcd cannot read such a certificate either, so nothing is lost by replacing it.
+    let stored = read(&dir, ["tls.crt", "tls.key"], known)
+        .unwrap_or_else(|error| StoredCertificate::Unreadable { why: error.to_string() });
+    let issued = renewed(&stored, &leaf_request(file, side, issuer, names), known, lifetime)?;
+    if let (Some(issued), StoredCertificate::Leaf(_)) = (&issued, stored) {
+        let (current, trusted) = (stored_leaf(member, side)?, known.bundle());
+        for usage in Usage::BOTH {
+            if verify_leaf(&current, side, &trusted, &[usage]).is_ok() {
+                verify_leaf(&issued.certificate, side, &trusted, &[usage])?;
+            }
+        }
     }
-    let request = Request { common_name: file.name.0.clone(), names: names.into_iter().collect() };
-    let Some(issued) = renewed(&stored, &request, known, lifetime)? else { return Ok(()) };
-    set::write(&dir, &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())])?;
-    tracing::info!(member = %file.name, usage = %side.name(), "issued certificate");
-    Ok(())
+    Ok(issued)
+}
+
+/// Replaces a member's peer or client certificate. etcd uses it from the next connection on.
+pub(in crate::process) fn write_leaf(
+    member: &MemberDir,
+    side: Side,
+    issued: &Issued,
+) -> Result<(), FileError> {
+    set::write(
+        &member.certificate(side),
+        &[("tls.crt", &issued.certificate), ("tls.key", issued.key.reveal())],
+    )
+}
+
+/// Returns a member's peer or client certificate in PEM.
+///
+/// # Errors
+/// Returns an error if the certificate or its key is missing or unusable.
+pub(in crate::process) fn stored_leaf(member: &MemberDir, side: Side) -> Result<String, TlsError> {
+    let dir = member.certificate(side);
+    match (read(&dir, ["tls.crt", "tls.key"], &Authorities::default())?, files::read(&dir.join("tls.crt"))?) {
+        (StoredCertificate::Leaf(_), Some(certificate)) => Ok(certificate),
+        _ => Err(TlsError::Authority(format!(
+            "the member's {side} certificate in {} is missing or unusable, and no CA is available to \
+             issue a new one",
+            dir.display()
+        ))),
+    }
+}
+
+/// Verifies a member's certificate as its peers and Quorate would.
+pub(in crate::process) fn verify_leaf(
+    certificate: &str,
+    side: Side,
+    trusted: &str,
+    usages: &[Usage],
+) -> Result<(), TlsError> {
+    pki::verify_strictly(certificate, trusted, usages, Timestamp::now()).map_err(|rejection| {
+        TlsError::Authority(format!("the {side} certificate would be rejected: {rejection}"))
+    })
 }
 
 /// Returns the cluster's client certificate for the planner, or `None` if it is missing or unusable.
@@ -143,29 +238,45 @@ fn renewed(
     Ok(Some(issuer.issue(request, now, lifetime)?))
 }
 
-/// Writes the CA bundle that a member's process loads at startup.
+/// Returns the CA bundle that a member's process loads at startup.
 ///
 /// # Errors
 /// Returns an error if the certificate of a trusted CA is missing.
-pub(in crate::process) fn write_trust(
-    member: &MemberDir,
+pub(in crate::process) fn trust_bundle(
     side: Side,
     trust: &BTreeSet<AuthorityId>,
     known: &Authorities,
-) -> Result<(), TlsError> {
+) -> Result<String, TlsError> {
     let bundle = trust.iter().map(|id| known.certificate(id)).collect::<Option<String>>();
     let bundle = bundle.filter(|bundle| !bundle.is_empty());
-    let bundle = bundle.ok_or_else(|| {
+    bundle.ok_or_else(|| {
         let ids: Vec<_> = trust.iter().map(|id| id.0.as_str()).collect();
         TlsError::Authority(format!(
             "the certificate of a trusted {side} CA is missing (trusted CAs: {}); restore it from a copy",
             ids.join(", ")
         ))
-    })?;
+    })
+}
+
+/// Writes a member's CA bundle, unless the file has it already.
+pub(in crate::process) fn write_trust(member: &MemberDir, side: Side, bundle: &str) -> Result<(), FileError> {
     let path = member.trust(side);
+    if matches!(files::read(&path), Ok(Some(stored)) if stored == bundle) {
+        return Ok(());
+    }
     let dir = path.parent().unwrap_or(&path);
     set::create_private_dir(dir).map_err(|error| FileError::io("creating", dir, error))?;
-    Ok(files::write(&path, &bundle)?)
+    files::write(&path, bundle)
+}
+
+/// Checks that a member's certificate and CA bundle can be replaced.
+pub(in crate::process) fn check_writable(member: &MemberDir, side: Side) -> Result<(), FileError> {
+    member.certificate(side).ancestors().take(2).try_for_each(|dir| {
+        match access(dir, Access::WRITE_OK | Access::EXEC_OK) {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(error) => Err(FileError::io("writing", dir, error.into())),
+        }
+    })
 }
 
 /// Returns the paths of a member's peer and client TLS files, where TLS is enabled.
@@ -177,4 +288,9 @@ pub(in crate::process) fn certificate_files(
         let identity_of = member.certificate(side);
         [identity_of.join("tls.crt"), identity_of.join("tls.key"), member.trust(side)]
     })
+}
+
+/// Returns what the certificates of the peer or client CA must be valid for.
+pub(crate) fn usages(side: Side, optional_client_certificates: bool) -> &'static [Usage] {
+    if side == Side::Client && optional_client_certificates { &[Usage::Server] } else { &Usage::BOTH }
 }

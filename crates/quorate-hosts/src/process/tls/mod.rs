@@ -10,17 +10,22 @@
 //! <dir>/members/<name>/tls/<side>-ca.crt                the CA bundle that its process was started with
 //! ```
 
+#![deny(clippy::disallowed_methods)]
+
 mod authorities;
 mod leaves;
 mod login;
 mod set;
 mod users;
 
-pub(super) use authorities::change_authorities;
 pub(crate) use authorities::mirror_authorities;
 pub use authorities::read_authorities;
-pub(crate) use leaves::renew_client_leaf;
-pub(super) use leaves::{certificate_files, client_leaf, identities, leaf, renew_leaf, write_trust};
+pub(super) use authorities::{change_authorities, read_authority};
+pub(crate) use leaves::{Names, renew_client_leaf, usages};
+pub(super) use leaves::{
+    certificate_files, check_writable, client_leaf, identities, leaf, leaf_request, next_leaf, stored_leaf,
+    trust_bundle, verify_leaf, write_leaf, write_trust,
+};
 pub use login::ensure_password;
 pub(crate) use login::{read_password, store_password};
 pub(super) use users::remove_users;

@@ -25,13 +25,17 @@ pub(super) fn write_for_group(dir: &Path, files: &[(&str, &str)]) -> Result<(), 
 }
 
 /// Returns the names of the files that were last written to a directory.
-pub(super) fn names(dir: &Path) -> Vec<String> {
-    files::names(&dir.join(CURRENT)).unwrap_or_default()
+pub(super) fn names(dir: &Path) -> Result<Vec<String>, FileError> {
+    files::names(&dir.join(CURRENT))
 }
 
 fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<()> {
     create_private_dir(dir)?;
-    let previous = names(dir);
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "unreadable files are replaced, and their links only dangle"
+    )]
+    let previous = names(dir).unwrap_or_default();
     let stale: Vec<_> = versions(dir)?;
     let fresh = format!("..{}", stale.iter().map(|(number, _)| number + 1).max().unwrap_or_default());
     create_private_dir(&dir.join(&fresh))?;
@@ -77,6 +81,7 @@ fn write_out(dir: &Path, files: &[(&str, &str)], for_group: bool) -> io::Result<
 }
 
 /// Returns the version directories, each with its number.
+#[expect(clippy::disallowed_methods, reason = "a name without a number is no version")]
 fn versions(dir: &Path) -> io::Result<Vec<(u64, String)>> {
     let names = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
     Ok(names.filter_map(|name| Some((name.strip_prefix("..")?.parse().ok()?, name))).collect())

@@ -60,7 +60,8 @@ impl UserFiles {
         let removed = remove_users(dir, |name| !self.users.contains_key(name));
         let update = |user: &str| -> Result<(), TlsError> {
             let path = all.join(user);
-            let data = read_user_files(&path);
+            #[expect(clippy::disallowed_methods, reason = "unreadable credentials are issued again")]
+            let data = read_user_files(&path).unwrap_or_default();
             let (logs_in, renamed) = (self.logins.logs_in(user), &self.logins.renamed(user));
             let password = match logs_in {
                 true => self.logins.password(user, admin.as_ref()),
@@ -83,16 +84,19 @@ impl UserFiles {
     }
 }
 
-/// Returns the readable files in a user's directory, by name.
-pub(crate) fn read_user_files(dir: &Path) -> BTreeMap<String, String> {
-    let read = |name: String| files::read(&dir.join(&name)).ok()?.map(|text| (name, text));
-    set::names(dir).into_iter().filter_map(read).collect()
+/// Returns the files in a user's directory, by name.
+pub(crate) fn read_user_files(dir: &Path) -> Result<BTreeMap<String, String>, FileError> {
+    let mut found = BTreeMap::new();
+    for name in set::names(dir)? {
+        found.extend(files::read(&dir.join(&name))?.map(|text| (name, text)));
+    }
+    Ok(found)
 }
 
 /// Makes the directory `shared`, which a group can read, match a user's own directory.
 pub(crate) fn share_user_files(own_dir: &Path, shared: &Path) -> Result<(), FileError> {
-    let desired = read_user_files(own_dir);
-    if desired == read_user_files(shared) {
+    let desired = read_user_files(own_dir)?;
+    if matches!(read_user_files(shared), Ok(current) if current == desired) {
         return Ok(());
     }
     set::write_for_group(shared, &pairs(&desired))
@@ -109,5 +113,7 @@ pub(in crate::process) fn remove_users(
 ) -> Result<(), FileError> {
     let all = dir.users();
     let names = files::names(&all)?.into_iter().filter(|name| filter(name)).map(|name| all.join(name));
-    names.filter(|path| !set::names(path).is_empty()).try_for_each(|path| files::remove_dir(&path))
+    names
+        .filter(|path| matches!(set::names(path).as_deref(), Ok([_, ..])))
+        .try_for_each(|path| files::remove_dir(&path))
 }
