@@ -14,6 +14,7 @@ program=/usr/local/bin/quorate lib=/usr/local/lib/quorate dir=/var/lib/quorate u
 shutdown_unit=/etc/systemd/system/quorate-shutdown.service
 # Lists what the host had before the first installation, which `uninstall` keeps.
 preexisting=$lib/preexisting
+lock=/run/quorate-install.lock
 
 die() { echo "$*" >&2; exit 1; }
 runs() { [ -e $dir/lock ] && ! flock -sn $dir/lock true; }
@@ -21,6 +22,16 @@ runs() { [ -e $dir/lock ] && ! flock -sn $dir/lock true; }
 outdated() { [ "$(readlink "/proc/$1/exe")" = "$program (deleted)" ]; }
 has_service() { [ -e $unit ] || [ -e $shutdown_unit ] || [ -e $lib/agent ]; }
 created() { ! grep -qsxF "$1" $preexisting; }
+
+# Runs a command while no other administrator changes this host. Neither a dropped connection nor a daemon may keep the
+# lock, so the command must not read from SSH, and does not inherit the descriptor.
+exclusively() {
+  (umask 077 && : >>$lock)
+  {
+    flock -w 120 8 || die "another installation is running on this host: try again when it has finished"
+    "$@" 8>&-
+  } 8>>$lock
+}
 
 record_preexisting() {
   if [ -e $preexisting ] || has_service; then return; fi
@@ -45,19 +56,32 @@ inspect() {
 }
 
 put() {
-  record_preexisting
-  new=$1.new
-  trap 'rm -f "$new"' EXIT
+  exclusively record_preexisting
   mkdir -p "${1%/*}"
+  # Each upload has its own file, because a dropped one may keep its file open for hours.
+  find "${1%/*}/" -maxdepth 1 \( -name "${1##*/}.new" -o -name "${1##*/}.*.new" \) -mmin +10 -delete
+  new=$1.$$.new
+  trap 'rm -f "$new"' EXIT
   cat >"$new"
   chmod 755 "$new"
   [ "$(cksum <"$new")" = "$2" ] || die "cannot install $1: checksum mismatch after the upload"
-  "$new" --help >/dev/null 2>&1 || die "cannot run $1 on this host: the packages need glibc 2.28 or newer; on other hosts, use the static binary from the image"
+  if ! error=$("$new" --help 2>&1 >/dev/null); then
+    # Without glibc, the shell reports the missing loader as a file that is not found.
+    case $error in *GLIBC* | *'not found'* | *'No such file'*)
+      error="$error; the packages need glibc 2.28 or newer; on other hosts, use the static binary from the image" ;;
+    esac
+    die "cannot run $1 on this host: $error"
+  fi
   sync "$new"
   mv "$new" "$1"
 }
 
 start() {
+  authority=$(cat)
+  exclusively start_agent "$@"
+}
+
+start_agent() {
   [ ! -e $dir/record.yaml ] || die "cannot start the agent: $dir is the directory of a local cluster"
   record_preexisting
   # An agent that is run some other way, such as in a container, already has a directory. Only its CA is set.
@@ -74,7 +98,7 @@ start() {
     [ ! -e $dir/members ] || chown -h quorate: $dir/members
   fi
   # Write as the directory's owner, so that root never follows a symlink that another user could create.
-  setpriv --reuid "$(stat -Lc %u $dir)" --regid "$(stat -Lc %g $dir)" --clear-groups sh -ec \
+  printf '%s\n' "$authority" | setpriv --reuid "$(stat -Lc %u $dir)" --regid "$(stat -Lc %g $dir)" --clear-groups sh -ec \
     "umask 077; cd $dir; cat >agents.new; grep -q 'END PRIVATE KEY' agents.new; sync agents.new; mv agents.new agents.pem"
   if [ -z "$ours" ]; then return; elif [ -d /run/systemd/system ]; then by_systemd "$@"; else by_rc_local; fi
 }
@@ -167,7 +191,7 @@ uninstall() {
     userdel quorate
   fi
   ! created $program || rm -f $program
-  rm -f $program.new $lib/etcd/*/etcd $lib/etcd/*/etcdutl $lib/etcd/*/etcdctl $lib/etcd/*/*.new $preexisting
+  rm -f $lock $program.new $program.*.new $lib/etcd/*/etcd $lib/etcd/*/etcdutl $lib/etcd/*/etcdctl $lib/etcd/*/*.new $preexisting
   rmdir $lib/etcd/* $lib/etcd $lib 2>/dev/null || true
   for path in $program $lib $dir /etc/default/quorate $unit.d $shutdown_unit.d; do [ ! -e "$path" ] || echo "kept $path"; done
 }

@@ -68,7 +68,7 @@ impl Access {
             let dir = location.folder.as_ref().ok_or_else(|| {
                 JoinError(format!("{field}: secretName is only supported on Kubernetes; set folder"))
             })?;
-            if !Path::new(dir).is_dir() {
+            if !files::is_dir(Path::new(dir)).map_err(|error| JoinError(error.to_string()))? {
                 return Err(JoinError(format!("{field}: directory {dir} does not exist")));
             }
             for name in names {

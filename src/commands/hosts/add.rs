@@ -6,16 +6,18 @@ use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
 use quorate_hosts::hosts::{
     ChangeRequest,
-    admin::{Admin, Installation},
+    admin::{
+        Admin, Installation,
+        setup::{self, Install},
+    },
     changes,
+    own_ca::{NewCas, check_issuers},
     stored_state::{HostEntry, StoredState},
 };
+use quorate_hosts::restorer::on_hosts::binaries;
 use quorate_plan::Side;
 
-use super::{
-    refused,
-    setup::{self, Install},
-};
+use super::refused;
 use crate::commands::{
     Dir,
     exit::{self, CommandError},
@@ -71,6 +73,12 @@ impl AddArgs {
 pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandError> {
     let state = admin.survey().await?.replica.register;
     let host = args.host(&state).map_err(refused)?;
+    check_issuers(
+        &state.clone().into(),
+        &NewCas::default(),
+        std::slice::from_ref(&host),
+        &state.cluster.spec,
+    )?;
     let enter = async |entries: Vec<HostEntry>| {
         admin.check_ports(&state, &entries).await?;
         admin.request_change(ChangeRequest::Apply(None, entries)).await.map(drop)
@@ -90,18 +98,17 @@ pub(super) async fn run(admin: &Admin, args: &AddArgs) -> Result<(), CommandErro
             let hosts = std::slice::from_ref(&host);
             let installation = Installation::inspect(admin.folder.clone(), hosts).await?;
             // The host must be reachable over SSH, even if it is already part of the cluster.
-            setup::check(&installation, None)?;
+            setup::check(&installation, None, &exit::note)?;
             installation.check_listen(hosts).await?;
-            let (cluster, etcd) = (&state.cluster, &args.etcd);
             let install = Install {
                 hosts,
-                cluster,
+                cluster: &state.cluster,
                 state: Some(&state),
                 credential_groups: None,
                 from_manifest: false,
-                etcd,
+                binaries: &binaries(admin, &args.etcd).await?,
             };
-            if let Err(error) = enter(install.run(&installation).await?).await {
+            if let Err(error) = enter(install.run(&installation, &exit::note).await?).await {
                 installation.withdraw(&exit::note).await;
                 return Err(error.into());
             }

@@ -12,25 +12,25 @@ use quorate_api::{
 };
 use quorate_hosts::{
     hosts::{
-        admin::{Admin, adopt_with, default_version},
+        admin::{
+            Admin, adopt_with, check_successors, default_version,
+            setup::{self, Inspected, Install},
+        },
         changes,
-        stored_state::{Replica, StoredState},
+        own_ca::{NewCas, check_issuers},
+        stored_state::{HostEntry, Replica, StoredState},
     },
     process::{logins::Logins, state::RecordFile, tls::ensure_password},
     restorer::{
         Purpose,
-        on_hosts::{self, Cluster, Data},
+        on_hosts::{Cluster, Data, binaries},
     },
 };
 use quorate_join::Access;
 use quorate_pki::Password;
 use quorate_plan::Side;
 
-use super::{
-    data::HostsRestorer,
-    refused,
-    setup::{self, Inspected, Install},
-};
+use super::{data::HostsRestorer, refused};
 use crate::commands::{
     backup::restore::{self, Receiver},
     client::restorer::Restorer,
@@ -63,7 +63,7 @@ impl Creation<'_> {
         hosts::check_size(manifest.spec.size, hosts.len()).map_err(refused)?;
         changes::check_manifest(manifest, &self.settings(), None).map_err(refused)?;
         let access = Access::of_hosts(&self.settings())?;
-        setup::check(installation, None)?;
+        setup::check(installation, None, &exit::note)?;
         if manifest.spec.join().is_some() {
             return self.join().await;
         }
@@ -78,17 +78,18 @@ impl Creation<'_> {
         if origin.is_none() {
             installation.check_empty()?;
         }
-        let binaries = on_hosts::binaries(self.admin(), self.etcd).await?;
+        let binaries = binaries(self.admin(), self.etcd).await?;
         let cluster = RecordFile::new(manifest, defaults_among(default_version(installation, &binaries)));
         for warning in risks(&cluster.name, &cluster.spec) {
             exit::note(&format!("warning: {warning}"));
         }
         let mut replica = Replica::from(StoredState::new(cluster, Vec::new()));
         replica.import_cas(&access, Timestamp::now())?;
+        check_issuers(&replica, &NewCas::default(), hosts, &manifest.spec)?;
         if !self.announce("creating", hosts).await? {
-            return self.install(hosts, &replica.register.cluster).preview(installation).await;
+            return self.install(hosts, &replica.register.cluster).await.map(drop);
         }
-        replica.register.hosts = self.install(hosts, &replica.register.cluster).run(installation).await?;
+        replica.register.hosts = self.install(hosts, &replica.register.cluster).await?;
         // The users' passwords are sealed with the admin password, which the backup may replace.
         if let Some(origin) = &origin
             && let Some(credentials) = origin.credentials(&manifest.name).await?
@@ -107,7 +108,7 @@ impl Creation<'_> {
 
     /// Takes over the members on the hosts. Nothing is written to their cluster until the hosts are ready.
     async fn adopt(&self, access: &Access) -> Result<(), CommandError> {
-        let Inspected { installation, hosts, .. } = self.inspected;
+        let hosts = &self.inspected.hosts;
         let running = adopt_with(self.manifest, hosts, access).await?;
         let (specified, hosts) = (hosts, running.keep_listen_addresses(hosts).await?);
         hosts::check(&hosts).map_err(refused)?;
@@ -117,10 +118,11 @@ impl Creation<'_> {
         if running.has_optional_client_certificates() {
             changes::check_users(self.manifest, &self.settings()).map_err(refused)?;
         }
+        check_successors(&running, &hosts, access).await?;
         if !self.announce("adopting", &hosts).await? {
-            return self.install(&hosts, &running.cluster).preview(installation).await;
+            return self.install(&hosts, &running.cluster).await.map(drop);
         }
-        let entries = self.install(&hosts, &running.cluster).run(installation).await?;
+        let entries = self.install(&hosts, &running.cluster).await?;
         let mut replica = running.replica(entries, access)?;
         self.prepare(&mut replica).await?;
         running.admit_agents(self.admin(), access).await?;
@@ -129,13 +131,13 @@ impl Creation<'_> {
 
     /// Starts a migration. Nothing is written to the source cluster until the hosts are ready.
     async fn join(&self) -> Result<(), CommandError> {
-        let Inspected { installation, hosts, .. } = self.inspected;
+        let hosts = &self.inspected.hosts;
         if !self.announce("migrating to", hosts).await? {
             return Ok(());
         }
         let (joiner, old, access) = inspect_source(self.manifest, &self.admin().folder, false).await?;
         let cluster = RecordFile::of_join(self.manifest, joiner.check(&old, &access)?.join);
-        let entries = self.install(hosts, &cluster).run(installation).await?;
+        let entries = self.install(hosts, &cluster).await?;
         let mut replica = Replica::from(StoredState::new(cluster, entries));
         self.prepare(&mut replica).await?;
         for (side, entries) in joiner.begin(&old, &access).await?.authorities {
@@ -159,9 +161,22 @@ impl Creation<'_> {
         Ok(!self.dry_run)
     }
 
-    fn install<'i>(&'i self, hosts: &'i [HostSpec], cluster: &'i RecordFile) -> Install<'i> {
+    /// Installs the agents. A dry run only prints what it would install.
+    async fn install(
+        &self,
+        hosts: &[HostSpec],
+        cluster: &RecordFile,
+    ) -> Result<Vec<HostEntry>, CommandError> {
         let credential_groups = self.inspected.settings.as_ref().map(|settings| &settings.credential_groups);
-        Install { hosts, cluster, state: None, credential_groups, from_manifest: true, etcd: self.etcd }
+        let (installation, binaries) =
+            (&self.inspected.installation, &binaries(self.admin(), self.etcd).await?);
+        let install =
+            Install { hosts, cluster, state: None, credential_groups, from_manifest: true, binaries };
+        if self.dry_run {
+            install.preview(installation, &exit::note).await?;
+            return Ok(Vec::new());
+        }
+        Ok(install.run(installation, &exit::note).await?)
     }
 
     /// Completes the initial cluster state, and tests the ports between its hosts.

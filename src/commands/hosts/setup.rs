@@ -1,41 +1,18 @@
-//! The inspection and installation of hosts, which `quorate up` and `quorate host add` share.
-//!
-//! Both commands check the hosts, install the agents, and only then send a request. They are safe to run
-//! again after an interruption at any point.
+//! Finds the directory and the hosts that a command acts on.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
-};
+use std::path::Path;
 
-use quorate_api::manifest::hosts::{HostSettings, HostSpec};
 use quorate_hosts::{
     hosts::{
-        admin::{Admin, Installation},
+        admin::{Admin, Installation, setup::Inspected},
         host_dir::HostDir,
-        stored_state::{HostEntry, StoredState},
     },
-    process::{binaries::Binaries, cluster_dir::ClusterDir, state::RecordFile},
-    restorer,
+    process::cluster_dir::ClusterDir,
 };
-use quorate_plan::EtcdVersion;
+use quorate_util::files;
 
 use super::refused;
-use crate::commands::{
-    Dir,
-    exit::{self, CommandError},
-    manifest,
-    target::Location,
-};
-
-/// The hosts that a command acts on.
-pub(super) struct Inspected {
-    pub installation: Installation,
-    /// The hosts in the manifest, or else the hosts of the existing cluster.
-    pub hosts: Vec<HostSpec>,
-    /// The other fields of the EtcdHosts document, if the manifest has one.
-    pub settings: Option<HostSettings>,
-}
+use crate::commands::{Dir, exit::CommandError, manifest, target::Location};
 
 /// Returns the directory of a cluster on hosts, which may not exist yet.
 pub(super) fn host_dir(dir: &Dir) -> Result<HostDir, CommandError> {
@@ -43,7 +20,7 @@ pub(super) fn host_dir(dir: &Dir) -> Result<HostDir, CommandError> {
         Location::Hosts(directory) => directory,
         _ => HostDir(ClusterDir::new(&dir.dir)),
     };
-    if cluster_dir.record().exists() {
+    if files::exists(&cluster_dir.record())? {
         return Err(refused(format!(
             "directory {} already holds a local mode cluster; choose another directory with --dir",
             cluster_dir.root().display()
@@ -61,55 +38,4 @@ pub(super) async fn inspect(dir: &Dir, desired: Option<(&str, &Path)>) -> Result
             None => (Admin::open(host_dir.clone())?.hosts().await, None),
         };
     Ok(Inspected { installation: Installation::inspect(host_dir, &hosts).await?, hosts, settings })
-}
-
-/// Checks the hosts without changing them, and prints any warnings.
-pub(super) fn check(installation: &Installation, state: Option<&StoredState>) -> Result<(), CommandError> {
-    installation.check(state)?.iter().for_each(|warning| exit::note(&format!("warning: {warning}")));
-    Ok(())
-}
-
-/// What to install on hosts that have passed [`check`].
-pub(super) struct Install<'a> {
-    /// The inspected hosts, with their listen addresses completed.
-    pub hosts: &'a [HostSpec],
-    pub cluster: &'a RecordFile,
-    /// The state of the cluster, unless it is new.
-    pub state: Option<&'a StoredState>,
-    /// The groups in the manifest, if it has an EtcdHosts document. Otherwise the cluster keeps its groups.
-    pub credential_groups: Option<&'a BTreeMap<String, String>>,
-    /// Whether the spec comes from a manifest, and not from the cluster state that agents can change.
-    pub from_manifest: bool,
-    /// The etcd binaries from `--etcd`.
-    pub etcd: &'a [PathBuf],
-}
-
-impl Install<'_> {
-    /// Installs and starts the agents, with the desired etcd version and every version that a member still runs.
-    pub async fn run(self, installation: &Installation) -> Result<Vec<HostEntry>, CommandError> {
-        let (binaries, versions) = self.binaries(installation).await?;
-        let Self { hosts, cluster, state, credential_groups, from_manifest, .. } = self;
-        installation.install(&binaries, &versions, &exit::note).await?;
-        let groups =
-            credential_groups.or(state.map(StoredState::credential_groups)).cloned().unwrap_or_default();
-        installation.configure(hosts, &groups, &exit::note).await?;
-        installation.grant_directories(cluster.spec.backup.as_ref(), from_manifest, &exit::note).await?;
-        let entries = installation.entries(state).await?.into_iter().zip(hosts);
-        Ok(entries.map(|(entry, host)| HostEntry { spec: host.clone(), ..entry }).collect())
-    }
-
-    /// Prints the binaries that [`Self::run`] would install, or returns the reason why it cannot.
-    pub async fn preview(self, installation: &Installation) -> Result<(), CommandError> {
-        let (binaries, versions) = self.binaries(installation).await?;
-        Ok(installation.preview(&binaries, &versions, &exit::note).await?)
-    }
-
-    async fn binaries(
-        &self,
-        installation: &Installation,
-    ) -> Result<(Binaries, BTreeSet<EtcdVersion>), CommandError> {
-        let running = self.state.iter().flat_map(|state| &state.members).map(|item| item.recipe.version);
-        let versions = running.chain([restorer::desired_version(self.cluster)?]).collect();
-        Ok((restorer::on_hosts::binaries(&installation.admin, self.etcd).await?, versions))
-    }
 }

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_api::manifest::hosts::{self, HostSpec};
-use quorate_hosts::hosts::{ChangeRequest, admin::Installation, host_dir::AGENT, stored_state::StoredState};
-use quorate_plan::quorum;
+use quorate_hosts::hosts::{
+    admin::{Installation, uninstall::Uninstall},
+    host_dir::AGENT,
+};
 
 use super::{open, refused, setup};
 use crate::commands::{
@@ -60,50 +62,18 @@ impl UninstallArgs {
 pub(super) async fn run(args: &UninstallArgs) -> Result<(), CommandError> {
     let hosts = args.hosts().await?;
     let installation = Installation::inspect(setup::host_dir(&args.dir)?, &hosts).await?;
-    installation.check(None)?;
-    let state = match installation.has_cluster() {
-        true => Some(installation.cluster_state().await?.0),
-        false => None,
-    };
-    // The hosts are identified by their agents too, because they may be listed under other addresses.
-    let leaving = match &state {
-        Some(state) => installation.names_in(state).await,
-        None => Vec::new(),
-    };
-    let (lost, staying) = state.as_ref().map_or((0, 0), |state| count_members(state, &leaving));
-    let names = Vec::from_iter(hosts.iter().map(|host| host.name.as_str())).join(", ");
-    if !args.wipe && (lost > 0 || installation.check_empty().is_err()) {
-        return Err(refused(format!(
-            "cannot uninstall from {names}: a member has its data there; move the member away with \
-             `quorate host remove`, or pass --wipe to delete its data"
-        )));
-    }
-    if staying > 0 && staying < quorum(lost + staying) {
-        return Err(refused(format!(
-            "cannot uninstall from {names}: the cluster would lose quorum; remove one host at a time with \
-             `quorate host remove`, or uninstall from all hosts"
-        )));
-    }
-    let ends = state.as_ref().filter(|_| staying == 0 && !leaving.is_empty());
+    let uninstall = Uninstall::plan(&installation, args.wipe).await?;
+    let names = uninstall.names();
     let mut question = format!(
         "Quorate will be uninstalled from {names}, and all etcd data in {AGENT}/members will be DELETED"
     );
-    question.extend(ends.map(|state| format!("\nthis DELETES cluster {}", state.cluster.name)));
+    question.extend(uninstall.deleted_cluster.as_ref().map(|name| format!("\nthis DELETES cluster {name}")));
     confirm(&question, args.yes)?;
-    installation.remove_all(&exit::note).await?;
+    let removed = uninstall.run(&exit::note).await?;
     exit::print(&format!("uninstalled Quorate from {names}\n"))?;
-    if ends.is_some() {
-        return Ok(installation.admin.forget_cluster()?);
-    }
-    for name in leaving {
-        installation.admin.request_change(ChangeRequest::ForgetHost(name.clone())).await?;
+    for name in removed {
         exit::print(&format!("removed host {name} from the cluster; delete it from your manifest too\n"))?;
     }
+    uninstall.warnings.iter().for_each(|warning| exit::warn(warning));
     Ok(())
-}
-
-/// Returns how many members are on the `leaving` hosts, and how many are on the other hosts.
-fn count_members(state: &StoredState, leaving: &[String]) -> (usize, usize) {
-    let lost = state.placed().filter(|(_, host)| leaving.contains(&host.spec.name)).count();
-    (lost, state.members.len() - lost)
 }

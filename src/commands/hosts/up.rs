@@ -12,7 +12,7 @@ use quorate_api::{
 use quorate_hosts::{
     daemon::EtcdctlAccess,
     hosts::{
-        admin::{self, Admin, Survey},
+        admin::{self, Admin, Survey, setup::Inspected},
         stored_state::StoredState,
     },
     process::logins::Logins,
@@ -20,12 +20,7 @@ use quorate_hosts::{
 };
 use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 
-use super::{
-    create::Creation,
-    refused,
-    setup::{Inspected, inspect},
-    update::update,
-};
+use super::{create::Creation, refused, setup::inspect, update::update};
 use crate::commands::{
     Dir, UpArgs,
     backup::restore::RestoreArgs,

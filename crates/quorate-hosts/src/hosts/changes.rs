@@ -147,9 +147,7 @@ pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Res
                 host.client_port()
             ));
         }
-        let misses =
-            |side| !known.listens_on(side).is_empty() && !known.listens_on(side).contains(&host.address);
-        if host.dns_name.is_none() && host.host() != known.host() && Side::ALL.into_iter().any(misses) {
+        if misses_new_address(known, host) {
             unreachable.push(name.as_str());
         }
     }
@@ -162,6 +160,12 @@ pub fn check_hosts(state: &StoredState, hosts: &[HostSpec], serves: bool) -> Res
         ));
     }
     Ok(())
+}
+
+/// Returns whether the member of a host gets an address on which it does not listen until it restarts.
+pub(super) fn misses_new_address(old: &HostSpec, new: &HostSpec) -> bool {
+    let misses = |side| !old.listens_on(side).is_empty() && !old.listens_on(side).contains(&new.address);
+    new.dns_name.is_none() && new.host() != old.host() && Side::ALL.into_iter().any(misses)
 }
 
 /// Checks the parts of a manifest that hosts cannot apply. `before` is the accepted spec, if there is one.

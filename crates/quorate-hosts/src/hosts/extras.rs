@@ -6,12 +6,7 @@ use quorate_api::{
     EtcdClusterSpec, added,
     manifest::hosts::{HostSettings, HostSpec},
 };
-use quorate_plan::{
-    OPERATOR, Side,
-    auth::CLIENT,
-    quorum,
-    status::{ClusterStatus, Role},
-};
+use quorate_plan::{OPERATOR, Side, auth::CLIENT};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -44,12 +39,12 @@ impl Amendment {
         }
     }
 
-    /// Applies the request. `status` is the latest status of the leading agent.
-    pub fn apply(self, state: &mut StoredState, status: Option<&ClusterStatus>) -> Result<()> {
+    /// Applies the request.
+    pub fn apply(self, state: &mut StoredState) -> Result<()> {
         let before = state.extras.clone();
         match self {
             Self::Drain(name) if !state.is_drained(&name) => {
-                check_drain(state, &name, status)?;
+                check_drain(state, &name)?;
                 set_restart(state, &name, true)?;
                 state.extras.drained.insert(name);
             }
@@ -83,7 +78,7 @@ fn set_restart(state: &mut StoredState, host: &str, restart: bool) -> Result<()>
     Ok(())
 }
 
-fn check_drain(state: &StoredState, name: &str, status: Option<&ClusterStatus>) -> Result<()> {
+fn check_drain(state: &StoredState, name: &str) -> Result<()> {
     let refused = |reason: String| Err(HostsError::Refused(format!("cannot drain host {name}: {reason}")));
     if state.cluster.record.cluster_id.is_none() {
         return refused("the cluster has not formed yet".into());
@@ -95,24 +90,7 @@ fn check_drain(state: &StoredState, name: &str, status: Option<&ClusterStatus>) 
     if state.cluster.spec.paused {
         return refused("the cluster is paused; remove spec.paused first".into());
     }
-    let members = status.ok_or(HostsError::NotLeading)?.members.iter();
-    let others = members.filter(|other| other.role() != Some(Role::Learner) && other.node != name);
-    let (up, down): (Vec<_>, Vec<_>) =
-        others.partition(|other| other.ready && !state.is_drained(&other.node));
-    let voters = up.len() + down.len() + 1;
-    if up.len() >= quorum(voters) {
-        return Ok(());
-    }
-    let causes = down.iter().map(|other| match state.is_drained(&other.node) {
-        true => format!("; {}", drain_notice(&other.node)),
-        false => format!("; member {} is not ready", other.name),
-    });
-    refused(format!(
-        "only {} of {voters} voters would remain, and quorum needs {}{}",
-        up.len(),
-        quorum(voters),
-        causes.collect::<String>()
-    ))
+    Ok(())
 }
 
 /// Says that a host is drained, and how to end the drain.
@@ -199,6 +177,6 @@ impl StoredState {
     /// # Errors
     /// Returns an error if a field cannot be applied.
     pub fn apply_settings(&mut self, settings: &HostSettings) -> Result<()> {
-        Amendment::of(settings).apply(self, None)
+        Amendment::of(settings).apply(self)
     }
 }

@@ -57,7 +57,7 @@ impl HostDir {
 
     /// Returns whether this is an agent's directory. Commands do not write cluster files there.
     pub fn is_of_agent(&self) -> bool {
-        self.agent().exists()
+        !matches!(files::exists(&self.agent()), Ok(false))
     }
 
     /// Returns the etcd binaries that are installed for an agent or kept for an administrator.

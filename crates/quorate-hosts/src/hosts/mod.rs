@@ -29,6 +29,7 @@ mod client;
 mod election;
 mod error;
 mod extras;
+mod gate;
 pub mod host_dir;
 mod listen;
 pub mod logs;

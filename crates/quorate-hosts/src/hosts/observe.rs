@@ -20,6 +20,7 @@ use super::{
     error::{HostsError, Result},
     extras::drain_notice,
     host_dir::AGENT,
+    protocol::Report,
     stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
 use crate::process::{
@@ -107,7 +108,11 @@ pub(super) fn observed(
             .extend(report.snapshots.iter().map(|snapshot| snapshot_in_local_time(snapshot.clone(), *ahead)));
         for side in Side::ALL {
             let converted = |leaf: &Leaf| Leaf { since: to_local_time(leaf.since, *ahead), ..leaf.clone() };
-            seen.certificates.get_mut(side).leaves.extend(report.leaves.get(side).iter().map(converted));
+            let certificates = seen.certificates.get_mut(side);
+            certificates.leaves.extend(report.leaves.get(side).iter().map(converted));
+            if let Some(fault) = report.certificate_faults.get(side) {
+                certificates.shortcoming.get_or_insert_with(|| format!("{}: {fault}", host.spec.name));
+            }
         }
     }
     Ok(seen)
@@ -254,7 +259,11 @@ fn incarnation(
     let is_unusable = reported.is_none() && !member.started && problem.is_some();
     let (process, data) = match reported {
         Some(reported) => {
-            (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), reported.data.into())
+            let mut data = Data::from(reported.data);
+            if let Ok((Report { data_fault: Some(fault), .. }, _)) = response {
+                data.contents = fault.clone().into();
+            }
+            (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), data)
         }
         // Assume the last known state, so that the reconciler still queries this member's etcd.
         None if member.started => (Process::Running { since: member.created }, Data::known(true, true)),

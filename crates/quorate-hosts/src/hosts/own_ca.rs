@@ -3,19 +3,22 @@
 use std::{collections::BTreeMap, fmt};
 
 use jiff::Timestamp;
+use quorate_api::{EtcdClusterSpec, Tls, manifest::hosts::HostSpec};
 use quorate_join::Access;
-use quorate_pki::Authorities;
+use quorate_pki::{Authorities, Certificate, Request, may_certify, verify_strictly};
 use quorate_plan::{
-    Side, Sides,
+    Policy, Side, Sides,
     certificates::{CaChange, Certificates, awaited},
+    transport::Listen,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
     changes::Change,
     error::{HostsError, Result},
-    stored_state::{CaReplacement, Replica, StoredState},
+    stored_state::{CaReplacement, MemberEntry, Replica, StoredState},
 };
+use crate::process::tls::{LOOPBACK_NAMES, usages};
 
 /// The entries of [`Authorities`], with the private key.
 type CaFiles = BTreeMap<String, String>;
@@ -46,17 +49,15 @@ impl NewCas {
                 continue;
             }
             let files = access.authorities(side)?;
-            let (given, mut target) = (Authorities::of(&files).observed(), state.cas(side));
-            if let Some(replacement) = state.extras.ca_replacements.get(side) {
-                target.authorities.retain(|ca| !replacement.retiring.contains(&ca.id));
-            }
+            let given = Authorities::of(&files).observed();
             let was_replaced = given.issuer.as_ref().is_some_and(|id| {
-                state.extras.own_cas.contains(id)
-                    && (state.rotate.is_some() || !state.cas(side).trusted().contains(id))
+                let is_in_use = state.cas(side).trusted().contains(id)
+                    || Side::ALL.into_iter().any(|side| state.lasting_cas(side).trusted().contains(id));
+                state.extras.own_cas.contains(id) && (state.rotate.is_some() || !is_in_use)
             });
             if was_replaced {
                 note(&format!("the {side} CA in tls.folder is ignored, because it was replaced earlier"));
-            } else if given.authorities != target.authorities {
+            } else if given.authorities != state.lasting_cas(side).authorities {
                 check_validity(side, &given, now)?;
                 check_replaceable(state)?;
                 *new.0.get_mut(side) = Some(files);
@@ -70,6 +71,15 @@ impl NewCas {
         self.0 == Sides::default()
     }
 
+    /// Returns whether a new CA may not certify the loopback names, which agents up to 7304d5e always ask for.
+    pub(super) fn forbids_loopback(&self) -> bool {
+        let forbids = |ca: Certificate| LOOPBACK_NAMES.iter().any(|name| !may_certify(&ca, name));
+        Side::ALL
+            .into_iter()
+            .filter_map(|side| Authorities::of(self.0.get(side).as_ref()?).certificates().pop())
+            .any(forbids)
+    }
+
     /// Describes the replacements.
     pub fn changes(&self) -> impl Iterator<Item = Change> {
         Side::ALL.into_iter().filter_map(|side| {
@@ -79,6 +89,54 @@ impl NewCas {
             Some(Change { text, risk: Some("replaces the trusted CAs") })
         })
     }
+}
+
+/// Checks that the CAs of the cluster, or those that replace them, can issue working certificates for `hosts`.
+///
+/// # Errors
+/// Returns the reason why members or clients would reject such a certificate.
+pub fn check_issuers(
+    replica: &Replica,
+    new: &NewCas,
+    hosts: &[HostSpec],
+    spec: &EtcdClusterSpec,
+) -> Result<()> {
+    let state = &replica.register;
+    let unlisted = state
+        .hosts
+        .iter()
+        .map(|host| &host.spec)
+        .filter(|known| hosts.iter().all(|host| host.name != known.name));
+    let addresses = Vec::from_iter(hosts.iter().chain(unlisted).map(HostSpec::host));
+    for side in Side::ALL {
+        let is_plain = |member: &MemberEntry| member.recipe.transport.get(side).listen == Listen::Plain;
+        let cas = match new.0.get(side) {
+            Some(files) => Authorities::of(files),
+            None if !state.members.is_empty() && state.members.iter().all(is_plain) => continue,
+            None => replica.authorities(side),
+        };
+        let Some(ca) = cas.certificates().pop() else { continue };
+        let refused = |reason| {
+            HostsError::Refused(format!("the {side} CA {:?} cannot be used: {reason}", ca.common_name))
+        };
+        let mut names = addresses.clone();
+        if side == Side::Client {
+            names.extend(Tls::extra_names(spec.tls.as_ref()));
+        }
+        if let Some(name) = names.iter().find(|name| !may_certify(&ca, name)) {
+            return Err(refused(format!(
+                "its name constraints do not permit {name}; use another name or another CA"
+            )));
+        }
+        // Only the agents have the key of a CA that is in use.
+        let Some(issuer) = cas.issuer() else { continue };
+        let (request, now) = (Request { common_name: state.cluster.name.clone(), names }, Timestamp::now());
+        let trial = issuer.issue(&request, now, Policy::default().leaf_life)?;
+        let usages = usages(side, state.has_optional_client_certificates());
+        verify_strictly(&trial.certificate, issuer.certificate(), usages, now)
+            .map_err(|rejection| refused(rejection.to_string()))?;
+    }
+    Ok(())
 }
 
 fn check_validity(side: Side, cas: &Certificates, now: Timestamp) -> Result<()> {
@@ -104,6 +162,15 @@ impl StoredState {
     /// Returns the trusted CAs. The last one issues certificates, or is about to.
     fn cas(&self, side: Side) -> Certificates {
         Authorities::of(self.authorities.get(side)).observed()
+    }
+
+    /// Returns the trusted CAs that are not being replaced.
+    fn lasting_cas(&self, side: Side) -> Certificates {
+        let mut cas = self.cas(side);
+        if let Some(replacement) = self.extras.ca_replacements.get(side) {
+            cas.authorities.retain(|ca| !replacement.retiring.contains(&ca.id));
+        }
+        cas
     }
 
     /// Returns the replacement that is in progress, given the CAs that exist.

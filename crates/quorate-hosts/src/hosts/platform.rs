@@ -1,6 +1,8 @@
 //! The [`Platform`] implementation of the leading agent. Most operations only change the cluster state, so
 //! they work while a host is down. That host's agent catches up when it returns.
 
+#![deny(clippy::disallowed_methods)]
+
 mod commit;
 
 use std::{
@@ -23,6 +25,7 @@ use quorate_plan::{
     backups::{Recording, StoreCheck},
     hosts::{self, Host},
     join::Join,
+    preparation::Change,
     status::{OptionalPart, Status},
     transport::AuthorityId,
     version::Minor,
@@ -37,7 +40,7 @@ use super::{
     extras::Amendment,
     observe,
     own_ca::NewCas,
-    protocol::Order,
+    protocol::{Order, Request, Trial},
     stored_state::{AgentId, MemberEntry, Replica, Stamp, StoredState},
 };
 use crate::process::tls::UserFiles;
@@ -156,7 +159,7 @@ impl HostsPlatform {
     }
 
     pub async fn amend(&self, amendment: Amendment) -> Result<StoredState> {
-        self.request(|state| amendment.apply(state, self.status.borrow().as_deref())).await
+        self.request(|state| amendment.apply(state)).await
     }
 
     pub async fn rotate_password(&self, replaced: &str) -> Result<StoredState> {
@@ -186,12 +189,6 @@ impl HostsPlatform {
             Ok(())
         })
         .await
-    }
-
-    async fn request(&self, edit: impl FnOnce(&mut StoredState) -> Result<()>) -> Result<StoredState> {
-        self.change(|replica| edit(&mut replica.register)).await?;
-        self.requested.notify_one();
-        Ok(self.replica().register.clone())
     }
 
     async fn change_member(&self, name: &MemberName, edit: impl FnOnce(&mut MemberEntry)) -> Result<()> {
@@ -228,11 +225,16 @@ impl HostsPlatform {
         .await
     }
 
-    /// Sends an order to the agent of a member.
+    /// Sends an order to the agent of a member. An agent that is too old for a trial passes it.
     async fn order(&self, name: &MemberName, order: Order) -> Result<()> {
         let replica = self.replica();
         let placed = replica.register.placed().find(|(member, _)| member.name == *name);
         let (_, host) = placed.ok_or_else(|| HostsError::NotFound(format!("member {name} has no host")))?;
+        if matches!(order, Order::Try(_))
+            && !self.agents.request_report(host, &Request::Report).await?.0.runs_trials
+        {
+            return Ok(());
+        }
         Ok(self.agents.order(host, &replica, order).await.map(drop)?)
     }
 }
@@ -260,7 +262,7 @@ impl Platform for &HostsPlatform {
         let _writing = self.writing.lock().await;
         let replica = self.replica();
         let signed = self.agents.authority.sign(&replica.register)?;
-        if election.read().await.is_ok_and(|stored| stored.as_ref() != Some(&signed)) {
+        if matches!(election.read().await, Ok(stored) if stored.as_ref() != Some(&signed)) {
             let written = election.write(lease, &signed).await;
             self.fenced.set(written == Err(HostsError::NotLeading));
         }
@@ -359,6 +361,20 @@ impl Platform for &HostsPlatform {
         self.order(name, Order::Start(name.clone())).await
     }
 
+    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<()> {
+        let is_manual = |entry: &MemberEntry| entry.name == member.name && entry.by_hand.is_some();
+        let trial = match change.clone() {
+            Change::Restart(_) if self.replica().register.members.iter().any(is_manual) => return Ok(()),
+            Change::Restart(template) => Trial::Restart(member.name.clone(), template),
+            Change::Replace(template) => Trial::Successor(
+                template,
+                member.report.as_ref().map_or(0, |report| report.db_size.unsigned_abs()),
+            ),
+        };
+        let tried = self.order(&member.name, Order::Try(Box::new(trial))).await;
+        tried.map_err(|error| HostsError::Failed(format!("{}: {error}", member.node)))
+    }
+
     async fn stop(&self, name: &MemberName) -> Result<()> {
         self.order(name, Order::Restart(name.clone())).await?;
         self.change_member(name, |member| member.restart = false).await
@@ -381,6 +397,9 @@ impl Platform for &HostsPlatform {
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
+        for member in self.replica().register.members.iter().filter(|member| member.started) {
+            self.order(&member.name, Order::Try(Box::new(Trial::Authority(side, id.clone())))).await?;
+        }
         self.change_authorities(side, Authorities::appointing(id)).await
     }
 

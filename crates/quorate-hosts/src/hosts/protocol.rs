@@ -5,10 +5,11 @@ use std::{ops::Deref, time::Duration};
 use jiff::Timestamp;
 use quorate_api::added;
 use quorate_plan::{
-    EtcdVersion, MemberName, MemberTemplate, Process, Sides, Snapshot,
+    Contents, EtcdVersion, MemberName, MemberTemplate, Process, Side, Sides, Snapshot,
     certificates::Leaf,
     compat::Data,
     status::{OptionalPart, Status},
+    transport::AuthorityId,
     version::Minor,
 };
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,19 @@ pub(super) enum Order {
     Recreate(MemberName, Box<MemberTemplate>),
     /// Start taking the snapshot that precedes a minor version change.
     Snapshot(MemberName, Minor),
+    /// Fail if a change would fail. Only an agent that reports [`Report::runs_trials`] knows this order.
+    Try(Box<Trial>),
+}
+
+/// A change that an agent tries without disturbing its member.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum Trial {
+    /// The member restarts with this template.
+    Restart(MemberName, MemberTemplate),
+    /// A new member on the host receives a database of this size.
+    Successor(MemberTemplate, u64),
+    /// This CA issues the certificates.
+    Authority(Side, AuthorityId),
 }
 
 /// The first member of a restored cluster. See [`Seed`](quorate_backup::Seed).
@@ -109,7 +123,7 @@ impl Request {
             | Self::Log(_)
             | Self::Listen(_)
             | Self::Dial(_)
-            | Self::Order(.., Order::Keep) => Duration::from_secs(5),
+            | Self::Order(.., Order::Keep | Order::Try(_)) => Duration::from_secs(5),
             // etcd has ten seconds to shut down.
             Self::Order(..)
             | Self::Wish(_)
@@ -151,6 +165,44 @@ pub(super) struct Report {
     /// The failures of the agent's optional parts.
     #[serde(default)]
     pub failures: Vec<(OptionalPart, String)>,
+    /// What is wrong with the data that [`MemberReport::data`] counts as present.
+    #[serde(default)]
+    pub data_fault: Option<DataFault>,
+    /// Why the host's certificates cannot be read or renewed.
+    #[serde(default)]
+    pub certificate_faults: Sides<Option<String>>,
+    /// Whether the agent knows [`Order::Try`], and respects the name constraints of a CA.
+    #[serde(default)]
+    pub runs_trials: bool,
+    /// The random ID of the agent's process. Unlike the agent ID, a clone of the disk does not share it.
+    #[serde(default)]
+    pub instance: Option<String>,
+}
+
+/// The [`Contents`] that agents up to 7304d5e do not distinguish from intact data.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) enum DataFault {
+    Unreadable(String),
+    Truncated,
+}
+
+impl DataFault {
+    pub fn of(contents: Contents) -> Option<Self> {
+        match contents {
+            Contents::Unreadable(error) => Some(Self::Unreadable(error)),
+            Contents::Truncated => Some(Self::Truncated),
+            Contents::Present | Contents::Absent | Contents::Terminating => None,
+        }
+    }
+}
+
+impl From<DataFault> for Contents {
+    fn from(fault: DataFault) -> Self {
+        match fault {
+            DataFault::Unreadable(error) => Self::Unreadable(error),
+            DataFault::Truncated => Self::Truncated,
+        }
+    }
 }
 
 impl Deref for Report {

@@ -117,6 +117,7 @@ pub(super) fn check(current: &Members, prepared: &Path) -> Result<(), ProcessErr
         check_files(&member_dir)?;
         if starts {
             current.try_binary(&member_dir, &file)?;
+            current.try_certificates(&member_dir, &file)?;
         }
     }
     Ok(())

@@ -341,6 +341,7 @@ impl Platform for ProcessPlatform {
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
+        self.members.try_authority(side, id, None).await?;
         Ok(tls::change_authorities(&self.dir, side, &Authorities::appointing(id))?)
     }
 

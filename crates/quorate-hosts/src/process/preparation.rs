@@ -36,6 +36,7 @@ impl Members {
             let site = Site::of(&dir, &next)?;
             ports::check_except(&site, &next.transport, &site.sockets(&current.transport))
                 .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
+            self.try_certificates(&dir, &next)?;
         }
         self.try_binary(&dir, &next)
     }

@@ -140,6 +140,9 @@ impl Admin {
             self.check_upgraded(&hosts, feature).await?;
         }
         self.check_added_fields(&hosts, state.added_fields()).await?;
+        for host in new {
+            self.check_not_cloned(state, host).await?;
+        }
         for delay in PORT_RETRY_DELAYS {
             if self.test_ports(state, &hosts, new).await.is_ok() {
                 return Ok(());
@@ -147,6 +150,41 @@ impl Admin {
             sleep(delay).await;
         }
         self.test_ports(state, &hosts, new).await
+    }
+
+    /// Refuses the new address of a host while another machine with the same disk responds at the recorded address.
+    async fn check_not_cloned(&self, state: &StoredState, new: &HostEntry) -> Result<()> {
+        let Some(old) = state.host_of(&new.agent).filter(|old| old.spec.host() != new.spec.host()) else {
+            return Ok(());
+        };
+        let report = |host| self.agents.request_report(host, &Request::Report);
+        match tokio::join!(report(old), report(new)) {
+            (Ok((original, _)), Ok((other, _))) if original.instance != other.instance => {
+                Err(HostsError::Refused(format!(
+                    "the machine at {0} is a clone of {1}, which still responds at {2}: run \
+                 `quorate host uninstall clone={0} --wipe`, and add the machine under a new name",
+                    new.spec.host(),
+                    old.spec.name,
+                    old.spec.host()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a host reaches the manually started members on the other hosts at their peer URLs.
+    async fn dial_manual_members(&self, state: &StoredState, from: &HostEntry) -> Result<()> {
+        let others = state.members.iter().filter(|member| member.agent != from.agent);
+        for url in others.filter_map(|member| member.by_hand.as_ref()) {
+            let request = Request::Dial(Vec::from_iter(url.split('/').nth(2).map(str::to_owned)));
+            if !self.agents.request::<Vec<String>>(&from.spec, &request).await?.is_empty() {
+                return Err(HostsError::Failed(format!(
+                    "{} cannot connect to the peer URL {url}: check the member's --listen-peer-urls and the firewall",
+                    from.spec.name
+                )));
+            }
+        }
+        Ok(())
     }
 
     async fn test_ports(&self, state: &StoredState, hosts: &[&HostEntry], new: &[HostEntry]) -> Result<()> {
@@ -167,6 +205,10 @@ impl Admin {
         let pairs = pairs.filter(|(from, to)| from != to && (new.contains(from) || new.contains(to)));
         found.extend(join_all(pairs.map(|(from, to)| self.dial(&from.spec, &to.spec))).await);
         listen(false).await;
+        // Once the adoption has begun, a new host may be needed to replace a member that is down.
+        if state.stamp.term == 0 {
+            found.extend(join_all(new.iter().map(|from| self.dial_manual_members(state, from))).await);
+        }
         all(found).map(drop)
     }
 
@@ -189,7 +231,7 @@ impl Admin {
     }
 }
 
-fn too_old(host: &HostEntry, feature: &str) -> HostsError {
+pub(super) fn too_old(host: &HostEntry, feature: &str) -> HostsError {
     HostsError::Refused(format!(
         "the agent on {} is too old for {feature}: upgrade it with `quorate up`, or upgrade its container",
         host.spec.name

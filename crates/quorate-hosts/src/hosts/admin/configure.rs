@@ -62,7 +62,7 @@ impl Installation {
     }
 
     /// Returns the names under which the cluster knows these hosts. They are identified by their agent IDs,
-    /// because a command may name a host by another of its addresses.
+    /// because a command may name a host by another of its addresses. A clone counts as its original.
     pub async fn names_in(&self, state: &StoredState) -> Vec<String> {
         let path = format!("{AGENT}/agent.yaml");
         let read = async |host: &HostSpec| shell(host, r#"cat "$1""#, &[&path]).await.ok();

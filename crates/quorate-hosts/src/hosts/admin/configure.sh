@@ -19,7 +19,7 @@ if [ -z "$listen" ]; then
 else
   # Write as the directory's owner, so that root never follows a symlink that another user could create.
   printf '%s\n' "$listen" | setpriv --reuid "$(stat -Lc %u $dir)" --regid "$(stat -Lc %g $dir)" --clear-groups \
-    sh -ec "cd $dir; cat >listen.new; sync listen.new; mv listen.new listen.json"
+    sh -ec "cd $dir; cat >listen.$$.new; sync listen.$$.new; mv listen.$$.new listen.json"
 fi
 
 for place in "$shared"/*; do

@@ -9,11 +9,14 @@ mod install;
 mod password;
 mod requests;
 mod restore;
+pub mod setup;
 mod ssh;
+pub mod uninstall;
 mod unmanaged;
+pub mod update;
 mod urls;
 
-use std::{fs, os::unix::fs::DirBuilderExt, sync::Arc, time::Duration};
+use std::{fs, os::unix::fs::DirBuilderExt, time::Duration};
 
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use jiff::Timestamp;
@@ -22,11 +25,10 @@ use tokio::time::{Instant, sleep};
 pub use self::{
     install::{Installation, default_version},
     restore::losses,
-    unmanaged::{adopt, adopt_with},
+    unmanaged::{adopt, adopt_with, check_successors},
 };
 use quorate_api::manifest::hosts::HostSpec;
-use quorate_engine::{Clients, Observed, observe_world};
-use quorate_etcd::OperatorCredentials;
+use quorate_engine::Observed;
 use quorate_pki::SecretKey;
 use quorate_plan::{
     self as plan, Decision, MemberName, Policy, Side, WaitingOn, World,
@@ -38,6 +40,7 @@ use quorate_util::files::{self, FileError};
 use super::{
     client::Agents,
     error::{HostsError, Result},
+    gate,
     host_dir::HostDir,
     observe,
     protocol::{AgentView, Order, Request},
@@ -180,7 +183,7 @@ impl Admin {
         if self.folder.read_replica()?.is_none_or(|known| known.register.hosts != replica.register.hosts) {
             self.folder.write_replica(&replica.register.clone().into())?;
         }
-        if !self.folder.authority().exists() {
+        if !files::exists(&self.folder.authority())? {
             files::write_private(&self.folder.authority(), self.pem.reveal())?;
         }
         replica.password.iter().try_for_each(|password| import_password(&self.folder, password))?;
@@ -296,9 +299,7 @@ impl Admin {
 /// # Errors
 /// Returns an error if the cluster state is invalid.
 pub async fn probe(admin: &Admin, replica: &Replica) -> Result<Observed> {
-    let reports = admin.agents.reports(&replica.register).await;
-    let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
-    observe::observed(replica, &reports, credentials, Timestamp::now())
+    gate::probe(&admin.agents, replica).await
 }
 
 /// Like [`probe`], but also queries the etcd members.
@@ -306,8 +307,7 @@ pub async fn probe(admin: &Admin, replica: &Replica) -> Result<Observed> {
 /// # Errors
 /// Returns an error if the cluster state is invalid.
 pub async fn observe(admin: &Admin, replica: &Replica) -> Result<World> {
-    Ok(observe_world(probe(admin, replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None)
-        .await)
+    gate::world(&admin.agents, replica).await
 }
 
 /// Asks the leading agent for its whole status, of which a [`Survey`] has only the released fields.

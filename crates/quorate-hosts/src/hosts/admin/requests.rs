@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Admin, LEADER_TIMEOUT, POLL_INTERVAL, Survey,
-    check::{LOGINS, newer_feature},
+    check::{LOGINS, newer_feature, too_old},
 };
 use crate::{
     hosts::{
@@ -109,7 +109,7 @@ impl Admin {
     /// Returns an error if the host does not exist, or if no agent responds.
     pub async fn undrain(&self, host: &str) -> Result<StoredState> {
         let amendment = Amendment::Undrain(host.to_owned());
-        let edit = |state: &mut StoredState| amendment.clone().apply(state, None);
+        let edit = |state: &mut StoredState| amendment.clone().apply(state);
         self.submit(Request::Amend(amendment.clone()), Some(&edit)).await
     }
 
@@ -134,6 +134,13 @@ impl Admin {
     pub async fn replace_cas(&self, cas: NewCas) -> Result<()> {
         if cas.is_empty() {
             return Ok(());
+        }
+        if cas.forbids_loopback() {
+            for host in &self.survey_with_retries().await?.replica.register.hosts {
+                if !self.agents.request_report(host, &Request::Report).await?.0.runs_trials {
+                    return Err(too_old(host, "a CA with name constraints"));
+                }
+            }
         }
         self.submit(Request::ReplaceCas(cas), None).await.map(drop)
     }

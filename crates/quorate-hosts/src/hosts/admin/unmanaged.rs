@@ -4,7 +4,7 @@
 //! Of the settings of these members, Quorate reads only the listen URLs. An etcd process exits when its member
 //! is removed, and the replacement member takes over its ports.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use futures::future::{join_all, try_join_all};
 use jiff::Timestamp;
@@ -22,13 +22,15 @@ use quorate_plan::{
     transport::{Channel, Listen},
 };
 
-use super::{Admin, exposure, urls};
+use super::{Admin, configure::shell, exposure, urls};
 use crate::{
     hosts::{
         error::{HostsError, Result},
+        host_dir::AGENT,
+        own_ca::{NewCas, check_issuers},
         stored_state::{HostEntry, MemberEntry, Replica, StoredState},
     },
-    process::{state::RecordFile, tls::ensure_password},
+    process::{room_for, state::RecordFile, tls::ensure_password},
 };
 
 /// A running, manually started cluster that can be adopted.
@@ -157,6 +159,18 @@ fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Liste
         if listed.peer_urls.len() != 1 {
             return Err(refused(format!("{member} must have exactly one peer URL")));
         }
+        if listed.peer_urls.iter().any(|url| is_local(url)) && !host.address.is_loopback() {
+            return Err(refused(format!(
+                "{member} has a peer URL that other hosts cannot reach: restart it with --listen-peer-urls={url}, and run \
+                 `etcdctl member update {} --peer-urls={url}`",
+                listed.id,
+                url = format_args!(
+                    "{}://{}",
+                    if old.tls.peer { "https" } else { "http" },
+                    host.socket(host.client_port().saturating_add(1))
+                )
+            )));
+        }
         if members.iter().any(|(other, _)| other.name == listed.name) {
             return Err(refused(format!(
                 "{member} has the same name as another member: restart it with a unique --name"
@@ -165,6 +179,47 @@ fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Liste
         members.push((listed.clone(), host.name.clone()));
     }
     Ok(members)
+}
+
+/// Returns whether a URL leads every machine to itself.
+fn is_local(url: &str) -> bool {
+    let host = url.split('/').nth(2).and_then(|socket| socket.rsplit_once(':')).map_or("", |(host, _)| host);
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) => address.is_loopback() || address.is_unspecified(),
+        Err(_) => host.eq_ignore_ascii_case("localhost"),
+    }
+}
+
+/// Checks that the successors of the running members get working certificates, and that they have room beside the old
+/// data, which is kept. Needs SSH.
+///
+/// # Errors
+/// Returns the reason why a successor would fail.
+pub async fn check_successors(running: &UnmanagedCluster, hosts: &[HostSpec], access: &Access) -> Result<()> {
+    let mut replica = Replica::from(StoredState::new(running.cluster.clone(), Vec::new()));
+    replica.register.extras.optional_client_certificates = running.has_optional_client_certificates();
+    replica.import_cas(access, Timestamp::now())?;
+    check_issuers(&replica, &NewCas::default(), hosts, &running.cluster.spec)?;
+
+    let size = running.old.reports().map(|report| report.db_size).max().unwrap_or_default();
+    let (needed, dir) = (room_for(size.unsigned_abs()).cast_signed(), format!("{AGENT}/members"));
+    let check = async |host: &HostSpec| {
+        let script = r#"dir=$1; until [ -e "$dir" ]; do dir=$(dirname "$dir"); done; echo; echo $(($(stat -fc '%a * %S' "$dir")))"#;
+        match shell(host, script, &[&dir]).await?.lines().last().map(str::parse::<i64>) {
+            Some(Ok(free)) if free >= needed => Ok(()),
+            Some(Ok(free)) => Err(refused(format!(
+                "{dir} on {} has {} of free space, but a member with a database of {} needs {}: free some space, or mount \
+                 a larger disk there",
+                host.name,
+                amount(free),
+                amount(size),
+                amount(needed)
+            ))),
+            _ => Err(HostsError::Failed(format!("{}: cannot determine the free space in {dir}", host.name))),
+        }
+    };
+    let occupied = hosts.iter().filter(|host| running.members.iter().any(|(_, name)| *name == host.name));
+    try_join_all(occupied.map(check)).await.map(drop)
 }
 
 fn refused(reason: String) -> HostsError {

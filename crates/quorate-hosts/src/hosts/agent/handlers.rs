@@ -1,7 +1,6 @@
 //! The agent's request handlers.
 
 use jiff::Timestamp;
-use quorate_plan::Sides;
 use quorate_util::files;
 use serde_json::{Value, to_value};
 use tokio::time::Instant;
@@ -11,10 +10,10 @@ use crate::{
     hosts::{
         error::{HostsError, Result},
         listen::ListenFile,
-        protocol::{AgentView, HostReport, Order, Report, Request},
+        protocol::{AgentView, Order, Request},
         stored_state::Replica,
     },
-    process::{binaries::Binaries, network::Network, requests},
+    process::requests,
 };
 
 impl Agent {
@@ -96,39 +95,14 @@ impl Agent {
             }
             Order::Restart(name) => self.restart(&name, None).await,
             Order::Recreate(name, template) => self.restart(&name, Some(&template)).await,
+            Order::Try(trial) => Box::pin(self.run_trial(*trial)).await,
             Order::Snapshot(name, to) => Ok(self.members.snapshot(self.check_own_member(&name)?, to)?),
-        }
-    }
-
-    fn report(&self) -> Report {
-        let now = Timestamp::now();
-        // Rescanned because `up` installs binaries while the agent runs.
-        let binaries = Binaries::installed(&self.binary_dir);
-        let versions = binaries.versions().collect();
-        *self.members.binaries.lock() = binaries;
-        let certificates = self.members.observe_certificates().unwrap_or_default();
-        let network = self.member().and_then(|name| Network::read(&self.dir.member(&name)).ok());
-        let host = HostReport {
-            agent: self.id(),
-            now,
-            trouble: self.member_error.borrow().clone(),
-            versions,
-            member: self.member_report(now),
-            leaves: Sides { peer: certificates.peer.leaves, client: certificates.client.leaves },
-            snapshots: self.members.snapshots.seen(),
-        };
-        Report {
-            oom_killed: host.member.as_ref().and_then(|member| self.members.oom_killed(&member.name)),
-            host,
-            network: Some(network.unwrap_or_default()),
-            rotates_password: true,
-            failures: self.failures.all(),
         }
     }
 
     async fn down(&self, down: bool) -> Result<()> {
         if !down {
-            if self.dir.down_request().exists() {
+            if files::exists(&self.dir.down_request())? {
                 self.requested_start.set(true);
             }
             self.wake.notify_one();

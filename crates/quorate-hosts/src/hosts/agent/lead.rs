@@ -8,6 +8,7 @@ use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
 use quorate_etcd::OperatorCredentials;
 use quorate_plan::{Policy, join::LEADER, status::ClusterStatus};
 use quorate_telemetry::metrics::Metrics;
+use quorate_util::files;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -72,7 +73,7 @@ impl Agent {
         let candidates = state.hosts.iter().take(if elected { usize::MAX } else { 1 });
         elected == state.cluster.record.cluster_id.is_some()
             && candidates.filter(stays).any(|host| host.agent == self.id())
-            && !self.dir.down_request().exists()
+            && !matches!(files::exists(&self.dir.down_request()), Ok(true))
     }
 
     async fn campaign(
@@ -88,6 +89,7 @@ impl Agent {
         };
         // Commands must be able to reach the leading agent at the address in the cluster state.
         agents.request_report(host, &Request::Report).await?;
+        self.check_address(state)?;
         let mut elected = None;
         if let Some(election) = cluster.map(Election::new) {
             election.follow(state, &own_id, observe::credentials(&replica, credentials)?);

@@ -7,7 +7,7 @@
 use std::{convert::Infallible, fs, time::Duration};
 
 use jiff::Timestamp;
-use quorate_plan::{MemberName, MemberTemplate, Policy, Process, compat::Data, elapsed};
+use quorate_plan::{MemberName, MemberTemplate, Policy, Process, elapsed};
 use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
@@ -17,10 +17,9 @@ use crate::{
     hosts::{
         error::{HostsError, Result},
         extras::drain_notice,
-        protocol::MemberReport,
         stored_state::{MemberEntry, StoredState},
     },
-    process::{ProcessError, network::Site, ports},
+    process::{ProcessError, network::Site},
 };
 
 /// How often the member is checked when nothing signals a change.
@@ -85,6 +84,7 @@ impl Agent {
             info!(cluster = %state.cluster.name, "host was removed from the cluster; deleting its keys");
             return self.leave_cluster();
         };
+        self.check_address(state)?;
         if let Some(member) = desired {
             if self.member().is_none() {
                 self.create_member(member, &state.site(&host.spec))?;
@@ -118,14 +118,14 @@ impl Agent {
     /// before the last step is complete.
     fn create_member(&self, member: &MemberEntry, site: &Site) -> Result<()> {
         let (name, dir) = (&member.name, self.dir.member(&member.name));
-        if !dir.root().exists() {
+        if !files::exists(dir.root())? {
             self.members.create_member_dir(name, site.ports, &member.recipe)?;
         }
         site.network.write(&dir)?;
         self.requested_start.set(true);
         if member.started {
             let restored = self.dir.seeds().join(&name.0).join("data");
-            if restored.exists() {
+            if files::exists(&restored)? {
                 files::rename(&restored, &dir.data())?;
             }
             self.members.edit_member(name, |file| file.started = true)?;
@@ -138,7 +138,7 @@ impl Agent {
     async fn move_aside(&self, name: &MemberName) -> Result<()> {
         self.members.stop_process(name).await?;
         let (dir, removed) = (self.dir.member(name), self.dir.removed());
-        if dir.data().exists() {
+        if files::exists(&dir.data())? {
             // The certificates would give anyone who obtains the disk access to the cluster.
             files::remove_dir(&dir.root().join("tls"))?;
             fs::create_dir_all(&removed).map_err(|error| FileError::io("creating", &removed, error))?;
@@ -171,17 +171,21 @@ impl Agent {
             self.listeners.close();
             // etcd's initial corruption check waits 7 s for each peer that is not serving. If an agent leads,
             // most peers are serving.
-            if self.members.start(name, self.has_live_leader()).is_ok() {
-                info!(member = %name, "started etcd");
+            match self.members.start(name, self.has_live_leader()) {
+                Ok(()) => info!(member = %name, "started etcd"),
+                // The report has the cause. If that is a missing CA file, saving the state again restores the file.
+                Err(_) => self.saved.set(false),
             }
         }
         Ok(())
     }
 
     /// Returns why a stopped member is not started again, and the command that ends this.
-    fn stop_reason(&self) -> Option<String> {
-        if self.dir.down_request().exists() {
-            return Some("it was stopped by `quorate down`; run `quorate up` to start it".into());
+    pub(super) fn stop_reason(&self) -> Option<String> {
+        match files::exists(&self.dir.down_request()) {
+            Ok(false) => {}
+            Ok(true) => return Some("it was stopped by `quorate down`; run `quorate up` to start it".into()),
+            Err(error) => return Some(error.to_string()),
         }
         let replica = self.replica()?;
         let (state, host) = (&replica.register, &replica.register.host_of(&self.id())?.spec.name);
@@ -229,8 +233,8 @@ impl Agent {
         }
     }
 
-    fn check_mounted(&self) -> Result<()> {
-        if self.member().is_none() || self.dir.disk_mark().exists() {
+    pub(super) fn check_mounted(&self) -> Result<()> {
+        if self.member().is_none() || files::exists(&self.dir.disk_mark())? {
             return Ok(());
         }
         let members = self.dir.members();
@@ -243,67 +247,25 @@ impl Agent {
     /// Checks that the members directory is writable and has enough free space.
     pub(super) fn check_disk_space(&self) -> Result<()> {
         let members = self.dir.members();
-        if rustix::fs::access(&members, Access::WRITE_OK) == Err(Errno::ACCESS) {
+        let dir = if files::exists(&members)? { &members } else { self.dir.root() };
+        let disk = match rustix::fs::access(dir, Access::WRITE_OK).and_then(|()| rustix::fs::statvfs(dir)) {
+            Ok(disk) => disk,
+            Err(Errno::ACCESS) => {
+                return Err(HostsError::Failed(format!(
+                    "the agent cannot write to {0} (permission denied), which is usual for a new disk: run \
+                     `chown --reference={1} {0}`",
+                    members.display(),
+                    self.dir.root().display()
+                )));
+            }
+            Err(error) => return Err(FileError::io("writing", dir, error.into()).into()),
+        };
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES {
             return Err(HostsError::Failed(format!(
-                "the agent cannot write to {0}, which is usual for a new disk: run \
-                 `chown --reference={1} {0}`",
-                members.display(),
-                self.dir.root().display()
-            )));
-        }
-        let disk = rustix::fs::statvfs(&members).or_else(|_| rustix::fs::statvfs(self.dir.root()));
-        match disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES) {
-            true => Err(HostsError::Failed(format!(
                 "the disk that holds {} is full: free some space, and the agent resumes automatically",
                 members.display()
-            ))),
-            false => Ok(()),
+            )));
         }
-    }
-
-    pub(super) fn member_report(&self, now: Timestamp) -> Option<MemberReport> {
-        let name = self.member()?;
-        let read = self
-            .members
-            .member(&name)
-            .and_then(|(_, mut file)| Ok((self.members.state(&mut file, now)?, file)));
-        let blocked = |reason| Process::Blocked { why: reason, at: now };
-        let ((process, data), file) = match read {
-            Ok(read) => read,
-            Err(error) => {
-                // Missing data counts as lost only if the disk marker shows that the right disk is mounted.
-                let unmounted = self.check_mounted().err();
-                let gone =
-                    matches!(error, ProcessError::NoSuchMember(_)) && !self.dir.member(&name).data_present();
-                let reason = unmounted.as_ref().map_or_else(|| error.to_string(), ToString::to_string);
-                let stopped =
-                    blocked(format!("{reason}, or replace the member with `quorate replace {name}`"));
-                let process = self
-                    .members
-                    .running_since(&name, now)
-                    .map_or(stopped, |since| Process::Running { since });
-                return Some(MemberReport {
-                    name,
-                    made: None,
-                    process,
-                    data: Data { started: true, present: unmounted.is_some() || !gone },
-                });
-            }
-        };
-        let process = match process {
-            // A new member is added to etcd only once its ports are free.
-            Process::NotStarted => Site::of(&self.dir.member(&name), &file)
-                .map_err(|error| error.to_string())
-                .and_then(|site| ports::check(&site, &file.transport))
-                .map_or_else(blocked, |()| Process::NotStarted),
-            exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
-            other => other,
-        };
-        Some(MemberReport {
-            name,
-            made: Some((file.template(), file.ports.host())),
-            process,
-            data: (&data).into(),
-        })
+        Ok(())
     }
 }

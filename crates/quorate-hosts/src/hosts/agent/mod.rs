@@ -1,15 +1,20 @@
 //! The host agent, `quorate host run`. It serves requests (`server`), keeps its member running (`member`),
 //! and runs the reconciler while it is the leading agent (`lead`). All of these share one thread.
 
+#![deny(clippy::disallowed_methods)]
+
+mod address;
 mod backups;
 mod handlers;
 mod lead;
 mod member;
 mod ports;
+mod report;
 mod seed;
 mod server;
 mod services;
 mod sockets;
+mod trials;
 
 use std::{
     cell::{Cell, RefCell},
@@ -75,6 +80,9 @@ pub struct Agent {
     members: Members,
     _lock: Lock,
     file: RefCell<AgentFile>,
+    /// The random ID of this process.
+    instance: String,
+    confirmed: address::Confirmed,
     /// The newest cluster state that this agent has seen.
     replica: RefCell<Option<Rc<Replica>>>,
     /// Whether `replica` has been written to disk.
@@ -111,7 +119,7 @@ impl Agent {
     /// # Errors
     /// Returns an error if the directory is unusable or locked by another agent.
     pub fn open(dir: HostDir, binaries: PathBuf) -> Result<Self> {
-        if dir.record().exists() {
+        if files::exists(&dir.record())? {
             return Err(HostsError::Refused(format!(
                 "{} is the directory of a local cluster: choose another directory with --dir",
                 dir.root().display()
@@ -125,21 +133,26 @@ impl Agent {
         })?;
         // The previous agent may have been killed while it verified a backup.
         WorkDir::clear_if_abandoned(dir.scratch());
-        let file = match files::read_yaml(&dir.agent())? {
-            Some(file) => file,
-            None => new_identity(&dir)?,
+        let (file, replica) = match (files::read_yaml(&dir.agent())?, dir.read_replica()) {
+            (Some(file), Ok(replica)) => (file, replica),
+            // The leading agent sends the cluster state again.
+            (Some(file), Err(error)) => {
+                warn!(%error, "failed to read the saved cluster state");
+                (file, None)
+            }
+            (None, replica) => {
+                let replica = replica?;
+                (recover_identity(&dir, replica.as_ref())?, replica)
+            }
         };
-        // An unreadable copy is not fatal, because the leading agent sends the cluster state again.
-        let replica = dir
-            .read_replica()
-            .inspect_err(|error| warn!(%error, "failed to read the saved cluster state"))
-            .unwrap_or_default();
         Ok(Self {
             members: Members::new(dir.0.clone(), Binaries::installed(&binaries)),
             dir,
             binary_dir: binaries,
             _lock: lock,
             file: RefCell::new(file),
+            instance: uuid::Uuid::new_v4().to_string(),
+            confirmed: address::Confirmed::default(),
             replica: RefCell::new(replica.map(Rc::new)),
             saved: Cell::new(false),
             member_error: RefCell::default(),
@@ -174,7 +187,7 @@ impl Agent {
         let member = async {
             // The member may have been removed while the host was down. Unreachable hosts do not block
             // startup.
-            if let Ok(agents) = Self::agents(self.authority().as_ref()) {
+            if let Ok(agents) = Self::agents(self.authority()) {
                 self.catch_up(&agents).await;
             }
             self.manage_member().await
@@ -195,7 +208,7 @@ impl Agent {
         loop {
             let pem = self.authority();
             let work = async {
-                match Self::agents(pem.as_ref())
+                match Self::agents(pem.clone())
                     .and_then(|agents| Ok((agents.authority.server()?, Rc::new(agents))))
                 {
                     Ok((config, agents)) => {
@@ -213,7 +226,8 @@ impl Agent {
             };
             let changed = async {
                 let mut last_error = LastError::default();
-                while self.authority() == pem {
+                // The CA stays in use while its file is unreadable, so that the agent can report the fault.
+                while !matches!(self.authority(), current @ Ok(_) if current != pem) {
                     sleep(AUTHORITY_INTERVAL).await;
                     let failure = sockets.follow(&self.dir).err().map(|error| error.to_string());
                     match failure {
@@ -230,13 +244,13 @@ impl Agent {
         }
     }
 
-    fn authority(&self) -> Option<SecretKey> {
-        files::read(&self.dir.authority()).ok().flatten().map(SecretKey::new)
+    fn authority(&self) -> Result<Option<SecretKey>> {
+        Ok(files::read(&self.dir.authority())?.map(SecretKey::new))
     }
 
-    fn agents(pem: Option<&SecretKey>) -> Result<Agents> {
+    fn agents(pem: Result<Option<SecretKey>>) -> Result<Agents> {
         let none = "this host does not belong to a cluster: add it with `quorate up` or `quorate host add`";
-        Agents::new(pem.ok_or_else(|| HostsError::NotFound(none.into()))?)
+        Agents::new(&pem?.ok_or_else(|| HostsError::NotFound(none.into()))?)
     }
 
     fn id(&self) -> AgentId {
@@ -276,7 +290,7 @@ impl Agent {
     /// Writes the cluster state to disk, along with the CA files and the admin credentials.
     fn save(&self) -> Result<()> {
         let Some(replica) = self.replica().filter(|_| !self.saved.get()) else { return Ok(()) };
-        if self.dir.read_replica().ok().flatten().as_ref() != Some(&replica) {
+        if !matches!(self.dir.read_replica(), Ok(Some(stored)) if stored == *replica) {
             self.dir.write_replica(&replica)?;
         }
         for side in Side::ALL {
@@ -284,7 +298,9 @@ impl Agent {
         }
         replica.password.iter().try_for_each(|password| store_password(&self.dir, password))?;
         self.members.set_names(replica.register.names(&self.id()));
-        self.members.renew_certificates();
+        if self.check_address(&replica.register).is_ok() {
+            self.members.renew_certificates();
+        }
         self.saved.set(true);
         Ok(())
     }
@@ -301,6 +317,18 @@ impl Agent {
         self.file.replace(new_identity(&self.dir)?);
         Ok(())
     }
+}
+
+/// Recreates a missing `agent.yaml`. With a new ID, the agent would take its host for removed, and give up its member.
+fn recover_identity(dir: &HostDir, replica: Option<&Replica>) -> Result<AgentFile> {
+    for member in replica.iter().flat_map(|replica| &replica.register.members) {
+        if files::exists(dir.member(&member.name).root())? {
+            let file = AgentFile { id: member.agent.clone(), member: Some(member.name.clone()) };
+            files::write_yaml(&dir.agent(), &file)?;
+            return Ok(file);
+        }
+    }
+    new_identity(dir)
 }
 
 fn new_identity(dir: &HostDir) -> Result<AgentFile> {

@@ -1,12 +1,13 @@
 //! The agent's HTTPS server.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Response,
     body::{Bytes, Incoming},
+    header::HOST,
     server::conn::http1,
     service::service_fn,
 };
@@ -22,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use super::{Agent, Sockets};
 use crate::hosts::{
     error::{HostsError, Result},
-    protocol::{BODY_LIMIT, PARTS, REQUESTS},
+    protocol::{BODY_LIMIT, PARTS, REQUESTS, Request},
 };
 
 /// How long a client has to complete the TLS handshake.
@@ -50,9 +51,10 @@ impl Agent {
     /// Serves one connection. Errors are not logged, because the client reports them.
     async fn connection(&self, acceptor: &TlsAcceptor, stream: TcpStream) {
         let _ = stream.set_nodelay(true);
+        let Ok(caller) = stream.peer_addr() else { return };
         let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await else { return };
         let service = service_fn(async |request| {
-            let response = Box::pin(self.route(request)).await;
+            let response = Box::pin(self.route(request, caller)).await;
             serde_json::to_vec(&response).map(|json| Response::new(Full::<Bytes>::from(json)))
         });
         // With a timer, hyper closes a connection that has been idle for 30 s.
@@ -62,15 +64,26 @@ impl Agent {
             .await;
     }
 
-    async fn route(&self, request: hyper::Request<Incoming>) -> Result<Value> {
+    async fn route(&self, request: hyper::Request<Incoming>, caller: SocketAddr) -> Result<Value> {
         let (head, body) = request.into_parts();
         let body = Limited::new(body, BODY_LIMIT).collect().await;
         let body = body.map_err(|error| HostsError::Failed(error.to_string()))?.to_bytes();
-        if let Some(offset) = head.uri.path().strip_prefix(PARTS).and_then(|offset| offset.parse().ok()) {
+        if let Some(Ok(offset)) = head.uri.path().strip_prefix(PARTS).map(str::parse) {
             return self.receive(offset, &body).await.map(|()| Value::Null);
         }
         match serde_json::from_slice(&body) {
-            Ok(request) if head.uri.path() == REQUESTS => self.handle(request).await,
+            Ok(request) if head.uri.path() == REQUESTS => {
+                if let Some(Ok(socket)) = head.headers.get(HOST).map(|socket| socket.to_str()) {
+                    // On a clone too, /etc/hosts may map the name of the host to a loopback address.
+                    let may_be_own = caller.ip().to_canonical().is_loopback()
+                        && socket.parse::<SocketAddr>().is_err()
+                        && !matches!(request, Request::Order(..));
+                    if !may_be_own && self.confirmed.add(socket) {
+                        self.wake.notify_one();
+                    }
+                }
+                self.handle(request).await
+            }
             _ => Err(HostsError::Failed(
                 "the agent does not support this request: run `quorate up` to install the same version on \
                  all hosts"

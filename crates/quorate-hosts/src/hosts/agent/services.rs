@@ -61,6 +61,10 @@ impl Agent {
         let mut failed: BTreeMap<String, (Instant, String)> = BTreeMap::new();
         loop {
             sleep(POLL_INTERVAL).await;
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "root may keep /etc/quorate to itself if it has no hooks"
+            )]
             let users = files::names(Path::new(HOOKS)).unwrap_or_default();
             failed.retain(|user, _| users.contains(user));
             for user in users {
@@ -115,7 +119,7 @@ impl Agent {
 fn installed_by_root(hook: PathBuf) -> Result<PathBuf> {
     let real = hook.canonicalize().map_err(|error| FileError::io("reading", &hook, error))?;
     let is_safe =
-        |path: &Path| fs::metadata(path).is_ok_and(|file| file.uid() == 0 && file.mode() & 0o022 == 0);
+        |path: &Path| matches!(fs::metadata(path), Ok(file) if file.uid() == 0 && file.mode() & 0o022 == 0);
     let unsafe_path =
         hook.ancestors().chain(real.ancestors()).find(|path| !is_safe(path)).map(Path::to_owned);
     unsafe_path.map_or(Ok(real), |path| {

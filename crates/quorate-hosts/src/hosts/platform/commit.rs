@@ -8,8 +8,9 @@ use quorate_plan::quorum;
 use super::HostsPlatform;
 use crate::hosts::{
     error::{HostsError, Result},
+    gate,
     protocol::Order,
-    stored_state::Replica,
+    stored_state::{Replica, StoredState},
 };
 
 impl HostsPlatform {
@@ -20,6 +21,21 @@ impl HostsPlatform {
         let mut next = Replica::clone(&self.replica());
         edit(&mut next)?;
         Box::pin(self.commit(next)).await
+    }
+
+    /// Applies a command's request, unless that costs the quorum. Returns the updated cluster state.
+    pub(super) async fn request(
+        &self,
+        edit: impl FnOnce(&mut StoredState) -> Result<()>,
+    ) -> Result<StoredState> {
+        let _writing = self.writing.lock().await;
+        let before = self.replica();
+        let mut next = Replica::clone(&before);
+        edit(&mut next.register)?;
+        gate::check(&self.agents, &before, &gate::taken_down(&before.register, &next.register)).await?;
+        Box::pin(self.commit(next)).await?;
+        self.requested.notify_one();
+        Ok(self.replica().register.clone())
     }
 
     async fn commit(&self, mut next: Replica) -> Result<()> {

@@ -3,7 +3,7 @@
 use quorate_api::manifest::{self, hosts::HostSettings};
 use quorate_plan::{
     hosts::choose,
-    status::{ClusterStatus, ConditionType, MemberStatus},
+    status::{ClusterStatus, ConditionType},
 };
 use serde_json::json;
 
@@ -13,6 +13,7 @@ use crate::hosts::{
     changes,
     client::{CallError, ReportResult},
     extras::Amendment,
+    gate::taken_down,
 };
 
 fn report_result(agent: &str, versions: &[&str]) -> ReportResult {
@@ -72,35 +73,31 @@ fn a_change_to_a_host_makes_the_status_outdated() {
         assert!(!raises(&put(changed)), "the same host again");
     }
     for amendment in [Amendment::Drain("d".into()), Amendment::Undrain("d".into())] {
-        let amend = |state: &mut StoredState| amendment.clone().apply(state, None).unwrap();
+        let amend = |state: &mut StoredState| amendment.clone().apply(state).unwrap();
         assert!(raises(&amend));
         assert!(!raises(&amend), "the same request again");
     }
 }
 
 #[test]
-fn a_drain_never_breaks_quorum() {
-    let status = |down: &str| {
-        let member = |name: &str| MemberStatus {
-            name: name.into(),
-            node: name.into(),
-            ready: name != down,
-            ..MemberStatus::default()
-        };
-        ClusterStatus { members: ["a", "b", "c"].map(member).into(), ..ClusterStatus::default() }
-    };
-    let drain = |state: &mut StoredState, host: &str, down| {
-        Amendment::Drain(host.into()).apply(state, Some(&status(down))).map_err(|error| error.to_string())
-    };
-    assert!(drain(&mut stored_state(), "a", "b").unwrap_err().contains("member b is not ready"));
-    assert_eq!(drain(&mut stored_state(), "b", "b"), Ok(()));
+fn every_request_that_takes_a_member_down_is_recognized() {
+    let mut before = stored_state();
+    before.hosts[0].spec.listen = [before.hosts[0].spec.address].into();
+    for (spec, agent, expected) in [("a=10.0.0.9", "a", 1), ("b=10.0.0.9", "b", 0), ("b=10.0.0.2", "new", 1)]
+    {
+        let mut after = before.clone();
+        ChangeRequest::Apply(None, vec![host(spec, agent)]).apply(&mut after, Timestamp::now()).unwrap();
+        assert_eq!(taken_down(&before, &after).len(), expected, "{spec} {agent}");
+    }
 
-    let mut state = stored_state();
-    let members = state.members.clone();
-    drain(&mut state, "a", "").unwrap();
+    let (mut state, members) = (before.clone(), before.members.clone());
+    Amendment::Drain("a".into()).apply(&mut state).unwrap();
     assert!(state.is_drained("a") && state.members[0].restart);
-    assert!(drain(&mut state, "b", "").unwrap_err().contains("`quorate host undrain a`"));
-    Amendment::Undrain("a".into()).apply(&mut state, None).unwrap();
+    assert_eq!(
+        (taken_down(&before, &state), taken_down(&state, &state)),
+        (vec![members[0].name.clone()], vec![])
+    );
+    Amendment::Undrain("a".into()).apply(&mut state).unwrap();
     assert_eq!((state.is_drained("a"), &state.members), (false, &members));
     assert!(!serde_json::to_string(&state).unwrap().contains("extras"));
 }
@@ -109,7 +106,7 @@ fn a_drain_never_breaks_quorum() {
 fn a_new_member_goes_to_a_spare_that_can_run_it() {
     let mut state = stored_state();
     state.hosts.extend(["d=10.0.0.4", "e=10.0.0.5", "f=10.0.0.6"].map(|spec| host(spec, &spec[..1])));
-    Amendment::Drain("e".into()).apply(&mut state, None).unwrap();
+    Amendment::Drain("e".into()).apply(&mut state).unwrap();
     let mut all = ["a", "b", "c", "d", "e", "f"].map(|agent| report_result(agent, &[DEFAULT_VERSION]));
     all[1] = Err(CallError::Unreachable { host: "b".into(), socket: String::new(), why: String::new() });
     all[3] = report_result("d", &["3.5.35"]);

@@ -27,7 +27,7 @@ use crate::process::{
 };
 
 /// The names at which members are reached in local mode.
-const NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
+pub(crate) const LOOPBACK_NAMES: [&str; 3] = ["127.0.0.1", "::1", "localhost"];
 
 /// The names in the certificates that are issued on this machine.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub(in crate::process) fn leaf_request(
     issuer: &Authority,
     names: &Names,
 ) -> Request {
-    let mut all = BTreeSet::from(NAMES.map(str::to_owned));
+    let mut all = BTreeSet::from(LOOPBACK_NAMES.map(str::to_owned));
     if side == Side::Client {
         all.extend(names.for_clients.iter().cloned());
     }

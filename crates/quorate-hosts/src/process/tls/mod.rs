@@ -21,7 +21,7 @@ mod users;
 pub(crate) use authorities::mirror_authorities;
 pub use authorities::read_authorities;
 pub(super) use authorities::{change_authorities, read_authority};
-pub(crate) use leaves::{Names, renew_client_leaf, usages};
+pub(crate) use leaves::{LOOPBACK_NAMES, Names, renew_client_leaf, usages};
 pub(super) use leaves::{
     certificate_files, check_writable, client_leaf, identities, leaf, leaf_request, next_leaf, stored_leaf,
     trust_bundle, verify_leaf, write_leaf, write_trust,

@@ -113,7 +113,7 @@ async fn with_tools(etcd: &Path, version: EtcdVersion, report: &dyn Fn(&str)) ->
     for name in ["etcdutl", "etcdctl"] {
         let path = etcd.with_file_name(name);
         // Backups report a missing etcdutl, and only administrators use etcdctl.
-        if !path.exists() {
+        if !quorate_util::files::exists(&path)? {
             continue;
         }
         // The line is `etcdutl version: 3.6.16`.

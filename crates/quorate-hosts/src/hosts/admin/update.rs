@@ -1,0 +1,291 @@
+//! Applies a manifest to an existing cluster. [`Update::plan`] checks everything and changes nothing.
+
+use std::{path::Path, time::Duration};
+
+use jiff::Timestamp;
+use quorate_api::{
+    added,
+    manifest::{
+        Manifest,
+        hosts::{self, HostSettings, HostSpec},
+    },
+    validate::Problem,
+};
+use quorate_join::Access;
+use quorate_pki::Password;
+use quorate_plan::quorum;
+
+use super::{
+    Admin,
+    setup::{self, Inspected, Install},
+};
+use crate::{
+    hosts::{
+        ChangeRequest,
+        changes::{self, Change},
+        error::{HostsError, Result},
+        own_ca::{NewCas, check_issuers},
+        stored_state::{HostEntry, StoredState},
+    },
+    process::{binaries::Binaries, logins::Logins, manifest::follow, state::RecordFile},
+};
+
+/// How long the agents may take to elect a leader after they have learned new addresses.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The documents of a manifest, apart from the hosts.
+pub struct Documents<'a> {
+    /// The cluster and its users.
+    pub manifest: &'a Manifest,
+    /// The added fields.
+    pub added: added::Manifest,
+    /// The passwords and file names of the users.
+    pub logins: Logins<Password>,
+}
+
+/// The reason why a manifest cannot be applied.
+#[derive(Debug, thiserror::Error)]
+pub enum UpdateError {
+    /// These fields cannot follow the accepted spec.
+    #[error("the spec is not a valid update")]
+    Spec(Vec<Problem>),
+    /// A host or the cluster refuses the manifest, or cannot be queried.
+    #[error(transparent)]
+    Hosts(#[from] HostsError),
+}
+
+/// An update that has passed its checks.
+pub struct Update<'a> {
+    inspected: &'a Inspected,
+    report: &'a dyn Fn(&str),
+    /// The cluster state before the update.
+    state: StoredState,
+    hosts: Vec<HostSpec>,
+    /// Without a manifest, an update only installs the agents and starts the members.
+    accepted: Option<Accepted>,
+}
+
+/// What the cluster state becomes.
+struct Accepted {
+    cluster: RecordFile,
+    added: added::Manifest,
+    logins: Logins,
+    cas: NewCas,
+}
+
+impl<'a> Update<'a> {
+    /// Checks the hosts and the documents of `file` against the cluster. `report` receives warnings and progress.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster state cannot be read, or if a check fails.
+    pub async fn plan(
+        inspected: &'a Inspected,
+        documents: Option<Documents<'_>>,
+        file: &Path,
+        report: &'a dyn Fn(&str),
+    ) -> std::result::Result<Self, UpdateError> {
+        let Inspected { installation, settings, .. } = inspected;
+        let (state, leads) = installation.cluster_state().await?;
+        let accepted = match documents {
+            Some(Documents { manifest, added, logins }) => Some(Accepted {
+                cluster: accept(&state, manifest, &settings.clone().unwrap_or_default())?,
+                added: state.complete_added_fields(added, &inspected.hosts),
+                logins: installation.admin.seal(&logins).await?,
+                cas: new_cas(&state, settings.clone().unwrap_or_default(), report)?,
+            }),
+            None => None,
+        };
+        let hosts = checked_hosts(inspected, &state, leads, file, report).await?;
+        if let Some(Accepted { cluster, cas, .. }) = &accepted {
+            check_issuers(&state.clone().into(), cas, &hosts, &cluster.spec)?;
+        }
+        Ok(Self { inspected, report, state, hosts, accepted })
+    }
+
+    /// Returns what the manifest changes.
+    pub fn changes(&self) -> Vec<Change> {
+        let Self { state, hosts, accepted: Some(Accepted { cluster, added, logins, cas }), .. } = self else {
+            return Vec::new();
+        };
+        let mut changes = changes::of_spec(&state.cluster, &cluster.spec, &cluster.users);
+        changes.extend(changes::of_added(state.added_fields(), added));
+        changes.extend(
+            self.inspected.settings.iter().flat_map(|settings| changes::of_hosts(state, hosts, settings)),
+        );
+        changes.extend(changes::of_logins(state.logins(), logins));
+        changes.extend(cas.changes());
+        changes
+    }
+
+    /// Reports the binaries that [`Self::apply`] would install.
+    ///
+    /// # Errors
+    /// Returns the reason why the installation would be refused.
+    pub async fn preview(&self, binaries: &Binaries) -> Result<()> {
+        let installation = &self.inspected.installation;
+        installation.check_kept(&self.state)?;
+        self.install(binaries).preview(installation, self.report).await
+    }
+
+    /// Installs the agents, and sends them the changes.
+    ///
+    /// # Errors
+    /// Returns an error if the installation or a request fails. The update can then be repeated.
+    pub async fn apply(self, binaries: &Binaries) -> Result<()> {
+        let admin = &self.inspected.installation.admin;
+        let changed = self.install_agents(binaries).await?;
+        let state = restore_quorum(admin, self.state.clone(), &changed, self.cluster(), self.report).await?;
+        let Some(Accepted { cluster, added, logins, cas }) = self.accepted else {
+            return admin.request_change(ChangeRequest::Apply(None, changed)).await.map(drop);
+        };
+        if let Some(settings) = &self.inspected.settings {
+            admin.apply_settings(&state, settings).await?;
+        }
+        admin.replace_cas(cas).await?;
+        // Apply the logins before the users that they belong to, and the users before the spec, which may enable
+        // authentication.
+        admin.apply_logins(&state, logins).await?;
+        if cluster.users != state.cluster.users {
+            admin.request_change(ChangeRequest::Users(cluster.users)).await?;
+        }
+        admin.apply_spec(&state, cluster.spec, added, changed).await.map(drop)
+    }
+
+    /// Returns the new and the changed hosts. Sending an unchanged host would cancel its pending removal.
+    async fn install_agents(&self, binaries: &Binaries) -> Result<Vec<HostEntry>> {
+        let (installation, state) = (&self.inspected.installation, &self.state);
+        let withdraw = async |error| {
+            installation.withdraw(self.report).await;
+            Err(error)
+        };
+        if let Err(error) = installation.check_kept(state) {
+            return withdraw(error).await;
+        }
+        let mut entries = self.install(binaries).run(installation, self.report).await?;
+        entries
+            .retain(|new| !state.hosts.iter().any(|old| (&old.spec, &old.agent) == (&new.spec, &new.agent)));
+        if !entries.is_empty()
+            && let Err(error) = installation.admin.check_ports(state, &entries).await
+        {
+            return withdraw(error).await;
+        }
+        Ok(entries)
+    }
+
+    fn install<'i>(&'i self, binaries: &'i Binaries) -> Install<'i> {
+        Install {
+            hosts: &self.hosts,
+            cluster: self.cluster(),
+            state: Some(&self.state),
+            credential_groups: self.inspected.settings.as_ref().map(|settings| &settings.credential_groups),
+            from_manifest: self.accepted.is_some(),
+            binaries,
+        }
+    }
+
+    fn cluster(&self) -> &RecordFile {
+        self.accepted.as_ref().map_or(&self.state.cluster, |accepted| &accepted.cluster)
+    }
+}
+
+/// Validates a manifest as an update, and returns the cluster record with its spec and users.
+fn accept(
+    state: &StoredState,
+    manifest: &Manifest,
+    settings: &HostSettings,
+) -> std::result::Result<RecordFile, UpdateError> {
+    let before = &state.cluster;
+    if manifest.name != before.name {
+        return Err(UpdateError::Hosts(HostsError::Refused(format!(
+            "these hosts run cluster {}, but the manifest is for cluster {}: a host runs only one cluster, and \
+             each cluster needs its own --dir",
+            before.name, manifest.name
+        ))));
+    }
+    let spec = follow(before, manifest).map_err(UpdateError::Spec)?;
+    changes::check_manifest(manifest, settings, Some(&before.spec)).map_err(HostsError::Refused)?;
+    if state.has_optional_client_certificates() {
+        changes::check_users(manifest, settings).map_err(HostsError::Refused)?;
+    }
+    Ok(RecordFile { spec, users: manifest.users.clone(), ..before.clone() })
+}
+
+/// Returns the new CAs in `tls.folder`. The agents have a copy of the CA in use, so its files may have been locked away.
+fn new_cas(state: &StoredState, mut settings: HostSettings, report: &dyn Fn(&str)) -> Result<NewCas> {
+    settings.login = None;
+    match Access::of_hosts(&settings) {
+        Ok(access) => NewCas::of(&access, state, Timestamp::now(), report),
+        Err(error) => {
+            report(&format!("the cluster keeps its CAs, because tls.folder cannot be used: {error}"));
+            Ok(NewCas::default())
+        }
+    }
+}
+
+/// Checks the listed hosts against the cluster, and returns them with their listen addresses completed.
+async fn checked_hosts(
+    Inspected { installation, hosts, .. }: &Inspected,
+    state: &StoredState,
+    leads: bool,
+    file: &Path,
+    report: &dyn Fn(&str),
+) -> Result<Vec<HostSpec>> {
+    let file = file.display();
+    for HostSpec { name, .. } in hosts {
+        if state.was_removed(name) && state.host(name).is_err() && !installation.reaches(name) {
+            return Err(HostsError::Refused(format!(
+                "host {name} was removed from the cluster and is unreachable, but {file} still lists it: delete \
+                 it from the file"
+            )));
+        }
+    }
+    setup::check(installation, Some(state), report)?;
+    let known: Vec<_> = state.hosts.iter().map(|host| host.spec.clone()).collect();
+    let hosts: std::result::Result<Vec<_>, _> =
+        hosts.iter().map(|host| host.clone().completed(&known)).collect();
+    let hosts = hosts.map_err(HostsError::Refused)?;
+    hosts::check(&hosts).and(changes::check_hosts(state, &hosts, leads)).map_err(HostsError::Refused)?;
+    installation.check_listen(&hosts).await?;
+    for HostSpec { name, .. } in &known {
+        if hosts.iter().all(|host| host.name != *name) && !state.was_removed(name) {
+            report(&format!(
+                "host {name} is not listed in {file} but remains in the cluster; to remove it, run \
+                 `quorate host remove {name}`"
+            ));
+        }
+    }
+    Ok(hosts)
+}
+
+/// Makes the changes that need no leading agent, because no agent may be able to lead without them.
+async fn restore_quorum(
+    admin: &Admin,
+    mut state: StoredState,
+    changed: &[HostEntry],
+    desired: &RecordFile,
+    report: &dyn Fn(&str),
+) -> Result<StoredState> {
+    let has_moved = |new: &&HostEntry| {
+        state.hosts.iter().any(|old| old.agent == new.agent && old.spec.host() != new.spec.host())
+    };
+    let moved: Vec<_> = changed.iter().filter(has_moved).cloned().collect();
+    let staying = state.placed().filter(|(_, old)| moved.iter().all(|new| new.agent != old.agent)).count();
+    let is_majority = !moved.is_empty() && staying < quorum(state.members.len());
+    if !moved.is_empty() {
+        state = admin.move_hosts(moved).await?;
+    }
+    if state.cluster.spec.paused && !desired.spec.paused {
+        state = admin.resume(&state).await?;
+    }
+    if let Err(silent) = admin.down(&state, false).await {
+        silent.to_string().lines().for_each(report);
+    }
+    if is_majority && admin.await_leader(ELECTION_TIMEOUT).await?.engine.is_err() {
+        return Err(HostsError::Failed(
+            "recorded the new addresses, but the members look for each other at the old ones, and etcd needs a \
+             quorum to change that: run `quorate recover`, which continues with the newest data of all members, \
+             and then run this command again".into(),
+        ));
+    }
+    Ok(state)
+}

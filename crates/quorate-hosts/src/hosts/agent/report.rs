@@ -1,0 +1,99 @@
+//! The agent's report on its host and its member.
+
+use jiff::Timestamp;
+use quorate_plan::{Contents, Data, MemberName, Process, Sides, certificates::Certificates};
+
+use super::Agent;
+use crate::{
+    hosts::protocol::{DataFault, HostReport, MemberReport, Report},
+    process::{
+        ProcessError,
+        binaries::Binaries,
+        network::{Network, Site},
+        ports,
+    },
+};
+
+impl Agent {
+    pub(super) fn report(&self) -> Report {
+        let now = Timestamp::now();
+        // Rescanned because `up` installs binaries while the agent runs.
+        let binaries = Binaries::installed(&self.binary_dir);
+        let versions = binaries.versions().collect();
+        *self.members.binaries.lock() = binaries;
+        let Sides { peer, client } = self.members.observe_certificates().unwrap_or_else(|error| {
+            Sides::each(|_| Certificates { shortcoming: Some(error.to_string()), ..Certificates::default() })
+        });
+        let mut report = Report {
+            host: HostReport {
+                agent: self.id(),
+                now,
+                trouble: self.member_error.borrow().clone(),
+                versions,
+                member: None,
+                leaves: Sides { peer: peer.leaves, client: client.leaves },
+                snapshots: self.members.snapshots.seen(),
+            },
+            network: Some(Network::default()),
+            rotates_password: true,
+            oom_killed: None,
+            failures: self.failures.all(),
+            data_fault: None,
+            certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
+            runs_trials: true,
+            instance: Some(self.instance.clone()),
+        };
+        let Some(name) = self.member() else { return report };
+        let observed = self.members.member(&name).and_then(|(dir, mut file)| {
+            Ok((self.members.state(&mut file, now)?, Site::of(&dir, &file)?, file))
+        });
+        let blocked = |why| Process::Blocked { why, at: now };
+        let (process, data, made) = match observed {
+            Ok(((process, data), site, file)) => {
+                let process = match process {
+                    // A new member is added to etcd only once its ports are free.
+                    Process::NotStarted => {
+                        ports::check(&site, &file.transport).map_or_else(blocked, |()| Process::NotStarted)
+                    }
+                    exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
+                    other => other,
+                };
+                report.network = Some(site.network);
+                (process, data, Some((file.template(), file.ports.host())))
+            }
+            Err(error) => {
+                let (reason, contents) = self.explain(&name, &error);
+                let stopped =
+                    blocked(format!("{reason}, or replace the member with `quorate replace {name}`"));
+                let process = self
+                    .members
+                    .running_since(&name, now)
+                    .map_or(stopped, |since| Process::Running { since });
+                (process, Data { started: true, contents }, None)
+            }
+        };
+        report.oom_killed = self.members.oom_killed(&name);
+        report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
+        report.data_fault = DataFault::of(data.contents);
+        report
+    }
+
+    /// Returns why the files of a member cannot be read, and what that proves about its data. Missing data counts as
+    /// lost only if the disk marker shows that the right disk is mounted.
+    fn explain(&self, name: &MemberName, error: &ProcessError) -> (String, Contents) {
+        let dir = self.dir.member(name);
+        let reason = match (self.check_mounted(), error) {
+            (Err(unmounted), _) => unmounted.to_string(),
+            (Ok(()), ProcessError::NoSuchMember(_))
+                if quorate_member::data::contents(&dir.data()) == Contents::Absent =>
+            {
+                return (error.to_string(), Contents::Absent);
+            }
+            (Ok(()), ProcessError::NoSuchMember(_)) => {
+                format!("{} is missing: restore the file from a copy", dir.file().display())
+            }
+            (Ok(()), error) => error.to_string(),
+        };
+        (reason.clone(), Contents::Unreadable(reason))
+    }
+}

@@ -1,0 +1,71 @@
+//! Asks the planner's quorum check before a request or a command takes members down without a step.
+
+#![deny(clippy::disallowed_methods)]
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use quorate_engine::{Clients, Observed, observe_world};
+use quorate_etcd::OperatorCredentials;
+use quorate_plan::{MemberName, Policy, World, may_take_down};
+
+use super::{
+    changes::misses_new_address,
+    client::Agents,
+    error::{HostsError, Result},
+    extras::drain_notice,
+    observe,
+    stored_state::{Replica, StoredState},
+};
+
+/// Observes the hosts once without changing anything on them.
+pub(super) async fn probe(agents: &Agents, replica: &Replica) -> Result<Observed> {
+    let reports = agents.reports(&replica.register).await;
+    let credentials = observe::credentials(replica, &OperatorCredentials::default())?;
+    observe::observed(replica, &reports, credentials, Timestamp::now())
+}
+
+/// Like [`probe`], but also queries the etcd members.
+pub(super) async fn world(agents: &Agents, replica: &Replica) -> Result<World> {
+    Ok(observe_world(probe(agents, replica).await?, &mut Clients::new(Arc::default()), Policy::hosts(), None)
+        .await)
+}
+
+/// Returns the members that stop serving when `after` replaces `before`: those that are dropped, drained, or expected at
+/// an address on which they do not listen.
+pub(super) fn taken_down(before: &StoredState, after: &StoredState) -> Vec<MemberName> {
+    let affected = before.placed().filter(|(member, old)| {
+        match after.placed().find(|(kept, _)| kept.name == member.name) {
+            Some((_, new)) => {
+                after.is_drained(&new.spec.name) && !before.is_drained(&old.spec.name)
+                    || misses_new_address(&old.spec, &new.spec)
+            }
+            None => true,
+        }
+    });
+    affected.map(|(member, _)| member.name.clone()).collect()
+}
+
+/// Checks with the current health that the cluster keeps its quorum without `members`. The members of drained hosts
+/// count as down, even if they still run.
+pub(super) async fn check(agents: &Agents, replica: &Replica, members: &[MemberName]) -> Result<()> {
+    let state = &replica.register;
+    if members.is_empty() || state.cluster.record.cluster_id.is_none() {
+        return Ok(());
+    }
+    let (mut down, mut drains, mut named) = (members.to_vec(), String::new(), Vec::new());
+    for (member, host) in state.placed() {
+        if members.contains(&member.name) {
+            named.push(format!("{} on {}", member.name, host.spec.name));
+        } else if state.is_drained(&host.spec.name) {
+            down.push(member.name.clone());
+            drains += &format!("; {}", drain_notice(&host.spec.name));
+        }
+    }
+    may_take_down(&Box::pin(world(agents, replica)).await?, &down, Timestamp::now()).map_err(|reason| {
+        HostsError::Refused(format!(
+            "the cluster would lose quorum without {}: {reason}{drains}",
+            named.join(", ")
+        ))
+    })
+}
