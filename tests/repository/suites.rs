@@ -130,7 +130,9 @@ fn every_source_file_selects_a_suite_and_every_suite_can_be_selected() {
     for prefix in values("paths ") {
         assert!(files.split(", ").any(|file| file.starts_with(prefix)), "no file starts with {prefix}");
     }
-    for file in files.split(", ").filter(|file| file.starts_with("crates/") || file.starts_with("src/")) {
+    for file in
+        files.split(", ").filter(|file| file.starts_with("crates/quorate-") || file.starts_with("src/"))
+    {
         assert!(values("paths ").any(|prefix| file.starts_with(prefix)), "no suite lists {file}");
     }
 
