@@ -5,7 +5,7 @@ mod repairs;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{Read, Write},
+    io::{BufRead, BufReader, Write},
     net::TcpStream,
     time::Duration,
 };
@@ -117,9 +117,9 @@ fn voters_at(peer_url: &str) -> Option<Vec<String>> {
     let mut stream = TcpStream::connect(peer_url.strip_prefix("http://")?).ok()?;
     stream.set_read_timeout(Some(SECONDS(5))).ok()?;
     stream.write_all(b"GET /members HTTP/1.0\r\nHost: localhost\r\n\r\n").ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).ok()?;
-    let members: Vec<Value> = serde_json::from_str(response.split_once("\r\n\r\n")?.1).ok()?;
+    // etcd closes the connection only after its read timeout.
+    let body = BufReader::new(stream).lines().map_while(Result::ok).skip_while(|line| !line.is_empty()).nth(1)?;
+    let members: Vec<Value> = serde_json::from_str(&body).ok()?;
     Some(
         members
             .iter()
