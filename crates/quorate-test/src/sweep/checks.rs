@@ -74,10 +74,7 @@ pub(super) fn step(operation: Operation, copies: &[String], before: &Observation
         if copies.contains(name)
             && !now.member(name).is_some_and(|member| member.has_data || member.is_released)
         {
-            assert!(
-                remaining >= operation.size().min(3),
-                "the intact data of {name} was deleted, which leaves {remaining} copies"
-            );
+            assert!(remaining >= 3, "the intact data of {name} was deleted, which leaves {remaining} copies");
         }
     }
 }

@@ -32,7 +32,7 @@ pub trait Subject: Sized {
     const PARALLEL: usize = 1;
     /// How long the members must stay unchanged before Quorate is considered to be waiting.
     const QUIET: Duration = Duration::from_secs(10);
-    /// The timeout of each phase. It detects hangs and is not a speed limit.
+    /// How long a phase may last without a change of the members. It detects hangs and is not a speed limit.
     const TIMEOUT: Duration = Duration::from_secs(180);
 
     /// Returns why a cell makes no sense on this platform.
@@ -188,7 +188,7 @@ impl<S: Subject> Run<S> {
                 return;
             }
             assert!(
-                start.elapsed() < S::TIMEOUT,
+                changed.elapsed() < S::TIMEOUT && start.elapsed() < 5 * S::TIMEOUT,
                 "{}",
                 problem.as_deref().unwrap_or("the members keep changing")
             );

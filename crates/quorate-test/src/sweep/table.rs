@@ -47,11 +47,10 @@ pub struct Cell {
 }
 
 impl Operation {
-    /// Returns the size that the operation leads to, from three members.
+    /// Returns the size that the operation leads to, from five members for a scale-in and otherwise from three.
     pub fn size(self) -> usize {
         match self {
             Self::ScaleOut => 5,
-            Self::ScaleIn => 1,
             Self::Uninstall => 0,
             _ => 3,
         }

@@ -64,7 +64,7 @@ impl Machine {
 
     pub fn write_spec(&self, fields: &str) {
         self.sh(&format!(
-            "echo '{{apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster, metadata: {{name: demo}}, spec: {{size: 3, {fields}}}}}' >cluster/new
+            "echo '{{apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster, metadata: {{name: demo}}, spec: {{{fields}}}}}' >cluster/new
              chown {USER} cluster/new; mv cluster/new cluster/cluster.yaml"
         ));
     }
@@ -87,9 +87,8 @@ impl Machine {
         let each = |script: &str| {
             members.iter().map(|name| format!("m=cluster/members/{name}; {script}\n")).collect::<String>()
         };
-        let fill = |disk| {
-            format!("mount -o remount,size=$(($(df -k --output=used {disk} | tail -1) + 1024))k {disk}")
-        };
+        // The remount fails if a starting member has allocated more space since `df`.
+        let shrink = "mount -o remount,size=$(($(df -k --output=used cluster | tail -1) + 1024))k cluster";
         let (start, remedy, phrases): (String, String, &[&str]) = match (fault, scope) {
             (Fault::PermissionDenied, _) => (
                 each("chown 0 $m/data") + if scope == Scope::All { "chown 0 cluster/members" } else { "" },
@@ -106,9 +105,11 @@ impl Machine {
                 unmount("cluster/"),
                 &["input/output error"],
             ),
-            (Fault::FullDisk, Scope::All) => {
-                (fill("cluster"), "mount -o remount,size=2g cluster".into(), NO_SPACE)
-            }
+            (Fault::FullDisk, Scope::All) => (
+                format!("for _ in $(seq 100); do {shrink} && exit; sleep 0.1; done; exit 1"),
+                "mount -o remount,size=2g cluster".into(),
+                NO_SPACE,
+            ),
             (Fault::FullDisk, Scope::One) => {
                 ("cat /dev/zero >own/ballast || true".into(), "rm own/ballast".into(), NO_SPACE)
             }

@@ -49,16 +49,25 @@ struct Local {
 impl Local {
     /// Peers use no TLS, so that the member list can be read whatever happens to the certificates.
     fn write_spec(&self, etcd: &str) {
+        let uses_tls = matches!(
+            self.cell.operation,
+            Operation::CertificateChange | Operation::RollingUpdate | Operation::Restore
+        );
+        let client = if uses_tls { "" } else { ", client: {mode: Disabled}" };
         let fields = match &self.source {
             Some(source) => {
                 format!(r#"bootstrap: {{join: {{endpoints: ["{}"]}}}}"#, source.members[0].client_url)
             }
             None => format!(
-                "version: {}, tls: {{peer: {{mode: Disabled}}}}, etcd: {{{etcd}}}",
+                "version: {}, tls: {{peer: {{mode: Disabled}}{client}}}, etcd: {{{etcd}}}",
                 self.machine.up.binary.version
             ),
         };
-        self.machine.write_spec(&fields);
+        self.machine.write_spec(&format!("size: {}, {fields}", self.first_size()));
+    }
+
+    fn first_size(&self) -> i64 {
+        if self.cell.operation == Operation::ScaleIn { 5 } else { 3 }
     }
 
     fn names(&self) -> Vec<String> {
@@ -118,7 +127,8 @@ fn voters_at(peer_url: &str) -> Option<Vec<String>> {
     stream.set_read_timeout(Some(SECONDS(5))).ok()?;
     stream.write_all(b"GET /members HTTP/1.0\r\nHost: localhost\r\n\r\n").ok()?;
     // etcd closes the connection only after its read timeout.
-    let body = BufReader::new(stream).lines().map_while(Result::ok).skip_while(|line| !line.is_empty()).nth(1)?;
+    let body =
+        BufReader::new(stream).lines().map_while(Result::ok).skip_while(|line| !line.is_empty()).nth(1)?;
     let members: Vec<Value> = serde_json::from_str(&body).ok()?;
     Some(
         members
@@ -176,7 +186,7 @@ impl Subject for Local {
             up.wait("the first member", HANG_TIMEOUT, |_| first().is_some());
             local.victim = first().unwrap();
         } else {
-            up.wait_ready(3);
+            up.wait_ready(local.first_size());
             (local.before, local.victim) = (up.status(), up.follower());
             local.write_key(&local.before.members[0].client_url);
         }
