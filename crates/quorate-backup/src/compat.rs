@@ -1,16 +1,14 @@
 //! Reads what releases up to 08effe3 stored only as text, and keeps the signatures of released methods.
 
-mod expiring;
 mod renamed;
 mod undeclared;
 
 use std::path::Path;
 
-pub(crate) use self::expiring::StoreOptions;
 pub use self::undeclared::inventory;
 use crate::{
-    ClientAccess, EtcdBinaries, OnProgress, Origin, RestoreError, Restored, Seed, ToolError, restore_for,
-    timeline::Lineage,
+    BackupError, ClientAccess, EtcdBinaries, Job, LiveCluster, OnProgress, Origin, Outcome, RestoreError,
+    Restored, Seed, ToolError, restore_for, run_job, timeline::Lineage,
 };
 
 /// Returns the lineage of a restore that has none stored as data, from the message of the `Restored` condition.
@@ -46,6 +44,21 @@ pub async fn restore(
     seen: Option<i64>,
 ) -> Result<Restored, ToolError> {
     restore_for(ClientAccess::default(), binaries, file, seed, seen).await
+}
+
+impl Job<'_> {
+    /// Takes the backup, and records the cluster's provenance if the store does not have it yet.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
+    pub async fn run_on(
+        self,
+        cluster: LiveCluster<'_>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, BackupError> {
+        let extra = self.store.released_lifetime();
+        run_job(self, extra, cluster, on_progress).await
+    }
 }
 
 impl Lineage {

@@ -1,6 +1,7 @@
 //! The backup store: an object store or a local directory, identified by a URL.
 
 mod catalog;
+mod compat;
 mod directory;
 mod extra;
 mod manifests;
@@ -113,7 +114,7 @@ pub struct Store {
     base: String,
     protection: Arc<Protection>,
     identities: Identities,
-    pub(crate) released: crate::compat::StoreOptions,
+    released: compat::StoreOptions,
 }
 
 impl Store {
