@@ -21,7 +21,7 @@ use super::{
 };
 
 /// What etcd logs when it refuses `--force-new-cluster` because the database is ahead of the WAL.
-const AHEAD_OF_WAL: &str = "exceeds the last WAL entry index";
+const AHEAD_OF_WAL: &str = "commit index is ahead of the last WAL entry";
 
 /// An error creating a snapshot from a data directory.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,7 @@ use quorate_plan::{EtcdVersion, version::Minor};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{HANG_TIMEOUT, ports::free_port};
+use crate::{HANG_TIMEOUT, ports::free_port, tree};
 
 /// An etcd binary.
 #[derive(Debug, Clone)]
@@ -23,14 +23,21 @@ pub struct Binary {
     pub version: EtcdVersion,
 }
 
-/// Returns the etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
+/// Returns the newest etcd binary of a minor version, from `QUORATE_TEST_ETCD` or from the cache of `make test`.
 pub fn binary(minor: Minor) -> Binary {
     let found = binaries();
-    found.iter().find(|item| item.version.minor() == minor).cloned().unwrap_or_else(|| {
+    found.iter().filter(|item| item.version.minor() == minor).max_by_key(|item| item.version).cloned().unwrap_or_else(|| {
         panic!(
             "no etcd {minor} binary (found {found:?}): run `make test` to fetch it, or set QUORATE_TEST_ETCD"
         )
     })
+}
+
+/// Returns the default etcd of the releases up to 7304d5e. Only long suites use it, so that `make test` need not fetch it.
+pub fn former_default() -> Binary {
+    let found = tree::output_text(&tree::run(&tree::path("scripts/etcd"), &["3.6.16"])).unwrap();
+    let path = PathBuf::from(found.trim());
+    Binary { version: version_of(&path), path }
 }
 
 /// Returns all etcd binaries that are available to tests.

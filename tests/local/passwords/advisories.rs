@@ -23,7 +23,7 @@ fn vulnerable() -> Binary {
     Binary { path: tree::tool("vulnerable-etcd"), version: "3.5.16".parse().unwrap() }
 }
 
-/// Enables authentication, and returns for each advisory whether a client gets more than it was granted.
+/// Enables authentication, and returns for each of the first three advisories whether a client gets more than it was granted.
 async fn bypasses(url: &str) -> [bool; 3] {
     let connect = async |user: Option<&str>| {
         let options = user.map(|user| ConnectOptions::new().with_user(user, "password"));
@@ -68,7 +68,7 @@ fn v3_5_behaves_as_the_table_and_inspect_say() {
         let url = &cluster.members[0].client_url;
         let inspected = String::from_utf8(command(&["inspect", url], None).stdout).unwrap();
         let listed = Vec::from_iter(ADVISORIES.iter().map(|item| item.fix_for(etcd.version).is_some()));
-        assert_eq!(runtime().block_on(bypasses(url))[..], listed, "{}", etcd.version);
+        assert_eq!(runtime().block_on(bypasses(url))[..], listed[..3], "{}", etcd.version);
         assert_eq!(
             Vec::from_iter(ADVISORIES.iter().map(|item| inspected.contains(item.ids))),
             listed,
@@ -126,7 +126,7 @@ fn v3_5_16_is_not_exposed_by_a_new_cluster_or_a_downgrade() {
     assert_eq!(access(&up), [(false, false); 3]);
     assert_contains_all(
         &message(&up.status(), "AtRisk"),
-        &["CVE-2026-33413", "fixed in 3.5.28", "upgrade to 3.5.33"],
+        &["CVE-2026-33413", "fixed in 3.5.28", "upgrade to 3.5.37"],
     );
     let manifest = up.dir().join("cluster.yaml").display().to_string();
     assert_contains_all(

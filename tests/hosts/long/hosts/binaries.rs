@@ -1,10 +1,10 @@
-//! A package upgrade on the workstation, and a host that has another etcd under the name of the cluster's version.
+//! Which etcd binaries the hosts get and run.
 
 use std::fs;
 
 use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::binary,
+    etcd::{binary, former_default},
     hosts::{Hosts, assert_refused, succeeded},
 };
 
@@ -40,4 +40,23 @@ fn no_other_release_is_installed_or_started_under_the_name_of_a_version() {
     succeeded(up());
     assert_version(3);
     assert_eq!(hosts.wait_healthy(), members);
+}
+
+#[test]
+fn a_manifest_without_a_version_takes_the_offered_release_and_keeps_it() {
+    let (hosts, former) = (Hosts::prepare(3), former_default());
+    let newest = hosts.binary.version;
+    let manifest =
+        hosts.edited_manifest("size: 3", 3, |text| text.replace(&format!(", version: {newest}"), ""));
+    let etcd = former.path.to_str().unwrap();
+    let output = hosts.command(&["up", "-f", &manifest, "--etcd", etcd, "--timeout", "180"]);
+    let (warnings, fix) =
+        (String::from_utf8_lossy(&output.stderr).into_owned(), format!("upgrade to {newest}"));
+    succeeded(output);
+    assert!(warnings.contains(&fix), "{warnings}");
+
+    succeeded(hosts.apply(&manifest, &[]));
+    let status = hosts.wait("the cluster is ready", |status| status.is("Ready"));
+    assert_eq!(status.version, Some(former.version.to_string()));
+    assert!(status.condition("AtRisk").unwrap().message.contains(&fix));
 }

@@ -1,3 +1,5 @@
 //! The long suite `versions`.
 
+mod default;
+mod short_wal;
 mod v2;
