@@ -1,4 +1,4 @@
-//! A backup store in format 1. It has two cluster IDs: the second began with a restore in place to the target
+//! The backup stores of earlier builds. In each, a second cluster ID began with a restore in place to the target
 //! `between`. `targets.txt` lists the targets, and `keys-TARGET.json` has the keys that the cluster had then.
 
 use std::{
@@ -15,6 +15,7 @@ use quorate_test::{
     etcd::binary,
     hosts::{assert_refused, succeeded},
     in_process::runtime,
+    output::assert_contains_all,
     up::{Up, command},
 };
 use tempfile::TempDir;
@@ -23,21 +24,25 @@ use crate::{fixture, lock_fixture_ports, unpack};
 
 /// The members of `recording.tar.gz` use ports from 29100.
 const PORT_LOCK: u16 = 29_199;
+/// The build whose store is in format 1.
+const FIRST: &str = "cfcb24f";
+/// The build whose store also has declarations, a hold, and as its newest timeline a drill with an extra backup.
+pub const DECLARING: &str = "7304d5e";
 
 /// Returns the cluster ID and the revision or time of a target.
-fn target(name: &str) -> (String, String) {
-    let all = fs::read_to_string(fixture("cfcb24f/targets.txt")).unwrap();
+pub fn target(commit: &str, name: &str) -> (String, String) {
+    let all = fs::read_to_string(fixture(commit).join("targets.txt")).unwrap();
     let line = all.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap();
     line.split_once(' ').map(|(id, at)| (id.to_owned(), at.to_owned())).unwrap()
 }
 
-fn written(name: &str) -> Vec<Key> {
-    contents::written(&fixture(&format!("cfcb24f/keys-{name}.json")))
+pub fn written(commit: &str, name: &str) -> Vec<Key> {
+    contents::written(&fixture(&format!("{commit}/keys-{name}.json")))
 }
 
-fn store() -> TempDir {
+pub fn store(commit: &str) -> TempDir {
     let store = tempfile::tempdir().unwrap();
-    unpack("cfcb24f/store.tar.gz", store.path());
+    unpack(&format!("{commit}/store.tar.gz"), store.path());
     store
 }
 
@@ -59,7 +64,7 @@ fn restore(store: &Path, flags: &[&str]) -> (Up, Output) {
     (up, output)
 }
 
-fn restored(store: &Path, flags: &[&str]) -> Vec<Key> {
+pub fn restored(store: &Path, flags: &[&str]) -> Vec<Key> {
     let (mut up, output) = restore(store, flags);
     succeeded(output);
     up.run();
@@ -69,36 +74,40 @@ fn restored(store: &Path, flags: &[&str]) -> Vec<Key> {
 
 #[test]
 fn every_target_in_a_store_of_cfcb24f_is_restored_exactly() {
-    let store = store();
+    let store = store(FIRST);
     for name in ["before", "between", "time", "after", "restored"] {
-        let (id, at) = target(name);
-        assert_eq!(restored(store.path(), &["--timeline", &id, "--at", &at]), written(name), "{name}");
+        let (id, at) = target(FIRST, name);
+        assert_eq!(restored(store.path(), &["--timeline", &id, "--at", &at]), written(FIRST, name), "{name}");
     }
 }
 
 #[test]
 fn without_a_target_the_whole_log_is_replayed() {
-    let store = store();
+    let store = store(FIRST);
     for name in ["after", "restored"] {
-        assert_eq!(restored(store.path(), &["--timeline", &target(name).0]), written(name), "{name}");
+        assert_eq!(
+            restored(store.path(), &["--timeline", &target(FIRST, name).0]),
+            written(FIRST, name),
+            "{name}"
+        );
     }
 }
 
 #[test]
 fn what_format_1_does_not_record_is_not_guessed() {
-    let store = store();
-    let [first, second] = ["after", "restored"].map(|name| target(name).0);
+    let store = store(FIRST);
+    let [first, second] = ["after", "restored"].map(|name| target(FIRST, name).0);
     // Nothing says which cluster ID succeeds the other.
     let (_, ambiguous) = restore(store.path(), &[]);
     [&first, &second].into_iter().for_each(|id| assert_refused(&ambiguous, 3, id));
     // Nothing says for how long the recorder ran after the last change.
-    let later = target("time").1.parse::<jiff::Timestamp>().unwrap() + SECONDS(12);
+    let later = target(FIRST, "time").1.parse::<jiff::Timestamp>().unwrap() + SECONDS(12);
     assert_refused(&restore(store.path(), &["--timeline", &first, "--at", &later.to_string()]).1, 3, "");
 }
 
 #[test]
 fn the_list_shows_every_backup_of_cfcb24f() {
-    let store = store();
+    let store = store(FIRST);
     let list = succeeded(command(&["backup", "list", "--from", store.path().to_str().unwrap()], None));
     let manifests = manifests(store.path());
     assert_eq!(manifests.len(), 4);
@@ -107,16 +116,38 @@ fn the_list_shows_every_backup_of_cfcb24f() {
         let time_of_day = &manifest["time"].as_str().unwrap()[11..19];
         assert!(list.contains(time_of_day), "the backup of {time_of_day} is not in\n{list}");
     }
-    for (id, _) in ["after", "restored"].map(target) {
+    for (id, _) in ["after", "restored"].map(|name| target(FIRST, name)) {
         assert!(list.contains(&id), "{id} is not in\n{list}");
     }
 }
 
 #[test]
 fn a_cluster_of_cfcb24f_continues_its_change_log() {
-    let (_turn, store) = (lock_fixture_ports(PORT_LOCK), store());
+    let (up, _store) = continue_change_log(FIRST);
+    // cfcb24f restored this cluster, and found a point before that restore without --timeline.
+    for name in ["between", "time"] {
+        let (timeline, at) = target(FIRST, name);
+        let prompt = up.command(&["restore", "--at", &at]);
+        for text in ["will be REPLACED", &format!("/{timeline}/"), "WARNING"] {
+            assert_refused(&prompt, 3, text);
+        }
+    }
+}
+
+#[test]
+fn the_holds_and_declarations_of_7304d5e_are_honored() {
+    let store = store(DECLARING);
+    let list = succeeded(command(&["backup", "list", "--from", store.path().to_str().unwrap()], None));
+    assert_contains_all(&list, &["kept: \"audit\"", "extra, until ", "drill"]);
+    // The first timeline is superseded, and the newest one is a drill.
+    assert_eq!(restored(store.path(), &[]), written(DECLARING, "restored"));
+}
+
+/// Starts the recording cluster of a build, and restores a write from its change log. Returns the stopped cluster and its store.
+pub fn continue_change_log(commit: &str) -> (Up, TempDir) {
+    let (_turn, store) = (lock_fixture_ports(PORT_LOCK), store(commit));
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    unpack("cfcb24f/recording.tar.gz", &up.dir());
+    unpack(&format!("{commit}/recording.tar.gz"), &up.dir());
     let old = manifests(store.path());
     let location = format!("{{url: 'file://{}'}}, schedule: '0 0 29 2 *'", store.path().display());
     let version = up.binary.version;
@@ -125,22 +156,14 @@ fn a_cluster_of_cfcb24f_continues_its_change_log() {
     ));
     up.run();
     up.wait("the cluster is recorded", SECONDS(180), |status| status.is("Ready") && status.is("Recording"));
-    assert_eq!(all_keys(&up), written("restored"));
+    assert_eq!(all_keys(&up), written(commit, "restored"));
     runtime()
         .block_on(async { contents::client(&up.dir()).await.put("written", "later", None).await.unwrap() });
     let expected = all_keys(&up);
     up.succeed(&["down"]);
 
-    // cfcb24f restored this cluster, and found a point before that restore without --timeline.
-    for name in ["between", "time"] {
-        let (timeline, at) = target(name);
-        let prompt = up.command(&["restore", "--at", &at]);
-        for text in ["will be REPLACED", &format!("/{timeline}/"), "WARNING"] {
-            assert_refused(&prompt, 3, text);
-        }
-    }
-
     // With a new backup, the restore would need no old segment.
     manifests(store.path()).difference(&old).for_each(|new| fs::remove_file(new).unwrap());
-    assert_eq!(restored(store.path(), &["--timeline", &target("restored").0]), expected);
+    assert_eq!(restored(store.path(), &["--timeline", &target(commit, "restored").0]), expected);
+    (up, store)
 }

@@ -1,6 +1,6 @@
 //! The keys that the registrator writes to etcd for containers.
 
-use std::{collections::BTreeMap, env, fs, path::Path};
+use std::{collections::BTreeMap, env, fs, path::PathBuf};
 
 use etcd_client::{LeaseGrantOptions, PutOptions};
 use quorate_plan::version::Minor;
@@ -64,22 +64,26 @@ impl Host {
 }
 
 /// Reads the fixture: the lease ID on the first line, then one key and its value on each line.
-pub fn fixture() -> (i64, BTreeMap<String, String>) {
-    let text = fs::read_to_string(path()).unwrap();
+pub fn fixture(commit: &str) -> (i64, BTreeMap<String, String>) {
+    let text = fs::read_to_string(path(commit)).unwrap();
     let (lease, keys) = text.split_once('\n').unwrap();
     let pair =
         |line: &str| line.split_once(" = ").map(|(key, value)| (key.to_owned(), value.to_owned())).unwrap();
     (lease.strip_prefix("lease ").unwrap().parse().unwrap(), keys.lines().map(pair).collect())
 }
 
-pub fn path() -> std::path::PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/38b947e/registrator.txt")
+pub fn path(commit: &str) -> PathBuf {
+    crate::fixture(commit).join("registrator.txt")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_of_38b947e_stay_untouched_and_are_removed_with_their_containers() {
-    let (lease, written) = fixture();
-    let host = Host::new().await;
+async fn keys_of_earlier_builds_stay_untouched_and_are_removed_with_their_containers() {
+    let (one, other) = (Host::new().await, Host::new().await);
+    tokio::join!(assert_keys_are_taken_over(one, "38b947e"), assert_keys_are_taken_over(other, "7304d5e"));
+}
+
+async fn assert_keys_are_taken_over(host: Host, commit: &str) {
+    let (lease, written) = fixture(commit);
     let granted = LeaseGrantOptions::new().with_id(lease);
     host.registry.client.lease_client().grant(TTL, Some(granted)).await.unwrap();
     for (key, value) in &written {

@@ -24,6 +24,11 @@ fn local_members_of_08effe3_keep_running() {
 }
 
 #[test]
+fn local_members_of_7304d5e_keep_running() {
+    assert_members_keep_running(&release("7304d5e"));
+}
+
+#[test]
 fn an_agent_of_cfcb24f_leads_and_follows_current_agents() {
     assert_agents_cooperate(&release("cfcb24f"));
 }
@@ -31,6 +36,11 @@ fn an_agent_of_cfcb24f_leads_and_follows_current_agents() {
 #[test]
 fn an_agent_of_08effe3_leads_and_follows_current_agents() {
     assert_agents_cooperate(&release("08effe3"));
+}
+
+#[test]
+fn an_agent_of_7304d5e_leads_and_follows_current_agents() {
+    assert_agents_cooperate(&release("7304d5e"));
 }
 
 /// Upgrades hosts 1 and 2 only. Then each release leads once, and replaces a member on a host of the other release.

@@ -23,6 +23,11 @@ fn an_operator_of_08effe3_and_the_current_one_take_over_from_each_other() {
     assert_operators_take_over(&release("08effe3"));
 }
 
+#[test]
+fn an_operator_of_7304d5e_and_the_current_one_take_over_from_each_other() {
+    assert_operators_take_over(&release("7304d5e"));
+}
+
 /// Each release begins to scale the cluster and is killed, and the other release finishes.
 fn assert_operators_take_over(old: &Path) {
     let scenario = Scenario::new("quorate-mixed");
@@ -42,6 +47,8 @@ fn assert_operators_take_over(old: &Path) {
         std::mem::replace(&mut leader, standby).kill();
         scenario.settled(to, SECONDS(150));
         assert!(!leader.connection.writes().is_empty(), "{identity} did not take over");
+        let version = scenario.namespace.status("demo").version;
+        assert_eq!(version.as_deref(), Some("3.6.16"), "the cluster keeps the default of the old release");
         scenario.write();
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());

@@ -1,4 +1,5 @@
 //! The long suite `upgrades`.
 
+mod backups;
 mod registrator;
 pub mod running;

@@ -23,9 +23,11 @@ async fn the_fixture_is_what_38b947e_writes() {
     .await;
     let found = host.keys().await;
     let lease = host.registry.lease_of(found.keys().next().unwrap()).await;
-    if env::var_os("QUORATE_WRITE_FORMATS").is_some() {
+    // The script `write` names the build whose fixture it creates.
+    let writing = env::var("QUORATE_WRITE_FORMATS");
+    if let Ok(commit) = &writing {
         let lines = found.iter().map(|(key, value)| format!("{key} = {value}\n"));
-        fs::write(path(), format!("lease {lease}\n{}", lines.collect::<String>())).unwrap();
+        fs::write(path(commit), format!("lease {lease}\n{}", lines.collect::<String>())).unwrap();
     }
-    assert_eq!((lease, found), fixture());
+    assert_eq!((lease, found), fixture(writing.as_deref().unwrap_or("38b947e")));
 }
