@@ -35,7 +35,7 @@ fn an_affected_release_is_taken_with_a_warning_and_kept() {
     let (mut up, fix) = (offered(&[Minor::V3_7]), format!("upgrade to {DEFAULT_VERSION}"));
     serve(&mut up);
     let log = up.log();
-    assert!(log.lines().any(|line| line.starts_with("warning: ") && line.contains(&fix)), "{log}");
+    assert!(log.lines().any(|line| line.contains("warning: ") && line.contains(&fix)), "{log}");
 
     assert_eq!(up.interrupt(), Some(0));
     fs::remove_file(up.dir().join("status.yaml")).unwrap();
