@@ -193,6 +193,12 @@ impl Hosts {
         output
     }
 
+    /// Stops polling the status, before the hosts get names that only they can resolve.
+    pub fn stop_polling(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.follower.take().unwrap().join().unwrap();
+    }
+
     pub fn dir(&self) -> PathBuf {
         self.temp_dir.path().join("admin")
     }
@@ -260,6 +266,11 @@ impl Hosts {
     /// Applies `off`, `on`, `cut` or `reconnect` to each of the hosts.
     pub fn switch(&self, verb: &str, hosts: &[usize]) {
         hosts.iter().for_each(|host| _ = self.script(&[verb, &host.to_string()]));
+    }
+
+    /// Boots a new host from a copy of the disk of a host that is off.
+    pub fn clone_host(&self, original: usize, clone: usize) {
+        self.script(&["clone", &original.to_string(), &clone.to_string()]);
     }
 
     /// Runs a shell script on a host without SSH.

@@ -1,7 +1,9 @@
 //! Each module holds this binary's tests of the long suite with the same name. See `tests/suites.txt`.
 
 mod hosts;
+mod hosts_safety;
 mod isolation;
 mod monitoring;
 mod scenarios;
+mod sweep_hosts;
 mod systemd;

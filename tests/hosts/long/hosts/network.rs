@@ -1,16 +1,13 @@
 //! Listen addresses, other ports, the user's own CA, a change of all addresses, and DNS names.
 
-use std::thread::sleep;
-
 use quorate_test::{
-    MILLIS,
     hosts::{Hosts, MEMBERS, assert_refused, succeeded},
     old::{Etcdctl, certificates},
 };
 
 #[test]
 fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
-    let hosts = Hosts::prepare(3);
+    let mut hosts = Hosts::prepare(3);
     let issued = certificates("DNS:unused.example");
     let manifest = |port: u16, ca: &std::path::Path, entry: &dyn Fn(usize) -> String| {
         hosts.edited_manifest("size: 3, auth: {mode: Enabled}", 3, |text| {
@@ -49,17 +46,14 @@ fn a_private_cluster_with_its_own_ca_moves_to_new_addresses_and_to_names() {
     assert_eq!(client(12).run("get key --print-value-only"), "kept");
     assert_eq!(hosts.listening(2), sockets(hosts.address(12)));
 
-    // Only the hosts can resolve the names. Delete twice, in case the status poller was writing.
-    for _ in 0..2 {
-        quorate_util::files::remove_dir(&hosts.dir()).unwrap();
-        sleep(MILLIS(400));
-    }
+    let first = client(11);
+    hosts.stop_polling();
     let names: String = (1..=3).map(|n| format!("{} etcd{n}.test\n", hosts.address(10 + n))).collect();
     (1..=3).for_each(|n| _ = hosts.sh(n, &format!("printf '{names}' >>/etc/hosts")));
     (1..=3).for_each(|n| _ = hosts.sh(1, &format!("quorate host add host{n}=etcd{n}.test")));
     let progress = hosts.sh(1, "quorate replace host2 --wait --timeout 180");
     assert!(progress.contains("removing it first, because there is no spare host"), "{progress}");
-    let listed = client(11).run("member list");
+    let listed = first.run("member list");
     assert!(
         (1..=3).all(|n| listed.contains(&format!("https://etcd{n}.test:4380, https://etcd{n}.test:4379")))
     );
