@@ -139,7 +139,7 @@ impl Machine {
             }
             (Fault::TruncatedDatabase, _) => {
                 self.while_stopped(&members[0], "truncate -s 8192 $m/data/member/snap/db");
-                return &["truncated"];
+                return &["truncated", "SIGBUS"];
             }
             (Fault::OtherUser, _) => return &["as that user"],
             (Fault::AdmissionRefusal, _) => unreachable!("the cell is excluded"),

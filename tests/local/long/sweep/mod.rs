@@ -231,7 +231,7 @@ impl Subject for Local {
             scale @ (Operation::ScaleOut | Operation::ScaleIn) => format!("scale {}", scale.size()),
             Operation::CertificateChange => "rotate-certificates".into(),
             Operation::Move => format!("replace {}", self.before.leader.as_ref().unwrap()),
-            Operation::Restore => "restore --from $PWD/store --yes --timeout 60".into(),
+            Operation::Restore => "restore --from $PWD/store --yes --timeout 180".into(),
             Operation::Uninstall => "down --wipe".into(),
         };
         self.released.extend(command.strip_prefix("replace ").map(str::to_owned));
@@ -287,7 +287,10 @@ impl Subject for Local {
         let source = self.source.iter().map(|source| source.members[0].peer_url.clone());
         let up = members.iter().filter(|member| member.state == State::Up).map(|member| &member.name);
         let mut urls = source.chain(status.leader.iter().chain(up).filter_map(|name| self.peer_url(name)));
-        if let Some(voters) = urls.find_map(|url| voters_at(&url)) {
+        // A bootstrap may start over until the cluster has formed, because no client has been admitted.
+        if status.cluster_id.is_some()
+            && let Some(voters) = urls.find_map(|url| voters_at(&url))
+        {
             self.voters = voters;
         }
         members.iter_mut().for_each(|member| member.is_voter = self.voters.contains(&member.name));

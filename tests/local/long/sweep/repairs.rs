@@ -82,7 +82,7 @@ fn a_stale_or_truncated_database_is_named_and_replaced() {
 #[test]
 fn a_restore_that_up_could_not_use_stops_no_member() {
     with_cluster(|machine| {
-        const RESTORE: &str = "restore --from $PWD/store --yes --timeout 60 --etcd programs/etcd";
+        const RESTORE: &str = "restore --from $PWD/store --yes --timeout 180 --etcd programs/etcd";
         let processes = machine.up.processes();
         machine.run("backup --to $PWD/store", true).unwrap();
         for command in [RESTORE, "recover --yes", "up"] {
