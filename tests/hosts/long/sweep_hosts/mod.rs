@@ -186,7 +186,7 @@ impl Subject for Cluster {
     }
 
     fn remove_fault(&mut self) {
-        if matches!(self.cell.operation, Operation::Adoption | Operation::Move) {
+        if !matches!(self.cell.operation, Operation::Create | Operation::Restore | Operation::Uninstall) {
             let voters = self.observe().members.iter().filter(|member| member.is_voter).count();
             assert!(voters >= 3, "Quorate removed a voter whose successor cannot run");
         }
