@@ -106,10 +106,10 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
     let [own_id, old_port, theirs] =
         ["own-id", "old-port", "theirs"].map(|id| format!("/registrator/web/{id}"));
     let mut granted = Vec::new();
-    // The etcd v3 fork of gliderlabs/registrator grants one lease per key. Some values are outdated, and one
+    // The etcd v3 fork of gliderlabs/registrator grants one lease per key. One value is outdated, and one
     // belongs to another host.
     for (key, value) in [
-        (&*key("web"), "10.9.17.201:7777"),
+        (&*key("web"), "10.9.17.201:8080"),
         (&own_id, "10.9.17.201:8081"),
         (&old_port, "10.9.17.201:7778"),
         (&theirs, "10.9.17.202:8083"),
@@ -124,7 +124,7 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
     }
     stage.engine.put(&Run::new("web", 8080));
     stage.start(&[]).await;
-    for key in [&*key("web"), &own_id, &old_port] {
+    for key in [&*key("web"), &own_id] {
         let taken = async || !granted.contains(&stage.registry.lease_of(key).await);
         eventually("the key is attached to this host's lease", taken).await;
     }
@@ -135,7 +135,7 @@ async fn keys_of_another_registrator_are_taken_over_before_its_leases_expire() {
     // The other host's key becomes available once its lease is revoked.
     let free = async || stage.registry.value(&theirs).await.as_deref() == Some("10.9.17.201:8083");
     eventually("the released key is registered", free).await;
-    assert_eq!(watcher.deleted(), [theirs]);
+    assert_eq!(watcher.deleted(), [&*old_port, &theirs]);
     for (key, value) in [(&*key("web"), "10.9.17.201:8080"), (&old_port, "10.9.17.201:8082")] {
         assert_eq!(stage.registry.value(key).await.as_deref(), Some(value));
     }

@@ -332,7 +332,7 @@ async fn deregister_on_stop_removes_the_key_at_the_stop_signal() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_keys_are_restored_and_stale_keys_are_removed() {
     let mut stage = Fixture::new().await;
-    // Keys without a lease: migrated from the original's v2 store, or written by Quorate with -ttl 0.
+    // Keys without a lease: migrated from the original's v2 store.
     stage.registry.put("/registrator/old/host1:gone:80", "10.9.17.201:1", 0).await;
     stage.registry.put("/registrator/old/host2:there:80", "10.9.17.202:1", 0).await;
     stage.registry.put(&key("web"), "10.9.17.201:7777", 0).await;
@@ -343,11 +343,6 @@ async fn deleted_keys_are_restored_and_stale_keys_are_removed() {
     assert_eq!(stage.registry.value(&key("web")).await.as_deref(), Some("10.9.17.201:8080"));
     stage.registry.delete(&key("web")).await;
     eventually("the deleted key is restored", async || stage.keys().await == expected).await;
-    // Another client overwrites the key. Its ID shows that it belongs to this host, so the value is restored.
-    stage.registry.put(&key("web"), "1.2.3.4:5", 0).await;
-    let right = async || stage.registry.value(&key("web")).await.as_deref() == Some("10.9.17.201:8080");
-    eventually("the value is restored", right).await;
-    assert_ne!(stage.registry.lease_of(&key("web")).await, 0);
     // The container of a key on this host's lease disappears while the registrator is down.
     stage.registrator().kill();
     stage.engine.remove_silently(&id_of("web"));

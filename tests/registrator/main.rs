@@ -21,6 +21,7 @@ mod inspection;
 mod lifecycle;
 mod long;
 mod metadata;
+mod ownership;
 mod real;
 mod scenarios;
 mod succession;

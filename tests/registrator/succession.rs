@@ -68,6 +68,6 @@ async fn without_a_lease_a_successor_removes_stale_keys_of_any_name() {
     let expected = ["172.17.0.2:80", "172.17.0.4:80", "elsewhere:80"];
     eventually("the cleanup", async || stage.registry.all(PREFIX).await.values().eq(expected)).await;
     assert_eq!(stage.registry.keys("/skydns").await, ["/skydns/web/moves", "/skydns/web/stays"]);
-    eventually("one marker and four records", async || stage.registry.keys("quorate/").await.len() == 5)
-        .await;
+    assert!(stage.registrator().terminate().success());
+    assert_eq!(stage.registry.keys("").await, ["/registrator/web/taken"]);
 }

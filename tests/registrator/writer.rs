@@ -22,19 +22,19 @@ use tokio::{
 
 use crate::cases::settings;
 
-const QUICK: Duration = Duration::from_millis(20);
+pub const QUICK: Duration = Duration::from_millis(20);
 const KEY: &str = "/registrator/web/host1:web:80";
 
 /// A running writer for `host1`.
-struct Running {
+pub struct Running {
     desired: watch::Sender<Option<Arc<Entries>>>,
     leave: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    pub task: JoinHandle<()>,
     metrics: Metrics,
 }
 
 impl Running {
-    async fn start(etcd: &Cluster, arguments: &[&str], refresh: Duration) -> Self {
+    pub async fn start(etcd: &Cluster, arguments: &[&str], refresh: Duration) -> Self {
         let uri = etcd.members[0].client_url.replace("http://", "etcd://") + "/registrator";
         let mut settings = settings(&[arguments, &[&*uri]].concat());
         settings.refresh = refresh;
@@ -48,14 +48,14 @@ impl Running {
     }
 
     /// Sets the desired keys and values.
-    fn set_desired(&self, all: &[(&str, &str)]) {
+    pub fn set_desired(&self, all: &[(&str, &str)]) {
         let expected = |value: &str| DesiredKey { value: value.into(), service: "web".into() };
         self.desired.send_replace(Some(Arc::new(
             all.iter().map(|&(key, value)| (key.into(), expected(value))).collect(),
         )));
     }
 
-    async fn leave(self) {
+    pub async fn leave(self) {
         self.leave.send(()).unwrap();
         self.task.await.unwrap();
     }
@@ -68,7 +68,7 @@ impl Running {
     }
 }
 
-async fn stage() -> (Cluster, Registry) {
+pub async fn stage() -> (Cluster, Registry) {
     let etcd = Cluster::start(&binary(Minor::V3_6), 1, &[]);
     let registry = Registry::connect(&etcd.members[0].client_url).await;
     (etcd, registry)
@@ -129,6 +129,8 @@ async fn without_a_lease_hosts_with_the_same_name_leave_each_others_keys_alone()
     for arguments in [["-ttl=0", "-ip=10.9.17.202"], ["-lease-ttl=30", "-ip=10.9.17.202"]] {
         let (etcd, registry) = stage().await;
         registry.put(theirs, "10.9.17.201:80", 0).await;
+        // The marker of a release that kept no ledger.
+        registry.put("quorate/registrator/0bfeb7b396acb18f", "host1 5e1f", 0).await;
         registry.put("/registrator/web/host1:gone:80", "10.9.17.202:80", 0).await;
         let host = Running::start(&etcd, &arguments, QUICK).await;
         host.set_desired(&[(KEY, "10.9.17.202:81")]);

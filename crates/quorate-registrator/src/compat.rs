@@ -5,6 +5,7 @@ use crate::{
     container::{Container, Owner},
     docker::{ContainerEvent, EngineError, Events},
     etcd::{CallError, writer::Writer},
+    ignored::Ignored,
     rules::{Host, Rules},
     run::RunError,
     service::{self, Services},
@@ -30,6 +31,9 @@ pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>)
         Invocation::Run(_, Options { published_only: true, .. }) => {
             Err(Refusal { code: 2, message: "only quorate-registrator supports -published-only".into() })
         }
+        Invocation::Run(_, Options { compose_project: Some(_), .. }) => {
+            Err(Refusal { code: 2, message: "only quorate-registrator supports -compose-project".into() })
+        }
         Invocation::Run(settings, _) => Ok(Asked::Run(settings)),
     }
 }
@@ -40,12 +44,15 @@ pub fn parse(arguments: &[String], environment: &dyn Fn(&str) -> Option<String>)
 /// Returns an error if startup still fails after `-retry-attempts` retries, or if the Docker socket becomes
 /// stale.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), RunError> {
-    crate::run::run(settings, Options { discover_endpoints: false, published_only: false }, stop).await
+    crate::run::run(settings, Options::default(), stop).await
 }
 
 /// Returns the services of a container.
 pub fn services(container: &Container, owner: Owner<'_>, rules: &Rules, host: &Host) -> Services {
-    service::services(container, owner, rules, false, host)
+    service::services(container, owner, rules, false, host).unwrap_or_else(|error| Services {
+        services: Vec::new(),
+        ignored: vec![Ignored::warning(error.to_string())],
+    })
 }
 
 /// A container event. Each variant holds the ID of the container.

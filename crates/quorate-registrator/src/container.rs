@@ -9,6 +9,10 @@ use std::collections::BTreeMap;
 
 use super::family::Family;
 
+/// The labels with which Compose marks a container's project, and the containers of `docker compose run`.
+pub(super) const PROJECT_LABEL: &str = "com.docker.compose.project";
+pub(super) const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+
 /// A container on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Container {
@@ -22,7 +26,7 @@ pub struct Container {
     pub state: State,
     /// The `SERVICE_*` environment variables as `KEY=VALUE`, in their original order.
     pub env: Vec<String>,
-    /// The `SERVICE_*` and `registrator.*` labels, the Compose service label, and that of `-useIpFromLabel`.
+    /// The `SERVICE_*` and `registrator.*` labels, some of Compose's labels, and that of `-useIpFromLabel`.
     pub labels: BTreeMap<String, String>,
     /// `Config.ExposedPorts`.
     pub exposed: Vec<Port>,
@@ -145,6 +149,12 @@ impl Container {
         self.network_mode.strip_prefix("container:")
     }
 
+    /// Returns whether the container runs a service of a Compose project.
+    pub(super) fn serves_project(&self, project: &str) -> bool {
+        let has = |label: &str, value: &str| self.labels.get(label).is_some_and(|found| found == value);
+        has(PROJECT_LABEL, project) && !has(ONE_OFF_LABEL, "True")
+    }
+
     pub(super) fn uses_host_network(&self) -> bool {
         self.network_mode == "host"
     }
@@ -194,6 +204,18 @@ pub(super) fn is_short_id(text: &str) -> bool {
 /// Returns the first 12 digits of an ID, as `docker ps` shows them.
 pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
+}
+
+/// Escapes the control characters of untrusted text, so that the text cannot forge a log line.
+pub(super) fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() {
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 /// Quotes untrusted text for a message. Escapes control characters and truncates to 60 characters.

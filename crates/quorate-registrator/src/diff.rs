@@ -6,7 +6,12 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use crate::layout::{service_in, target_in};
 
 /// The desired state of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +72,15 @@ pub struct Operation {
     pub expects: i64,
 }
 
+/// A key and the value to put, or `None` to delete the key.
+pub(crate) type Change = (Arc<str>, Option<Arc<str>>);
+
+impl Operation {
+    pub(crate) fn change(&self) -> Change {
+        (self.key.clone(), self.value.clone())
+    }
+}
+
 /// The changes that bring etcd to the desired state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Difference {
@@ -84,28 +98,61 @@ const MAX_BATCH_BYTES: usize = 512 * 1024;
 
 /// Compares the desired keys with the observed keys.
 ///
-/// Puts come before deletes, so a service whose key changes is always registered.
+/// Deletes come first, then corrections, then new keys. A key that is only renamed is deleted last, so that its
+/// service is always registered.
 pub fn difference(desired: &Entries, seen: &Mirror, on_conflict: OnConflict) -> Difference {
-    let mut found = Difference::default();
-    let mut operations = Vec::new();
+    plan(desired, seen, on_conflict, |_| false).0
+}
+
+/// Like [`difference`], but postpones the changes that etcd rejects, and returns them too. A key whose
+/// replacement is postponed stays only if it still leads to the right address.
+pub(crate) fn plan(
+    desired: &Entries,
+    seen: &Mirror,
+    on_conflict: OnConflict,
+    is_rejected: impl Fn(&Change) -> bool,
+) -> (Difference, BTreeSet<Change>) {
+    let (mut conflicts, mut puts) = (Vec::new(), Vec::new());
     for (key, DesiredKey { value, .. }) in desired {
         let put = |expects| Operation { key: key.clone(), value: Some(value.clone()), expects };
         match seen.get(key) {
-            None => operations.push(put(0)),
+            None => puts.push(put(0)),
             Some(current) if current.owner == Owner::Mine && current.value == *value => {}
             Some(current) if current.owner == Owner::Foreign && on_conflict == OnConflict::Keep => {
-                found.conflicts.push(key.clone());
+                conflicts.push(key.clone());
             }
-            Some(current) => operations.push(put(current.revision)),
+            Some(current) => puts.push(put(current.revision)),
         }
     }
+    puts.sort_by_key(|put| put.expects == 0);
+    let (blocked, puts): (Vec<_>, Vec<_>) = puts.into_iter().partition(|put| is_rejected(&put.change()));
+    let uncorrectable: BTreeSet<_> = blocked.iter().map(|put| &put.key).collect();
+    let (mut first, mut last, mut replacements) = (Vec::new(), Vec::new(), None);
     for (key, current) in seen {
-        if current.owner != Owner::Foreign && !desired.contains_key(key) {
-            operations.push(Operation { key: key.clone(), value: None, expects: current.revision });
+        if current.owner == Owner::Foreign || (desired.contains_key(key) && !uncorrectable.contains(key)) {
+            continue;
+        }
+        let (written, missing) = replacements.get_or_insert_with(|| (instances(&puts), instances(&blocked)));
+        let instance = (service_in(key), target_in(&current.value));
+        let delete = Operation { key: key.clone(), value: None, expects: current.revision };
+        if written.contains(&instance) {
+            last.push(delete);
+        } else if !missing.contains(&instance) {
+            first.push(delete);
         }
     }
-    found.batches = batches(operations);
-    found
+    let all = [first, puts, last, blocked].into_iter().flatten();
+    let (postponed, operations): (Vec<_>, Vec<_>) =
+        all.partition(|operation| is_rejected(&operation.change()));
+    (
+        Difference { batches: batches(operations), conflicts },
+        postponed.iter().map(Operation::change).collect(),
+    )
+}
+
+/// Returns the service and the address that each put registers.
+fn instances(puts: &[Operation]) -> BTreeSet<(&str, String)> {
+    puts.iter().filter_map(|put| Some((service_in(&put.key), target_in(put.value.as_ref()?)))).collect()
 }
 
 fn batches(operations: Vec<Operation>) -> Vec<Vec<Operation>> {

@@ -1,11 +1,13 @@
 //! The registrator's lifecycle: connects to Docker and etcd, runs the tasks, and shuts them down.
 
+use std::time::Duration;
+
 use quorate_telemetry::http;
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot, watch},
     task::JoinSet,
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use super::{
@@ -20,6 +22,10 @@ use super::{
     sync::{SyncLoop, inspect, log_problems},
     tracked_containers::{Frame, TrackedContainers},
 };
+
+/// How long a registrator that leaves its keys in place follows the containers after its own stop signal. When
+/// Docker shuts down, the other containers receive their stop signals at about the same time.
+const LINGER_TIME: Duration = Duration::from_secs(1);
 
 /// A fatal error of the registrator.
 #[derive(Debug, thiserror::Error)]
@@ -67,13 +73,13 @@ pub async fn run(
         () = &mut stop => return Ok(()),
     };
     let engine = source.engine.clone();
-    let containers = TrackedContainers::new(frame).published_only(options.published_only);
+    let containers = TrackedContainers::new(frame).with_options(options.clone());
     if settings.dry_run {
         return dry_run(&engine, containers).await;
     }
     let (desired, updates) = watch::channel(None);
     let (runs, run_updates) = watch::channel(Vec::new());
-    let mut writer = Writer::for_engine(&settings, options, source, run_updates, metrics.clone());
+    let mut writer = Writer::for_engine(&settings, &options, source, run_updates, metrics.clone());
     let (event_sender, events) = mpsc::unbounded_channel();
     let listening = listen(engine.clone(), event_sender, metrics.clone());
     let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, desired, runs);
@@ -95,8 +101,11 @@ pub async fn run(
     writing.spawn(writer.run(updates, on_shutdown));
     tokio::select! {
         () = &mut stop => {}
-        error = following => return Err(error),
+        error = &mut following => return Err(error),
         _ = writing.join_next() => return Err(RunError::WriterEnded),
+    }
+    if settings.on_stop && !settings.on_exit {
+        let _ = timeout(LINGER_TIME, following).await;
     }
     // The writer stops within a second.
     let _ = shutdown.send(());

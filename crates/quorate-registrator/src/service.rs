@@ -53,6 +53,23 @@ pub struct Services {
     pub ignored: Vec<Ignored>,
 }
 
+/// The limit for the names, IDs, tags and attributes of all services of one container. Each port repeats them,
+/// so a few labels and a port range could otherwise exhaust the registrator's memory.
+const METADATA_LIMIT: usize = 2 * 1024 * 1024;
+
+/// The error for a container that exceeds that limit.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the names, IDs, tags and attributes of the container's services exceed 2 MiB in total; shorten them, or \
+     skip ports with a label such as SERVICE_8000-9000_IGNORE=1"
+)]
+pub(crate) struct TooLarge;
+
+fn metadata_size(service: &Service) -> usize {
+    let attributes = service.attributes.iter().flat_map(|(name, value)| [name, value]);
+    [&service.name, &service.id].into_iter().chain(&service.tags).chain(attributes).map(String::len).sum()
+}
+
 /// Returns the services of a container.
 pub(crate) fn services(
     container: &Container,
@@ -60,7 +77,7 @@ pub(crate) fn services(
     rules: &Rules,
     published_only: bool,
     host: &Host,
-) -> Services {
+) -> Result<Services, TooLarge> {
     let mut found = Services::default();
     let reason = match &container.state {
         // An exited container serves nothing, whatever ports its image declares.
@@ -74,7 +91,7 @@ pub(crate) fn services(
     };
     if let Some(reason) = reason {
         found.ignored.push(Ignored::info(reason));
-        return found;
+        return Ok(found);
     }
     let attached = match owner {
         Owner::Known(owner) => owner,
@@ -82,7 +99,7 @@ pub(crate) fn services(
     };
     let mode = match AddressMode::of(container, attached, rules, published_only) {
         Ok(mode) => mode,
-        Err(reason) => return Services { ignored: vec![reason], ..found },
+        Err(reason) => return Ok(Services { ignored: vec![reason], ..found }),
     };
     let rules = &mode.rules;
     let ports: BTreeSet<&Port> = container.exposed.iter().chain(container.ports.keys()).collect();
@@ -100,15 +117,19 @@ pub(crate) fn services(
     // With several ports, names need a suffix. gliderlabs/registrator does not see a port that is only
     // routed, so such a port must not change the names of the others.
     let others = reached.iter().filter(|(_, reach)| !reach.is_only_routed).count();
+    let mut room = METADATA_LIMIT;
     for (port, reach) in &reached {
         let group = if reach.is_only_routed { reached.len() > 1 } else { others > 1 };
         match service(container, port, reach, group, rules, host) {
-            Ok(service) => found.services.push(service),
+            Ok(service) => {
+                room = room.checked_sub(metadata_size(&service)).ok_or(TooLarge)?;
+                found.services.push(service);
+            }
             Err(error) => found.ignored.push(error),
         }
     }
     deduplicate_ids(&mut found);
-    found
+    Ok(found)
 }
 
 /// Returns a port of a container on the host network whose service name has a port suffix.

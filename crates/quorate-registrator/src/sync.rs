@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{
     cli::Settings,
-    container::{Container, short},
+    container::{Container, printable, short},
     diff::Entries,
     docker::{ContainerEvent, Engine, EngineError, Listed},
     failed_inspections::FailedInspections,
@@ -222,6 +222,8 @@ impl SyncLoop {
                     self.signaled.insert(id.clone(), deadline.saturating_add(SHUTDOWN_MARGIN_MS));
                 }
                 if self.settings.on_stop && self.containers.asked_to_stop(&id, signal, self.now()) {
+                    // The container's drain time has begun, so the removal does not wait for an inspection.
+                    self.publish();
                     self.marked.insert(id);
                 }
             }
@@ -306,7 +308,7 @@ impl SyncLoop {
             ids = self.containers.missing_owners();
             ids.retain(|id| !self.failed_inspections.contains(id));
         }
-        // A stop signal changes the desired keys without changing the container.
+        // A start that cancels a pending stop changes the desired keys without changing the container.
         changed || self.settings.on_stop
     }
 
@@ -398,8 +400,8 @@ pub(super) fn log_problems(known: &TrackedContainers, id: &str, update: &Contain
     let id = short(id);
     for ignored in &update.ignored {
         match ignored.warn {
-            true => tracing::warn!("ignored: {id} {}", ignored.what),
-            false => tracing::info!("ignored: {id} {}", ignored.what),
+            true => tracing::warn!("ignored: {id} {}", printable(&ignored.what)),
+            false => tracing::info!("ignored: {id} {}", printable(&ignored.what)),
         }
     }
     for refused in &update.refused {

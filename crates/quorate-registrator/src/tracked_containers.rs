@@ -11,13 +11,14 @@ use std::{
 };
 
 use super::{
-    container::{Container, Owner},
+    cli::Options,
+    container::{Container, Owner, printable},
     diff::{DesiredKey, Entries},
     family::is_loopback,
     ignored::Ignored,
     layout::{Output, address_in, key::digest},
     rules::{Host, Rules},
-    service,
+    service::{self, Services},
 };
 
 /// The configuration that determines how containers map to keys.
@@ -37,7 +38,7 @@ pub struct Frame {
 #[derive(Debug, Default)]
 pub struct TrackedContainers {
     frame: Frame,
-    published_only: bool,
+    options: Options,
     tracked: BTreeMap<String, Tracked>,
     /// The containers that received their stop signal, each with the time by which it should have exited.
     stopping: BTreeMap<String, u64>,
@@ -81,9 +82,9 @@ impl TrackedContainers {
         Self { frame, ..Self::default() }
     }
 
-    /// Applies `-published-only`.
-    pub(super) fn published_only(self, published_only: bool) -> Self {
-        Self { published_only, ..self }
+    /// Applies `-published-only` and `-compose-project`.
+    pub(super) fn with_options(self, options: Options) -> Self {
+        Self { options, ..self }
     }
 
     /// Records the current state of a container.
@@ -118,12 +119,18 @@ impl TrackedContainers {
             None => Owner::None,
             Some(owner) => self.find(owner).map_or(Owner::Missing, Owner::Known),
         };
-        let found =
-            service::services(&container, owner, &self.frame.rules, self.published_only, &self.frame.host);
-        let mut update = ContainerUpdate { ignored: found.ignored, ..ContainerUpdate::default() };
+        let mut update = ContainerUpdate::default();
+        let Frame { rules, host, .. } = &self.frame;
+        let found = match &self.options.compose_project {
+            // Such a container is still tracked, because it may own a network and it identifies the engine.
+            Some(project) if !container.serves_project(project) => Ok(Services::default()),
+            _ => service::services(&container, owner, rules, self.options.published_only, host),
+        };
+        let found = found.inspect_err(|error| update.refused.push(error.to_string())).unwrap_or_default();
+        update.ignored = found.ignored;
         let mut entries = Vec::new();
         for service in &found.services {
-            let label: Arc<str> = format!("{} {}", container.short_id(), service.id).into();
+            let label: Arc<str> = format!("{} {}", container.short_id(), printable(&service.id)).into();
             for output in &self.frame.outputs {
                 match output.entries(service) {
                     Ok(found) => entries.extend(found.into_iter().map(|(key, value)| {

@@ -68,12 +68,16 @@ pub struct Settings {
 }
 
 /// The rest of the configuration. [`Settings`] is part of the library's interface and cannot gain fields.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Options {
     /// `-discover-endpoints`: use other etcd members while no configured endpoint responds.
     pub discover_endpoints: bool,
     /// `-published-only`: with `-internal`, skip the ports that are not published.
     pub published_only: bool,
+    /// `-compose-project`: register only the services of this Compose project.
+    pub compose_project: Option<String>,
+    /// `-cleanup`: claim the keys without a lease that have the form of this host's keys.
+    pub cleanup: bool,
 }
 
 /// The etcd connection settings.
@@ -195,7 +199,13 @@ pub fn parse(
     let options = Options {
         discover_endpoints: args.text("discover-endpoints").is_none() || args.switch("discover-endpoints"),
         published_only: args.switch("published-only"),
+        compose_project: args.filled("compose-project"),
+        cleanup: args.switch("cleanup"),
     };
+    // An unset variable must not turn a sidecar into the registrator of the whole host.
+    if args.text("compose-project").is_some() && options.compose_project.is_none() {
+        return Err(Refusal::value("-compose-project must not be empty"));
+    }
     if options.published_only && !settings.rules.internal {
         return Err(Refusal::value("-published-only requires -internal"));
     }
@@ -376,10 +386,10 @@ fn access(registry: uri::Registry, set: &dyn Fn(&str) -> Option<String>) -> Resu
     Ok(Access { endpoints, credentials, ca_file, cert_file, key_file, password_file })
 }
 
-/// Parses the value of `-listen`. As in Go, `:9100` means all addresses.
+/// Parses the value of `-listen`. As in Go, `:8479` means all addresses.
 fn address_of(text: &str) -> Result<SocketAddr, Refusal> {
     let address = if text.starts_with(':') { format!("[::]{text}") } else { text.to_owned() };
     address
         .parse()
-        .map_err(|_| Refusal::value(format!("-listen must be IP:PORT or :PORT, such as :9100, got {text:?}")))
+        .map_err(|_| Refusal::value(format!("-listen must be IP:PORT or :PORT, such as :8479, got {text:?}")))
 }

@@ -26,8 +26,8 @@ Examples:
   # Preview the keys without writing to etcd
   quorate-registrator -dry-run etcd://10.0.0.1:2379/registrator
 
-  # Also write CoreDNS records, and serve metrics on port 9100
-  quorate-registrator -output skydns=/skydns/local/cluster -listen :9100 etcd://10.0.0.1:2379/registrator
+  # Also write CoreDNS records, and serve metrics on port 8479
+  quorate-registrator -output skydns=/skydns/local/cluster -listen :8479 etcd://10.0.0.1:2379/registrator
 
   # Connect to two etcd members with a client certificate
   export ETCD_CA_CERT_FILE=ca.crt ETCD_CERT_FILE=tls.crt ETCD_KEY_FILE=tls.key
@@ -36,7 +36,12 @@ Examples:
 /// All flags, sorted by name as in Go's help output.
 pub(super) const FLAGS: &[Flag] = &[
     switch("allow-http-get", "", "Allow the -tags template to fetch URLs with httpGet"),
-    switch("cleanup", "", "Accepted for compatibility; stale keys are always removed"),
+    switch(
+        "cleanup",
+        "",
+        "Also remove this host's stale HOST:CONTAINER:PORT keys that another program wrote",
+    ),
+    text("compose-project", "", "Register only the services of this Compose project"),
     text("deregister", "always", "When to deregister an exited container: \"always\" or \"on-success\""),
     switch("deregister-on-exit", "true", "Remove this host's keys when the registrator shuts down"),
     switch("deregister-on-stop", "", "Deregister a container as soon as it receives its stop signal"),
@@ -55,7 +60,7 @@ pub(super) const FLAGS: &[Flag] = &[
     text("ip-family", "", "Register only addresses of this family: \"ipv4\" or \"ipv6\"; not with -ip"),
     switch("ip-from-container", "", "Alias of -internal, accepted for compatibility"),
     integer("lease-ttl", "30", "Lease TTL in seconds; 0 writes keys that never expire"),
-    text("listen", "", "Serve /metrics, /healthz and /readyz on this address, such as :9100"),
+    text("listen", "", "Serve /metrics, /healthz and /readyz on this address, such as :8479"),
     text("log-format", "text", "Log format: \"text\" or \"json\""),
     text("network", "", "Docker network whose address -internal registers"),
     text("on-conflict", "keep", "How to handle another writer's key: \"keep\" it or \"take\" it over"),

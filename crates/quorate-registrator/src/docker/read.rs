@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::{
     address_mode::{MODE_LABEL, NETWORK_LABEL},
-    container::{Binding, Container, Health, Network, Port, State},
+    container::{Binding, Container, Health, Network, ONE_OFF_LABEL, PROJECT_LABEL, Port, State},
     layout::key::digest,
 };
 
@@ -92,7 +92,8 @@ pub(super) fn container_event(event: EventMessage) -> Option<ContainerEvent> {
 /// Returns whether a label can affect the services of a container.
 pub(super) fn is_service_label(label: &str) -> bool {
     label.starts_with("SERVICE_")
-        || ["com.docker.compose.service", MODE_LABEL, NETWORK_LABEL].contains(&label)
+        || ["com.docker.compose.service", PROJECT_LABEL, ONE_OFF_LABEL, MODE_LABEL, NETWORK_LABEL]
+            .contains(&label)
 }
 
 /// Converts an inspected container. The caller fills in the tags of `-tags`.

@@ -30,7 +30,7 @@ impl Tags {
     /// returns an empty string, so that the container is still registered.
     pub(super) async fn of(&self, id: &str, found: &Value) -> String {
         self.rendered(found).await.unwrap_or_else(|error| {
-            tracing::warn!(container = short(id), %error, "ignoring -tags for this container");
+            tracing::warn!(container = short(id), error, "ignoring -tags for this container");
             String::new()
         })
     }

@@ -1,11 +1,11 @@
 //! Connects to one etcd endpoint, with TLS and authentication if they are configured.
 
-use std::time::Duration;
+use std::{io, sync::Arc};
 
 use etcd_client::{Channel, Client, ConnectOptions, Error, ResponseHeader};
 use hyper::Uri;
-use quorate_etcd::{connector, secured, speaking_h2};
-use tokio::time::timeout;
+use quorate_etcd::{connector, secured, speaking_h2, tls_builder};
+use rustls::RootCertStore;
 use tower::{BoxError, Service, ServiceExt, service_fn, util::BoxCloneSyncService};
 
 use super::{
@@ -34,10 +34,6 @@ enum ConnectError {
 /// The system's CA bundle, used when `ETCD_CA_CERT_FILE` is not set.
 const SYSTEM_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// The timeout of a call. etcd elects a new leader within two seconds, and a lease renewal must not wait
-/// longer.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// A client of one endpoint.
 #[derive(Clone)]
 pub(super) struct Connection {
@@ -50,12 +46,24 @@ pub(super) struct Connection {
 /// certificates and passwords take effect.
 pub(super) async fn connect(access: &Access, endpoint: &Endpoint) -> Result<Connection, CallError> {
     const OPERATION: &str = "connect to etcd";
-    match timeout(CALL_TIMEOUT, Box::pin(open(access, endpoint))).await {
-        Ok(Ok(connection)) => Ok(connection),
-        Ok(Err(ConnectError::Client(error))) => Err(CallError::of(OPERATION, &endpoint.url, &error)),
-        Ok(Err(error)) => Err(CallError::away(OPERATION, &endpoint.url, error.to_string())),
-        Err(_) => Err(CallError::timed_out(OPERATION, &endpoint.url, CALL_TIMEOUT)),
+    Box::pin(open(access, endpoint)).await.map_err(|error| match error {
+        ConnectError::Client(error) => CallError::of(OPERATION, &endpoint.url, &error),
+        error => CallError::away(OPERATION, &endpoint.url, error.to_string()),
+    })
+}
+
+/// Returns whether the server at an `http` URL presents a certificate in a TLS handshake.
+pub(super) async fn expects_tls(url: &str) -> bool {
+    let uri =
+        url.strip_prefix("http://").and_then(|address| format!("https://{address}").parse::<Uri>().ok());
+    let (Some(uri), Ok(builder)) = (uri, tls_builder()) else { return false };
+    let trusts_nobody = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let Err(error) = secured(Arc::new(trusts_nobody), None).oneshot(uri).await else { return true };
+    let mut cause = &*error;
+    while let Some(inner) = cause.downcast_ref().and_then(io::Error::get_ref) {
+        cause = inner;
     }
+    matches!(cause.downcast_ref(), Some(rustls::Error::InvalidCertificate(_)))
 }
 
 async fn open(access: &Access, endpoint: &Endpoint) -> Result<Connection, ConnectError> {

@@ -59,6 +59,11 @@ impl Kind {
         matches!(self, Kind::Away | Kind::Login)
     }
 
+    /// Returns whether the cause may be the size of the request, or one of its keys.
+    pub(super) fn is_rejection(self) -> bool {
+        matches!(self, Kind::Denied | Kind::Refused)
+    }
+
     fn advice(self) -> &'static str {
         match self {
             Kind::NoSpace => {
@@ -90,7 +95,7 @@ impl Kind {
             Kind::Login
         } else if contains("permission denied") || code == tonic::Code::PermissionDenied {
             Kind::Denied
-        } else if contains("rpc not supported for learner") {
+        } else if contains("rpc not supported for learner") || contains("too many requests") {
             Kind::Away
         } else {
             match code {
@@ -115,11 +120,19 @@ impl CallError {
                 let bare = message.strip_prefix("etcdserver: ").unwrap_or(message);
                 let kind = Kind::of(status.code(), bare);
                 let source = std::error::Error::source(status).map(root_cause);
-                let message = source.filter(|_| kind == Kind::Away).unwrap_or_else(|| bare.to_owned());
+                let message = match source {
+                    Some(cause) if kind == Kind::Away => cause,
+                    _ => bare.to_owned(),
+                };
                 Self { what: description, endpoint, message, kind }
             }
             error => Self { what: description, endpoint, message: error.to_string(), kind: Kind::Away },
         }
+    }
+
+    /// Returns whether etcd itself gave up waiting, which shows that it is reachable but slow.
+    pub(super) fn is_server_timeout(&self) -> bool {
+        ["request timed out", "context deadline exceeded"].iter().any(|text| self.message.starts_with(text))
     }
 
     pub(super) fn timed_out(description: &'static str, endpoint: &str, deadline: Duration) -> Self {
@@ -137,14 +150,6 @@ impl CallError {
             message: message.into(),
             kind: Kind::Refused,
         }
-    }
-}
-
-/// Ignores a missing permission and a full database, for calls that must not hold up the service keys.
-pub(super) fn optional<T: Default>(result: Result<T, CallError>) -> Result<T, CallError> {
-    match result {
-        Err(error) if matches!(error.kind, Kind::Denied | Kind::NoSpace) => Ok(T::default()),
-        result => result,
     }
 }
 

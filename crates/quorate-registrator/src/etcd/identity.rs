@@ -35,6 +35,8 @@ pub(super) struct Identity {
     pub(super) runs: Vec<u64>,
     /// Whether the process is still waiting to see if the host name is free, and has written no service key.
     pub(super) is_waiting: bool,
+    /// Whether the process has shut down and left its keys to a successor.
+    pub(super) has_exited: bool,
     /// The time within which the holder of the host name restores its marker after another process wrote it.
     pub(super) response_time: Option<Duration>,
 }
@@ -62,12 +64,17 @@ impl Identity {
     }
 
     /// Returns whether this marker's writer uses the engine of `own`, which has the same host name and sees
-    /// `runs`. Only a marker without runs is judged by its place, of which it may hold just the name.
+    /// `runs`. A marker without runs, or whose writer has exited, is also judged by its place, of which it may
+    /// hold just the name.
     pub(super) fn is_on_engine_of(&self, own: &Self, runs: &[u64]) -> bool {
-        match self.runs.is_empty() {
-            true => own.place.starts_with(&self.place) && (own.address().is_some() || runs.is_empty()),
-            false => self.shares_run(runs),
-        }
+        let is_same_place =
+            own.place.starts_with(&self.place) && (own.address().is_some() || runs.is_empty());
+        self.shares_run(runs) || (is_same_place && (self.runs.is_empty() || self.has_exited))
+    }
+
+    /// Returns whether the marker is from a release that kept no ledger.
+    pub(super) fn predates_ledger(&self) -> bool {
+        self.instance.is_empty()
     }
 
     /// Replaces the runs that have ended, so that the sample settles on long-running containers. Returns
@@ -93,6 +100,8 @@ mod tests {
             ("h 10.0.0.1 Docker Engine 5e1f", "h 10.0.0.1 Docker Engine", true),
             ("h 10.0.0.1 Docker Engine 5e1f", "h 10.0.0.1 Podman Engine", false),
             ("h - Docker Engine 5e1f", "h - Docker Engine", false),
+            (r#"h 10.0.0.1 Docker Engine {"runs":[9],"has_exited":true}"#, "h 10.0.0.1 Docker Engine", true),
+            (r#"h 10.0.0.1 Docker Engine {"runs":[9],"has_exited":true}"#, "h 10.0.0.2 Docker Engine", false),
             ("h 5e1f", "h 10.0.0.1 Docker Engine", true),
         ] {
             let own = Identity { place: place.into(), ..Identity::default() };

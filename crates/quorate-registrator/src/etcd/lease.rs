@@ -1,31 +1,45 @@
 //! The lease that all keys of this host are attached to.
 //!
-//! The lease ID is derived from the prefix and the host name. A registrator that restarts after a crash
+//! The lease ID is derived from the scope and the host name. A registrator that restarts after a crash
 //! therefore finds its lease and its keys again, and watchers see no change.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use etcd_client::{Error, LeaseGrantOptions, LeaseTimeToLiveOptions};
+use etcd_client::{Error, LeaseGrantOptions, LeaseTimeToLiveOptions, LeaseTimeToLiveResponse};
+use tokio::time::timeout;
 
 use super::{
     error::{CallError, Kind},
     store::Store,
 };
-use crate::layout::{Output, key::digest};
+use crate::{cli::Settings, layout::key::digest};
 
-/// Returns the lease ID of a host, which is positive and stable across restarts.
-pub(super) fn lease_id(outputs: &[Output], host: &str) -> i64 {
-    let first = outputs.first().map(|output| output.prefix.as_str()).unwrap_or_default();
-    let mixed = digest(&format!("quorate registrator\n{first}\n{host}"));
-    // Keep 63 bits, and avoid 0, which means no lease.
-    i64::try_from(mixed >> 1).unwrap_or(1).max(1)
+/// How long a renewal waits for etcd to end its stream.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What distinguishes the registrators of one host: the first prefix, and the Compose project.
+pub(super) struct Scope(String);
+
+impl Scope {
+    pub(super) fn new(settings: &Settings, project: Option<&str>) -> Self {
+        let prefix = settings.outputs.first().map(|(_, prefix)| prefix.as_str()).unwrap_or_default();
+        Self(project.map_or_else(|| prefix.to_owned(), |project| format!("{prefix}\n{project}")))
+    }
+
+    /// Returns the lease ID of a host, which is positive and stable across restarts.
+    pub(super) fn lease_id(&self, host: &str) -> i64 {
+        let mixed = digest(&format!("quorate registrator\n{}\n{host}", self.0));
+        // Keep 63 bits, and avoid 0, which means no lease.
+        i64::try_from(mixed >> 1).unwrap_or(1).max(1)
+    }
 }
 
 impl Store {
-    /// Renews the lease if it exists, and grants it otherwise. Returns whether it already existed.
-    pub(super) async fn acquire_lease(&mut self, id: i64, ttl: i64) -> Result<bool, CallError> {
-        if self.keep_alive(id, ttl).await? {
-            return Ok(true);
+    /// Grants the lease unless it exists, and returns the TTL that it was granted with. Does not renew it.
+    pub(super) async fn ensure_lease(&mut self, id: i64, ttl: i64) -> Result<i64, CallError> {
+        match self.read_lease(id, LeaseTimeToLiveOptions::new()).await {
+            Err(error) if error.kind == Kind::LeaseGone => {}
+            lease => return Ok(lease?.granted_ttl()),
         }
         let options = LeaseGrantOptions::new().with_id(id);
         let granted = self
@@ -34,15 +48,15 @@ impl Store {
             })
             .await;
         match granted {
-            Ok(_) => Ok(false),
+            Ok(_) => Ok(ttl),
             // An earlier attempt succeeded, but its response was lost.
-            Err(error) if error.kind == Kind::LeaseExists => Ok(true),
+            Err(error) if error.kind == Kind::LeaseExists => Ok(ttl),
             Err(error) => Err(error),
         }
     }
 
-    /// Renews the lease. Returns `false` if the lease no longer exists, in which case its keys are gone too.
-    pub(super) async fn keep_alive(&mut self, id: i64, ttl: i64) -> Result<bool, CallError> {
+    /// Renews the lease, which was granted with `ttl`.
+    pub(super) async fn keep_alive(&mut self, id: i64, ttl: Duration) -> Result<(), CallError> {
         let alive = self
             .call("renew the lease", move |client| async move {
                 // Open a new stream for each renewal. A long-lived stream does not refresh its auth token,
@@ -52,7 +66,7 @@ impl Store {
                     Ok((sender, mut responses)) => {
                         // etcd counts a canceled stream as a failed request, so let etcd end it.
                         drop(sender);
-                        let _ = responses.message().await;
+                        let _ = timeout(CLOSE_TIMEOUT, responses.message()).await;
                         Ok(true)
                     }
                     Err(Error::LeaseKeepAliveError(message)) if message.contains("not found") => Ok(false),
@@ -60,32 +74,36 @@ impl Store {
                 }
             })
             .await?;
-        if alive {
-            self.metrics.lease_ttl(ttl);
+        if !alive {
+            return Err(self.lease_gone("renew the lease"));
         }
-        Ok(alive)
+        self.metrics.lease_ttl(ttl.as_secs().cast_signed());
+        Ok(())
     }
 
-    /// Returns the granted TTL of the lease and the keys attached to it, or `None` if the lease does not
-    /// exist.
-    pub(super) async fn lease_keys(
+    /// Returns the keys that are attached to the lease.
+    pub(super) async fn lease_keys(&mut self, id: i64) -> Result<BTreeSet<Arc<str>>, CallError> {
+        let lease = self.read_lease(id, LeaseTimeToLiveOptions::new().with_keys()).await?;
+        Ok(lease.keys().iter().map(|key| Arc::from(String::from_utf8_lossy(key))).collect())
+    }
+
+    async fn read_lease(
         &mut self,
         id: i64,
-    ) -> Result<Option<(i64, BTreeSet<Arc<str>>)>, CallError> {
-        let response = self
-            .call("read the keys of the lease", move |client| async move {
-                let options = LeaseTimeToLiveOptions::new().with_keys();
+        options: LeaseTimeToLiveOptions,
+    ) -> Result<LeaseTimeToLiveResponse, CallError> {
+        let lease = self
+            .call("read the lease", move |client| async move {
                 client.lease_client().time_to_live(id, Some(options)).await
             })
-            .await;
-        match response {
-            Ok(response) if response.ttl() > 0 => {
-                let keys = response.keys().iter().map(|key| Arc::from(String::from_utf8_lossy(key)));
-                Ok(Some((response.granted_ttl(), keys.collect())))
-            }
-            Ok(_) => Ok(None),
-            Err(error) if error.kind == Kind::LeaseGone => Ok(None),
-            Err(error) => Err(error),
+            .await?;
+        if lease.granted_ttl() > 0 { Ok(lease) } else { Err(self.lease_gone("read the lease")) }
+    }
+
+    fn lease_gone(&self, description: &'static str) -> CallError {
+        CallError {
+            kind: Kind::LeaseGone,
+            ..CallError::other(description, &self.endpoint(), "the lease does not exist")
         }
     }
 

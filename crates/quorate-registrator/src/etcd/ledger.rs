@@ -4,33 +4,32 @@
 //! record does not apply to a value that another writer has put there since. A record is written before its
 //! key and deleted after it, so a crash leaves no key without a record.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use etcd_client::{GetOptions, Txn, TxnOp};
-
-use super::{
-    error::{CallError, optional},
-    marker::PREFIX,
-    read::{KeyStates, range_end},
-    store::Store,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
-use crate::{
-    diff::{Entries, MAX_OPERATIONS},
-    layout::key::digest,
-};
+
+use etcd_client::TxnOp;
+use tokio::time::Instant;
+
+use super::{error::CallError, marker::PREFIX, read::KeyStates, store::Store, write::MAX_WRITE_DELAY};
+use crate::layout::key::digest;
 
 /// The records of one host.
 pub(super) struct Ledger {
     prefix: String,
     /// The digests of the records in etcd.
     stored: BTreeSet<u64>,
+    /// When each record of an earlier process was found. A write of that process may still arrive.
+    awaited: BTreeMap<u64, Instant>,
 }
 
 /// Keys by the digest of their record.
 pub(super) type Records<'a> = BTreeMap<u64, &'a str>;
 
-pub(super) fn records(entries: &Entries) -> Records<'_> {
-    entries.iter().map(|(key, desired)| (record_digest(key, &desired.value), &**key)).collect()
+/// Returns the records for keys with their values.
+pub(super) fn records<'a>(entries: impl Iterator<Item = (&'a Arc<str>, &'a Arc<str>)>) -> Records<'a> {
+    entries.map(|(key, value)| (record_digest(key, value), &**key)).collect()
 }
 
 fn record_digest(key: &str, value: &str) -> u64 {
@@ -39,7 +38,11 @@ fn record_digest(key: &str, value: &str) -> u64 {
 
 impl Ledger {
     pub(super) fn new(id: i64) -> Self {
-        Self { prefix: format!("{PREFIX}keys/{id:016x}/"), stored: BTreeSet::new() }
+        Self { prefix: format!("{PREFIX}keys/{id:016x}/"), stored: BTreeSet::new(), awaited: BTreeMap::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.stored.is_empty()
     }
 
     /// Reads the records. Returns the keys that `in_scope` accepts and that still have their recorded value.
@@ -48,15 +51,20 @@ impl Ledger {
         store: &mut Store,
         in_scope: impl Fn(&str) -> bool,
     ) -> Result<KeyStates, CallError> {
-        let (mut stored, mut keys) = (BTreeSet::new(), Vec::new());
-        let scan = store.scan(&self.prefix, range_end(&self.prefix), GetOptions::new(), |record, state| {
+        let mut digests: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
+        let scan = store.scan_prefix(&self.prefix, |record, state| {
             if in_scope(&state.value) {
-                stored.extend(record.rsplit('/').next().and_then(|hex| u64::from_str_radix(hex, 16).ok()));
-                keys.push(state.value.to_string());
+                let digest = record.rsplit('/').next().and_then(|hex| u64::from_str_radix(hex, 16).ok());
+                digests.entry(state.value).or_default().extend(digest);
             }
         });
-        optional(scan.await)?;
-        let mut found = store.get(&keys).await?;
+        scan.await?;
+        let mut found = store.get(digests.keys().cloned().collect()).await?;
+        let new = digests.values().flatten().filter(|digest| !self.stored.contains(digest));
+        self.awaited.extend(new.map(|digest| (*digest, Instant::now())));
+        // The record of a key that cannot be read must not be deleted.
+        let stored: BTreeSet<u64> =
+            found.iter().filter_map(|(key, _)| digests.remove(key)).flatten().collect();
         found.retain(|(key, state)| {
             state
                 .as_ref()
@@ -70,14 +78,25 @@ impl Ledger {
     pub(super) async fn add(&mut self, store: &mut Store, records: &Records<'_>) -> Result<(), CallError> {
         let missing = records.iter().filter(|(digest, _)| !self.stored.contains(digest));
         let puts = missing.map(|(digest, key)| TxnOp::put(self.key(*digest), *key, None)).collect();
-        optional(apply(store, puts).await.map(|()| self.stored.extend(records.keys())))
+        apply(store, puts).await.map(|()| self.stored.extend(records.keys()))
     }
 
     /// Deletes all other records.
     pub(super) async fn retain(&mut self, store: &mut Store, records: &Records<'_>) -> Result<(), CallError> {
-        let surplus: Vec<_> = self.stored.extract_if(.., |digest| !records.contains_key(digest)).collect();
-        let deletes = surplus.into_iter().map(|digest| TxnOp::delete(self.key(digest), None)).collect();
-        optional(apply(store, deletes).await)
+        self.awaited.retain(|_, since| since.elapsed() < MAX_WRITE_DELAY);
+        let is_surplus = |digest: &u64| !records.contains_key(digest) && !self.awaited.contains_key(digest);
+        let surplus: Vec<_> = self.stored.iter().copied().filter(is_surplus).collect();
+        let deletes = surplus.iter().map(|digest| TxnOp::delete(self.key(*digest), None)).collect();
+        let result = apply(store, deletes).await;
+        // After a failure, the records may be gone too. The next load finds those that are not.
+        self.stored.retain(|digest| surplus.binary_search(digest).is_err());
+        result
+    }
+
+    /// Deletes all records.
+    pub(super) async fn clear(&mut self, store: &mut Store) -> Result<(), CallError> {
+        self.awaited.clear();
+        self.retain(store, &Records::new()).await
     }
 
     fn key(&self, digest: u64) -> String {
@@ -86,9 +105,9 @@ impl Ledger {
 }
 
 async fn apply(store: &mut Store, operations: Vec<TxnOp>) -> Result<(), CallError> {
-    for chunk in operations.chunks(MAX_OPERATIONS) {
-        let txn = Txn::new().and_then(chunk);
-        store.call("record the keys", move |client| async move { client.kv_client().txn(txn).await }).await?;
-    }
-    Ok(())
+    store
+        .apply_each("record the keys", &operations)
+        .await?
+        .into_iter()
+        .try_for_each(|result| result.map(drop))
 }

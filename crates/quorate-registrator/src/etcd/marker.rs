@@ -42,6 +42,8 @@ pub(super) struct Marker {
     pub(super) time: Duration,
     /// Whether etcd denied permission to access the marker.
     pub(super) denied: bool,
+    /// Whether the previous holder of the host name wrote keys with neither a lease nor a ledger.
+    pub(super) follows_unrecorded: bool,
     /// The revision at which this process last wrote the marker as the holder of the host name. Until then,
     /// a foreign marker may be left over from a predecessor that crashed.
     revision: Option<i64>,
@@ -49,6 +51,8 @@ pub(super) struct Marker {
     duplicate_seen_at: Option<Instant>,
     /// When this process last detected a registrator of another engine, and how long that stays relevant.
     rival: Option<(Instant, Duration)>,
+    /// The number of disruptions at the last check.
+    disruptions: u64,
 }
 
 /// What a check of the marker revealed.
@@ -70,18 +74,19 @@ impl Marker {
             runs: Vec::new(),
             time,
             denied: false,
+            follows_unrecorded: false,
             revision: None,
             duplicate_seen_at: None,
             rival: None,
+            disruptions: 0,
         }
     }
 
     /// Writes the marker before any service key.
     ///
     /// # Errors
-    /// At startup, returns an error if a registrator of another engine holds the host name.
+    /// Returns an error if a registrator of another engine holds the host name.
     pub(super) async fn claim(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
-        self.denied = false;
         self.own.response_time = Some(MAX_RESPONSE_TIME.min(self.time / 2));
         let result = match self.revision {
             None => self.acquire(store, lease).await.map(|()| Finding::Nothing),
@@ -93,12 +98,23 @@ impl Marker {
     /// Takes the host name: at once from a registrator of the same engine, and from any other only if that
     /// registrator does not restore its marker in time.
     async fn acquire(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
-        let mut wait: Option<(Instant, Duration)> = None;
+        // Only the pauses count, because the other registrator cannot respond while etcd is stalled.
+        let mut wait: Option<Duration> = None;
         loop {
             let last = store.get_one(&self.key).await?;
             let expects = last.as_ref().map_or(0, |last| last.revision);
-            // A waiting registrator has overwritten the holder's marker, so its own runs prove nothing.
+            let is_unleased = last.as_ref().is_some_and(|last| last.lease == 0);
             let other = last.map(|last| Identity::parse(&last.value));
+            self.follows_unrecorded |= is_unleased && other.as_ref().is_some_and(Identity::predates_ledger);
+            // This process's write counts even if its response was lost.
+            if let Some(own) = other.as_ref().filter(|other| other.instance == self.own.instance) {
+                if !own.is_waiting {
+                    self.revision = Some(expects);
+                    return Ok(());
+                }
+                wait = wait.or(own.response_time);
+            }
+            // A waiting registrator has overwritten the holder's marker, so its own runs prove nothing.
             match (other.filter(|other| other.is_waiting || self.is_foreign(other)), wait) {
                 (Some(other), None) => {
                     let time = self.response_time(&other);
@@ -115,7 +131,7 @@ impl Marker {
                         Err(error) if error.kind == Kind::NoSpace => {
                             return Err(CallError { kind: Kind::Refused, ..error });
                         }
-                        written => written?.map(|_| (Instant::now(), time)),
+                        written => written?.map(|_| time),
                     };
                 }
                 (Some(other), Some(_)) if !other.is_waiting => {
@@ -124,12 +140,14 @@ impl Marker {
                          this: {:?}); give each a unique name with -host-name",
                         other.place, self.own.place
                     );
-                    return Err(CallError::other("register this host", store.endpoint(), message));
+                    return Err(CallError::other("register this host", &store.endpoint(), message));
                 }
-                (Some(_), Some((start, time))) if start.elapsed() < time => {
+                (Some(_), Some(left)) if !left.is_zero() => {
                     sleep(POLL_INTERVAL).await;
+                    wait = Some(left.saturating_sub(POLL_INTERVAL));
                     if lease != 0 {
-                        store.acquire_lease(lease, self.time.as_secs().cast_signed()).await?;
+                        store.ensure_lease(lease, self.time.as_secs().cast_signed()).await?;
+                        store.keep_alive(lease, self.time).await?;
                     }
                 }
                 _ => {
@@ -148,17 +166,28 @@ impl Marker {
             return Ok(Finding::Nothing);
         }
         let result = self.restore(store, lease).await;
+        if std::mem::replace(&mut self.disruptions, store.disruptions) != store.disruptions {
+            // A rival cannot show that it is running while etcd is disrupted.
+            self.rival = self.rival.map(|(_, time)| (Instant::now(), time));
+        }
+        self.rival.take_if(|(seen, time)| seen.elapsed() >= *time);
         self.tolerate(result)
     }
 
     async fn restore(&mut self, store: &mut Store, lease: i64) -> Result<Finding, CallError> {
         let text = self.own.encode();
-        loop {
+        let mut finding = Finding::Nothing;
+        for is_retry in [false, true, true] {
             let last = store.get_one(&self.key).await?;
             let expects = last.as_ref().map_or(0, |last| last.revision);
             let is_rolled_back = self.revision.is_some_and(|written| expects < written);
+            if is_rolled_back {
+                finding = Finding::RolledBack;
+            }
             let other = last.as_ref().map(|last| Identity::parse(&last.value));
-            let other = other.filter(|other| self.revision.is_some() && other.instance != self.own.instance);
+            let other = other.filter(|other| {
+                self.revision.is_some() && other.instance != self.own.instance && !other.has_exited
+            });
             store.metrics.twin(other.is_some() && !is_rolled_back);
             if let Some(other) = other {
                 if self.is_foreign(&other) && !other.is_waiting {
@@ -168,15 +197,18 @@ impl Marker {
                     self.report_duplicate(&other, lease);
                 }
             }
-            // The same value at a new revision is a possible successor's test of whether this process runs.
-            if self.revision == Some(expects) && last.is_some_and(|last| *last.value == text) {
-                return Ok(Finding::Nothing);
+            // The same value at a new revision is a possible successor's test of whether this process runs. After
+            // a write, it may also be that write without its response, so the next check decides.
+            let is_current = last.is_some_and(|last| *last.value == text && last.lease == lease);
+            if is_current && (is_retry || self.revision == Some(expects)) {
+                break;
             }
             if let Some(revision) = store.swap(&self.key, expects, Some(&text), lease).await? {
                 self.revision = Some(revision);
-                return Ok(if is_rolled_back { Finding::RolledBack } else { Finding::Nothing });
+                break;
             }
         }
+        Ok(finding)
     }
 
     fn report_duplicate(&mut self, other: &Identity, lease: i64) {
@@ -200,7 +232,7 @@ impl Marker {
                     "cannot detect duplicate registrators or recognize a predecessor; grant the etcd user \
                      readwrite permission on the prefix {PREFIX}"
                 );
-                self.denied = true;
+                (self.denied, self.rival) = (true, None);
                 Ok(self.revision.take().map_or(Finding::Nothing, |_| Finding::AccessLost))
             }
             Err(error) if error.kind == Kind::NoSpace => Ok(Finding::Nothing),
@@ -211,12 +243,7 @@ impl Marker {
     /// Returns whether a registrator of another engine may be writing keys under this host's name. That
     /// happens if it started while this process could not reach etcd.
     pub(super) fn has_rival(&self) -> bool {
-        self.rival.is_some_and(|(seen, time)| seen.elapsed() < time)
-    }
-
-    /// Records an etcd outage, during which a rival cannot show that it is running.
-    pub(super) fn interrupt(&mut self) {
-        self.rival = self.rival.filter(|_| self.has_rival()).map(|(_, time)| (Instant::now(), time));
+        self.rival.is_some()
     }
 
     fn is_foreign(&self, other: &Identity) -> bool {
@@ -233,6 +260,13 @@ impl Marker {
         lease != 0 || !self.is_foreign(other)
     }
 
+    /// Notes in the marker that this process has exited, unless another process wrote the marker last.
+    pub(super) async fn retire(&mut self, store: &mut Store, lease: i64) -> Result<(), CallError> {
+        let Some(revision) = self.revision else { return Ok(()) };
+        self.own.has_exited = true;
+        store.swap(&self.key, revision, Some(&self.own.encode()), lease).await.map(drop)
+    }
+
     /// Deletes the marker regardless of its writer, because a running registrator writes it again. Returns
     /// whether another registrator is running and maintains the keys.
     pub(super) async fn withdraw(&mut self, store: &mut Store, lease: i64) -> bool {
@@ -240,7 +274,7 @@ impl Marker {
             // Any other registrator has already shut down.
             Ok(None) => false,
             Ok(Some(last)) if last.instance != self.own.instance => {
-                self.revision.is_some() && self.maintains_keys(&last, lease)
+                self.revision.is_some() && !last.has_exited && self.maintains_keys(&last, lease)
             }
             // A recently detected registrator may be running even though it was not the last to write.
             _ => self.duplicate_seen_at.is_some_and(|seen| seen.elapsed() < self.time),

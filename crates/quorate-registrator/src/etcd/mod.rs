@@ -10,6 +10,7 @@ mod marker;
 mod ownership;
 mod predecessors;
 mod read;
+mod renewal;
 mod store;
 mod write;
 pub mod writer;

@@ -3,25 +3,25 @@
 // Pure code: see clippy.toml.
 #![deny(clippy::disallowed_macros, clippy::disallowed_methods, clippy::disallowed_types)]
 
-use crate::{diff::Owner, layout::Output};
+use crate::{
+    diff::Owner,
+    layout::{Output, is_same_value, target_in},
+};
 
-/// The lease and the outputs that identify this host's keys.
+/// The leases and the outputs that identify this host's keys.
 #[derive(Debug, Clone)]
 pub(super) struct Ownership {
-    /// This host's lease ID, or 0 if it uses no lease.
+    /// The ID of this host's marker, ledger and first lease.
+    pub(super) id: i64,
+    /// The lease that keys are written with, or 0 for none.
     pub(super) lease: i64,
     pub(super) outputs: Vec<Output>,
 }
 
-/// The facts besides the key and its lease that indicate ownership.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Evidence {
-    /// This host writes the key's value, or wrote it earlier.
-    pub(super) is_written: bool,
-    /// The key is one of this host's desired keys.
-    pub(super) is_desired: bool,
-    /// The value holds the address of another machine.
-    pub(super) points_elsewhere: bool,
+/// Returns the IDs that a host's lease can have. etcd denies the use of a lease that holds an inaccessible
+/// key, so a host that loses a permission moves to its other lease.
+pub(super) fn leases(id: i64) -> [i64; 2] {
+    [id, id % i64::MAX + 1]
 }
 
 impl Ownership {
@@ -30,71 +30,31 @@ impl Ownership {
         self.outputs.iter().any(|output| key.starts_with(output.prefix.as_str()))
     }
 
-    /// Returns the owner of a key that is attached to `lease`, where 0 means no lease.
-    ///
-    /// * A key on this host's lease belongs to this host.
-    /// * A key without a lease belongs to the host that its service ID names. With `-ttl 0`, it also
-    ///   belongs to the host that writes its value.
-    /// * A desired key on another lease belongs to this host if its ID or its value matches. A previous
-    ///   registrator left it behind, and that lease may expire at any time.
-    /// * Any other key is foreign.
-    pub(super) fn of(&self, key: &str, lease: i64, evidence: Evidence) -> Owner {
-        let Evidence { is_written, is_desired, points_elsewhere } = evidence;
-        let named = || {
-            // Hosts with the same name must not delete each other's keys when no lease distinguishes them.
-            (is_desired || !points_elsewhere)
-                && self
-                    .outputs
-                    .iter()
-                    .any(|output| key.starts_with(output.prefix.as_str()) && output.names_host(key))
-        };
-        match (lease, self.lease) {
-            (0, 0) if is_written || named() => Owner::Mine,
-            (0, 0) => Owner::Foreign,
-            (lease, mine) if lease == mine => Owner::Mine,
-            (0, _) if named() => Owner::Left,
-            (1.., _) if is_desired && (is_written || named()) => Owner::Left,
-            _ => Owner::Foreign,
-        }
+    /// Returns the owner of a key with this value and lease. `is_written` is whether this host is known to
+    /// have written the value, and `desired` is the value that it would write now.
+    pub(super) fn of(&self, value: &str, lease: i64, is_written: bool, desired: Option<&str>) -> Owner {
+        let is_proven = leases(self.id).contains(&lease)
+            || (is_written && lease == 0)
+            || desired.is_some_and(|desired| is_same_value(value, desired));
+        if is_proven { self.of_proven(lease) } else { Owner::Foreign }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::layout::{Format, Prefix};
+    /// Returns the state of a key that is known to belong to this host.
+    pub(super) fn of_proven(&self, lease: i64) -> Owner {
+        if lease == self.lease { Owner::Mine } else { Owner::Left }
+    }
 
-    #[test]
-    fn lease_id_and_value_determine_the_owner_of_a_key() {
-        let (named, other) = ("/registrator/web/host1:web:80", "/registrator/web/web-1");
-        // Columns: this host's lease, the key, the key's lease, whether this host writes the value, whether
-        // the key is desired, the expected owner, and the expected owner if the value is another machine's.
-        for (mine, key, lease, is_written, is_desired, owner, elsewhere) in [
-            (7, named, 7, false, false, Owner::Mine, Owner::Mine),
-            (7, other, 7, false, false, Owner::Mine, Owner::Mine),
-            (7, named, 0, false, false, Owner::Left, Owner::Foreign),
-            (7, other, 0, true, true, Owner::Foreign, Owner::Foreign),
-            (7, named, 8, true, false, Owner::Foreign, Owner::Foreign),
-            (7, named, 8, false, true, Owner::Left, Owner::Left),
-            (7, other, 8, true, true, Owner::Left, Owner::Left),
-            (7, other, 8, false, true, Owner::Foreign, Owner::Foreign),
-            (0, named, 0, false, false, Owner::Mine, Owner::Foreign),
-            (0, other, 0, true, true, Owner::Mine, Owner::Mine),
-            (0, other, 0, false, true, Owner::Foreign, Owner::Foreign),
-            (0, named, 8, true, false, Owner::Foreign, Owner::Foreign),
-            (0, named, 8, false, true, Owner::Left, Owner::Left),
-        ] {
-            let prefix = Prefix::new("registrator", true);
-            let output = Output { format: Format::Plain, prefix, host: "host1".into(), ttl: 30 };
-            let ownership = Ownership { lease: mine, outputs: vec![output] };
-            for (points_elsewhere, owner) in [(false, owner), (true, elsewhere)] {
-                let evidence = Evidence { is_written, is_desired, points_elsewhere };
-                assert_eq!(
-                    ownership.of(key, lease, evidence),
-                    owner,
-                    "{key} on {lease}, {mine} is ours, {evidence:?}"
-                );
-            }
-        }
+    /// Returns whether a key ends in a default service ID of this host, `HOST:CONTAINER:PORT`, and holds an
+    /// address with a port. Anyone can write such a key, so the form alone is no proof.
+    pub(super) fn has_default_form(&self, key: &str, value: &str) -> bool {
+        let is_port = |text: &str| text.parse::<u16>().is_ok();
+        let has_default_id = |output: &Output| {
+            let id = key.rsplit('/').next().and_then(|id| id.strip_prefix(&output.host)).unwrap_or_default();
+            matches!(Vec::from_iter(id.split(':')).as_slice(),
+                ["", _, port] | ["", _, port, "udp" | "sctp"] if is_port(port))
+        };
+        let mut outputs = self.outputs.iter().filter(|output| key.starts_with(output.prefix.as_str()));
+        outputs.any(|output| output.names_host(key) && has_default_id(output))
+            && target_in(value).rsplit_once(':').is_some_and(|(_, port)| is_port(port))
     }
 }

@@ -4,17 +4,16 @@
 //! A registrator has exited if its container no longer runs, or if it does not react when its marker is
 //! rewritten. A registrator that reacts shares the engine on purpose, and keeps its keys.
 
-use etcd_client::GetOptions;
 use tokio::time::Instant;
 
 use super::{
-    error::{CallError, optional},
+    error::CallError,
     identity::Identity,
-    lease::lease_id,
+    lease::Scope,
     marker::{MAX_RESPONSE_TIME, Marker, PREFIX, marker_key},
     store::Store,
 };
-use crate::{container::is_short_id, docker::Engine, layout::Output};
+use crate::{container::is_short_id, docker::Engine};
 
 /// A registrator that has exited.
 pub(super) struct Predecessor {
@@ -28,6 +27,9 @@ pub(super) struct Predecessor {
 /// The other registrators of this engine and prefix that may turn out to be predecessors.
 pub(super) struct Predecessors {
     engine: Engine,
+    scope: Scope,
+    /// Whether the markers have been read to find the candidates.
+    pub(super) is_searched: bool,
     candidates: Vec<(i64, Probe)>,
 }
 
@@ -38,6 +40,8 @@ enum Probe {
     Sent {
         revision: i64,
         deadline: Instant,
+        /// The number of disruptions so far. After another one, a missing answer proves nothing.
+        disruptions: u64,
     },
     /// The registrator is running, but is probably being replaced, so its container is still watched.
     Answered,
@@ -45,24 +49,19 @@ enum Probe {
 }
 
 impl Predecessors {
-    pub(super) fn new(engine: Engine) -> Self {
-        Self { engine, candidates: Vec::new() }
+    pub(super) fn new(engine: Engine, scope: Scope) -> Self {
+        Self { engine, scope, is_searched: false, candidates: Vec::new() }
     }
 
     /// Reads all markers to find the candidates.
-    pub(super) async fn search(
-        &mut self,
-        store: &mut Store,
-        marker: &Marker,
-        outputs: &[Output],
-    ) -> Result<(), CallError> {
+    async fn search(&mut self, store: &mut Store, marker: &Marker) -> Result<(), CallError> {
         self.candidates.clear();
         // Marker keys end in hexadecimal digits, which sort before the ledgers.
         let end = format!("{PREFIX}g").into_bytes();
-        let scan = store.scan(PREFIX, end, GetOptions::new(), |key, state| {
+        let scan = store.scan(PREFIX, end, |key, state| {
             let other = Identity::parse(&state.value);
-            let id = lease_id(outputs, other.name());
-            // The ID is derived from the prefix, so the key differs if the other registrator's prefix does.
+            let id = self.scope.lease_id(other.name());
+            // The ID is derived from the scope, so the key differs if the other registrator's scope does.
             if key != marker_key(id) || key == marker.key {
                 return;
             }
@@ -76,11 +75,13 @@ impl Predecessors {
                 );
             }
         });
-        optional(scan.await)
+        scan.await?;
+        self.is_searched = true;
+        Ok(())
     }
 
-    pub(super) fn has_unprobed(&self) -> bool {
-        self.candidates.iter().any(|(_, probe)| matches!(probe, Probe::Unsent))
+    pub(super) fn is_probing(&self) -> bool {
+        self.candidates.iter().any(|(_, probe)| matches!(probe, Probe::Sent { .. }))
     }
 
     /// Advances the probes. Returns each predecessor until its marker is deleted.
@@ -89,11 +90,13 @@ impl Predecessors {
         store: &mut Store,
         marker: &Marker,
     ) -> Result<Vec<Predecessor>, CallError> {
+        if !self.is_searched {
+            self.search(store, marker).await?;
+        }
         let mut exited = Vec::new();
         for (id, probe) in &mut self.candidates {
             let (key, now) = (marker_key(*id), Instant::now());
-            let found =
-                optional(store.get_one(&key).await)?.map(|state| (Identity::parse(&state.value), state));
+            let found = store.get_one(&key).await?.map(|state| (Identity::parse(&state.value), state));
             // The keys under the name of a waiting registrator may belong to another engine.
             let Some((other, state)) =
                 found.filter(|(other, _)| other.shares_run(&marker.runs) && !other.is_waiting)
@@ -101,8 +104,15 @@ impl Predecessors {
                 *probe = Probe::Closed;
                 continue;
             };
+            if matches!(*probe, Probe::Sent { revision, disruptions, .. }
+                if revision == state.revision && disruptions != store.disruptions)
+            {
+                *probe = Probe::Unsent;
+            }
             let has_exited = match (*probe, &other.container) {
-                (Probe::Sent { revision, deadline }, _) if revision == state.revision && now >= deadline => {
+                (Probe::Sent { revision, deadline, .. }, _)
+                    if revision == state.revision && now >= deadline =>
+                {
                     true
                 }
                 (_, Some(container)) => self.engine.is_running(container).await == Ok(false),
@@ -117,7 +127,11 @@ impl Predecessors {
                     let time = other.response_time.unwrap_or(MAX_RESPONSE_TIME).min(MAX_RESPONSE_TIME);
                     // After a failure, such as the expiry of the other lease, the next check tries again.
                     if let Ok(Some(revision)) = sent {
-                        *probe = Probe::Sent { revision, deadline: Instant::now() + time };
+                        *probe = Probe::Sent {
+                            revision,
+                            deadline: Instant::now() + time,
+                            disruptions: store.disruptions,
+                        };
                     }
                 }
                 Probe::Sent { revision, .. } if revision != state.revision => {
@@ -130,14 +144,5 @@ impl Predecessors {
         }
         self.candidates.retain(|(_, probe)| !matches!(probe, Probe::Closed));
         Ok(exited)
-    }
-
-    /// Records an etcd outage, during which no registrator can answer a probe.
-    pub(super) fn interrupt(&mut self) {
-        for (_, probe) in &mut self.candidates {
-            if matches!(probe, Probe::Sent { .. }) {
-                *probe = Probe::Unsent;
-            }
-        }
     }
 }

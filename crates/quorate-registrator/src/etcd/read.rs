@@ -5,14 +5,13 @@ use std::sync::Arc;
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 
 use super::{
-    error::CallError,
-    ownership::{Evidence, Ownership},
+    error::{CallError, Kind},
     store::Store,
 };
-use crate::diff::{MAX_OPERATIONS, Owner};
+use crate::diff::MAX_OPERATIONS;
 
-/// The page size of a range request.
-const PAGE: i64 = 2_000;
+/// The largest page of a range request.
+const PAGE: i64 = 512;
 
 /// The maximum response size in bytes. It must fit 128 values of 64 KiB.
 pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
@@ -31,40 +30,43 @@ pub(super) struct KeyState {
 pub(super) type KeyStates = Vec<(Arc<str>, Option<KeyState>)>;
 
 impl Store {
-    /// Lists the keys under `prefix` that belong to this host, judging by their names and leases only.
-    pub(super) async fn keys(
+    /// Visits the keys under a prefix.
+    pub(super) async fn scan_prefix(
         &mut self,
-        ownership: &Ownership,
         prefix: &str,
-    ) -> Result<Vec<String>, CallError> {
-        let mut mine = Vec::new();
-        self.scan(prefix, range_end(prefix), GetOptions::new().with_keys_only(), |key, state| {
-            if ownership.of(key, state.lease, Evidence::default()) != Owner::Foreign {
-                mine.push(key.to_owned());
-            }
-        })
-        .await?;
-        Ok(mine)
+        visit: impl FnMut(&str, KeyState),
+    ) -> Result<(), CallError> {
+        // etcd rejects an empty key.
+        self.scan(if prefix.is_empty() { "\0" } else { prefix }, range_end(prefix), visit).await
     }
 
-    /// Visits the keys from `start` up to, but not including, `end`.
+    /// Visits the keys from `start` up to, but not including, `end`. Always reads the values, because etcd 3.7
+    /// otherwise omits the leases.
     pub(super) async fn scan(
         &mut self,
         start: &str,
         end: Vec<u8>,
-        options: GetOptions,
         mut visit: impl FnMut(&str, KeyState),
     ) -> Result<(), CallError> {
-        let mut from = start.as_bytes().to_vec();
-        let options = options.with_range(end).with_limit(PAGE);
+        let (mut from, mut limit) = (start.as_bytes().to_vec(), PAGE);
         loop {
-            let (start, options) = (from.clone(), options.clone());
+            let (start, options) =
+                (from.clone(), GetOptions::new().with_range(end.clone()).with_limit(limit));
             let page = self
                 .call("list the keys", move |client| async move {
                     let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
                     kv.get(start, Some(options)).await
                 })
-                .await?;
+                .await;
+            let page = match page {
+                // Other writers' values can have any size.
+                Err(error) if error.kind == Kind::Refused && limit > 1 => {
+                    limit = (limit / 8).max(1);
+                    continue;
+                }
+                page => page?,
+            };
+            limit = PAGE.min(limit * 2);
             for kv in page.kvs() {
                 visit(&String::from_utf8_lossy(kv.key()), key_state(kv));
             }
@@ -80,23 +82,46 @@ impl Store {
 
     /// Reads the current state of one key.
     pub(super) async fn get_one(&mut self, key: &str) -> Result<Option<KeyState>, CallError> {
-        Ok(self.get(&[key.to_owned()]).await?.into_iter().find_map(|(_, found)| found))
+        let responses = self.apply_each("read a key", &[TxnOp::get(key, None)]).await?;
+        let responses = responses.into_iter().collect::<Result<_, _>>()?;
+        Ok(key_states([key].into_iter(), responses).into_iter().find_map(|(_, found)| found))
     }
 
-    /// Reads the current state of the given keys.
-    pub(super) async fn get(&mut self, keys: &[String]) -> Result<KeyStates, CallError> {
+    /// Reads the current state of the given keys. Omits a key that etcd refuses to read.
+    pub(super) async fn get(&mut self, keys: Vec<Arc<str>>) -> Result<KeyStates, CallError> {
         let mut found = Vec::new();
         for chunk in keys.chunks(MAX_OPERATIONS) {
-            let gets: Vec<TxnOp> = chunk.iter().map(|key| TxnOp::get(key.as_str(), None)).collect();
-            let response = self
-                .call("read the keys", move |client| async move {
-                    let mut kv = client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES);
-                    kv.txn(Txn::new().and_then(gets)).await
-                })
-                .await?;
-            found.extend(key_states(chunk.iter().map(String::as_str), response.op_responses()));
+            let gets: Vec<TxnOp> = chunk.iter().map(|key| TxnOp::get(&**key, None)).collect();
+            let responses = self.apply_each("read the keys", &gets).await?;
+            for (key, response) in chunk.iter().zip(responses) {
+                if let Ok(TxnOpResponse::Get(got)) = response {
+                    found.push((key.clone(), got.kvs().first().map(key_state)));
+                }
+            }
         }
         Ok(found)
+    }
+
+    /// Applies independent operations in as few transactions as etcd accepts, and returns the result of each.
+    pub(super) async fn apply_each(
+        &mut self,
+        description: &'static str,
+        operations: &[TxnOp],
+    ) -> Result<Vec<Result<TxnOpResponse, CallError>>, CallError> {
+        let (mut parts, mut results) = (Vec::from_iter(operations.rchunks(MAX_OPERATIONS)), Vec::new());
+        while let Some(part) = parts.pop() {
+            let txn = Txn::new().and_then(part);
+            let response = self.call(description, move |client| async move {
+                client.kv_client().max_decoding_message_size(MAX_RESPONSE_BYTES).txn(txn).await
+            });
+            match response.await {
+                Ok(response) => results.extend(response.op_responses().into_iter().map(Ok)),
+                Err(error) if !error.kind.is_rejection() => return Err(error),
+                Err(error) if part.len() == 1 => results.push(Err(error)),
+                Err(_) => parts.extend(part.rchunks(part.len().div_ceil(2))),
+            }
+        }
+        Ok(results)
     }
 }
 

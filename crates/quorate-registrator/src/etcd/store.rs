@@ -1,28 +1,56 @@
 //! Calls etcd with a deadline, and fails over between endpoints.
+//!
+//! A slow member cannot be told from one that hangs. Calls are therefore hedged: a request without a response
+//! is also sent to the next endpoint, and the first response counts.
+
+use std::{sync::Arc, time::Duration};
 
 use etcd_client::{Client, Error, ResponseHeader};
-use tokio::{task::JoinSet, time::timeout};
+use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
 use super::{
-    connect::{CALL_TIMEOUT, Connection, connect},
+    connect::{Connection, connect, expects_tls},
     endpoints::{self, Endpoint},
     error::{CallError, Kind},
 };
 use crate::{cli::Access, metrics::Metrics};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The wait before the next endpoint is tried. etcd elects a new leader in this time.
+const HEDGE_DELAY: Duration = Duration::from_secs(2);
+
+/// The wait before a silent endpoint is tried again, on a new connection. etcd reports its own timeout after
+/// 7 s, and earlier duplicates would only add to its load.
+const REPEAT_DELAY: Duration = Duration::from_secs(8);
 
 /// An etcd client that uses one endpoint until it fails.
 pub(super) struct Store {
     access: Access,
     /// Whether to use other members when no configured endpoint responds.
     pub(super) discovers: bool,
+    route: Arc<Mutex<Route>>,
+    /// The search for a configured endpoint while a discovered one is in use. It runs in the background, so
+    /// that an endpoint that hangs delays no write.
+    search: JoinSet<Option<(Endpoint, Connection)>>,
+    repeat_delay: Duration,
+    /// Increases whenever a response is late or lost. etcd may apply such a request after its call returned.
+    pub(super) disruptions: u64,
+    pub(super) metrics: Metrics,
+}
+
+/// What the clients of one process know about the endpoints.
+#[derive(Default)]
+struct Route {
     discovered: Vec<Endpoint>,
     /// The endpoint that responded last.
     current: Endpoint,
     connection: Option<Connection>,
-    /// The search for a configured endpoint while a discovered one is in use. It runs in the background, so
-    /// that an endpoint that hangs delays no write.
-    search: JoinSet<Option<(Endpoint, Connection)>>,
-    pub(super) metrics: Metrics,
 }
 
 impl Store {
@@ -30,21 +58,26 @@ impl Store {
         Self {
             access,
             discovers: false,
-            discovered: Vec::new(),
-            current: Endpoint::default(),
-            connection: None,
+            route: Arc::default(),
             search: JoinSet::new(),
+            repeat_delay: REPEAT_DELAY,
+            disruptions: 0,
             metrics,
         }
     }
 
-    /// Returns the current endpoint.
-    pub(super) fn endpoint(&self) -> &str {
-        &self.current.url
+    /// Returns a second client, which repeats a request often enough to save a lease with this TTL.
+    pub(super) fn for_renewals(&self, ttl: Duration) -> Self {
+        let (route, repeat_delay) = (Arc::clone(&self.route), HEDGE_DELAY.min(ttl / 6));
+        Self { route, repeat_delay, ..Self::new(self.access.clone(), self.metrics.clone()) }
     }
 
-    /// Makes a call. After a connection or authentication failure, tries every endpoint once, the configured
-    /// ones first. The call must therefore be safe to repeat.
+    /// Returns the current endpoint.
+    pub(super) fn endpoint(&self) -> String {
+        self.route.lock().current.url.clone()
+    }
+
+    /// Makes a call, which must be safe to repeat. Fails once every endpoint has failed, or at the deadline.
     pub(super) async fn call<T, F>(
         &mut self,
         description: &'static str,
@@ -53,48 +86,70 @@ impl Store {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        if let Some(Connection { client, skipped_login }) = self.connection.clone() {
-            let result = with_deadline(description, self.endpoint(), Box::pin(work.clone()(client))).await;
-            match self.counted(result) {
-                // Once authentication is enabled, etcd takes the user from the client certificate instead.
-                Err(error) if error.kind == Kind::Denied && skipped_login => {}
-                Err(error) if error.kind.needs_connection() => {}
-                result => return result,
+        let (start, mut round) = (Instant::now(), Instant::now());
+        let (mut untried, mut silent, mut errors) = (self.candidates(), Vec::new(), Vec::new());
+        let mut established = self.established();
+        let mut attempts = FuturesUnordered::new();
+        while start.elapsed() < CALL_TIMEOUT {
+            let next = established.take().or_else(|| {
+                let index = untried.iter().position(|endpoint| !silent.contains(endpoint))?;
+                Some((untried.remove(index), None))
+            });
+            if let Some((endpoint, connection)) = next {
+                silent.push(endpoint.clone());
+                attempts.push(attempt(&self.access, endpoint, connection, description, work.clone()));
             }
-            self.connection = None;
-        }
-        let mut candidates = endpoints::configured(&self.access.endpoints, self.endpoint());
-        candidates.extend(self.discovered.iter().cloned());
-        let mut errors = Vec::new();
-        for endpoint in candidates {
-            let connection = match self.counted(connect(&self.access, &endpoint).await) {
-                Ok(connection) => connection,
-                Err(error) => {
+            match timeout(HEDGE_DELAY.min(self.repeat_delay), attempts.next()).await {
+                Ok(None) => break,
+                Ok(Some((endpoint, Ok(Response { result, new_connection })))) => {
+                    if let Some(connection) = new_connection {
+                        self.switch_to(endpoint, connection);
+                    }
+                    return result.inspect_err(|error| self.metrics.etcd_error(error.kind.name()));
+                }
+                Ok(Some((endpoint, Err(error)))) => {
+                    self.metrics.etcd_error(error.kind.name());
+                    silent.retain(|other| *other != endpoint);
+                    if error.is_server_timeout() && !untried.contains(&endpoint) {
+                        untried.push(endpoint);
+                    }
                     errors.push(error);
-                    continue;
                 }
-            };
-            let call = Box::pin(work.clone()(connection.client.clone()));
-            match self.counted(with_deadline(description, &endpoint.url, call).await) {
-                Err(error) if error.kind.needs_connection() => errors.push(error),
-                result => {
-                    self.switch_to(endpoint, connection);
-                    return result;
+                Err(_) => {
+                    if round.elapsed() >= self.repeat_delay
+                        && untried.iter().all(|next| silent.contains(next))
+                    {
+                        (untried, silent, round) = (self.candidates(), Vec::new(), Instant::now());
+                    }
                 }
             }
+            self.disruptions += 1;
         }
-        // A rejected password explains more than a member that is down.
-        let error = errors.into_iter().min_by_key(|error| error.kind == Kind::Away);
-        Err(error.unwrap_or_else(|| CallError::other(description, "ETCD_ENDPOINTS", "the list is empty")))
+        self.route.lock().connection = None;
+        if let Some(endpoint) = silent.iter().chain(&untried).next() {
+            self.metrics.etcd_error(Kind::Away.name());
+            errors.push(CallError::timed_out(description, &endpoint.url, CALL_TIMEOUT));
+        }
+        Err(explain(description, errors).await)
     }
 
-    fn counted<T>(&self, result: Result<T, CallError>) -> Result<T, CallError> {
-        result.inspect_err(|error| self.metrics.etcd_error(error.kind.name()))
+    fn established(&self) -> Option<(Endpoint, Option<Connection>)> {
+        let route = self.route.lock();
+        route.connection.clone().map(|connection| (route.current.clone(), Some(connection)))
     }
 
-    fn switch_to(&mut self, endpoint: Endpoint, connection: Connection) {
+    /// Returns all endpoints, the configured ones first.
+    fn candidates(&self) -> Vec<Endpoint> {
+        let route = self.route.lock();
+        let mut all = endpoints::configured(&self.access.endpoints, &route.current.url);
+        all.extend(route.discovered.iter().cloned());
+        all
+    }
+
+    fn switch_to(&self, endpoint: Endpoint, connection: Connection) {
+        let mut route = self.route.lock();
         match endpoint.discovered_in {
-            _ if endpoint == self.current => {}
+            _ if endpoint == route.current => {}
             None => tracing::info!(endpoint = endpoint.url, "connected to etcd"),
             Some(_) => tracing::warn!(
                 endpoint = endpoint.url,
@@ -102,13 +157,13 @@ impl Store {
                  update the endpoints before the registrator restarts"
             ),
         }
-        (self.current, self.connection) = (endpoint, Some(connection));
+        (route.current, route.connection) = (endpoint, Some(connection));
     }
 
     /// Reads the members' client URLs, and returns to a configured endpoint if one responds again.
-    pub(super) async fn refresh_endpoints(&mut self) {
+    pub(super) async fn refresh_endpoints(&mut self) -> Result<(), CallError> {
         let found = self.search.try_join_next();
-        if self.current.discovered_in.is_some() {
+        if self.route.lock().current.discovered_in.is_some() {
             if let Some(Ok(Some((endpoint, connection)))) = found {
                 self.switch_to(endpoint, connection);
             } else if self.search.is_empty() {
@@ -116,41 +171,78 @@ impl Store {
             }
         }
         if !self.discovers {
-            return;
+            return Ok(());
         }
         let list = |client: Client| async move { client.cluster_client().member_list().await };
         match self.call("list the members", list).await {
             Ok(list) => {
                 let cluster_id = list.header().map_or(0, ResponseHeader::cluster_id);
                 let urls = list.members().iter().flat_map(|member| member.client_urls());
-                self.discovered = endpoints::discovered(&self.access.endpoints, cluster_id, urls);
+                self.route.lock().discovered =
+                    endpoints::discovered(&self.access.endpoints, cluster_id, urls);
             }
-            // The last list still applies, and the next call reports an outage.
-            Err(error) if error.kind.needs_connection() => {}
+            Err(error) if error.kind.needs_connection() => return Err(error),
             Err(error) => {
                 tracing::warn!(error = error.message, "cannot list etcd's members to discover endpoints");
                 self.discovers = false;
             }
         }
+        Ok(())
     }
 }
 
-async fn with_deadline<T>(
+/// A response that another connection would not improve.
+struct Response<T> {
+    result: Result<T, CallError>,
+    new_connection: Option<Connection>,
+}
+
+/// Sends a request to one endpoint, on a new connection unless one is `established`.
+async fn attempt<T, F: Future<Output = Result<T, Error>>>(
+    access: &Access,
+    endpoint: Endpoint,
+    established: Option<Connection>,
     description: &'static str,
-    url: &str,
-    call: impl Future<Output = Result<T, Error>>,
-) -> Result<T, CallError> {
-    match timeout(CALL_TIMEOUT, call).await {
-        Ok(result) => result.map_err(|error| CallError::of(description, url, &error)),
-        Err(_) => Err(CallError::timed_out(description, url, CALL_TIMEOUT)),
-    }
+    work: impl FnOnce(Client) -> F,
+) -> (Endpoint, Result<Response<T>, CallError>) {
+    let is_new = established.is_none();
+    let connection = match established {
+        Some(connection) => connection,
+        None => match connect(access, &endpoint).await {
+            Ok(connection) => connection,
+            Err(error) => return (endpoint, Err(error)),
+        },
+    };
+    let result = Box::pin(work(connection.client.clone())).await;
+    let response = match result.map_err(|error| CallError::of(description, &endpoint.url, &error)) {
+        // Once authentication is enabled, etcd takes the user from the client certificate instead.
+        Err(error) if error.kind == Kind::Denied && connection.skipped_login && !is_new => Err(error),
+        Err(error) if error.kind.needs_connection() => Err(error),
+        result => Ok(Response { result, new_connection: is_new.then_some(connection) }),
+    };
+    (endpoint, response)
 }
 
-/// Connects to the first configured endpoint that responds and has a leader.
+/// Returns the most useful of the errors of a call's attempts.
+async fn explain(description: &'static str, errors: Vec<CallError>) -> CallError {
+    // A rejected password explains more than a member that is down.
+    let Some(mut error) = errors.into_iter().min_by_key(|error| error.kind == Kind::Away) else {
+        return CallError::other(description, "ETCD_ENDPOINTS", "the list is empty");
+    };
+    if error.kind == Kind::Away && timeout(HEDGE_DELAY, expects_tls(&error.endpoint)).await == Ok(true) {
+        error.message =
+            "the server expects TLS; use an etcds:// URI, and set ETCD_CA_CERT_FILE, ETCD_CERT_FILE \
+                         and ETCD_KEY_FILE"
+                .into();
+    }
+    error
+}
+
+/// Connects to the first configured endpoint that responds promptly and has a leader.
 async fn find_configured(access: Access) -> Option<(Endpoint, Connection)> {
     for endpoint in endpoints::configured(&access.endpoints, "") {
-        if let Ok(connection) = connect(&access, &endpoint).await
-            && let Ok(Ok(_)) = timeout(CALL_TIMEOUT, connection.client.cluster_client().member_list()).await
+        if let Ok(Ok(connection)) = timeout(HEDGE_DELAY, connect(&access, &endpoint)).await
+            && let Ok(Ok(_)) = timeout(HEDGE_DELAY, connection.client.cluster_client().member_list()).await
         {
             return Some((endpoint, connection));
         }

@@ -1,5 +1,7 @@
 //! Writes keys to etcd in guarded transactions.
 
+use std::time::Duration;
+
 use etcd_client::{Compare, CompareOp, DeleteOptions, PutOptions, Txn, TxnOp};
 
 use super::{
@@ -8,6 +10,9 @@ use super::{
     store::Store,
 };
 use crate::diff::Operation;
+
+/// How long a write without a response is assumed to be still on its way.
+pub(super) const MAX_WRITE_DELAY: Duration = Duration::from_secs(300);
 
 /// The result of a transaction.
 pub(super) enum Outcome {

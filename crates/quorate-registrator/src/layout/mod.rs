@@ -143,6 +143,30 @@ pub fn address_in(value: &str) -> Option<String> {
     Some(address.trim_matches(['[', ']'])).filter(|address| !address.is_empty()).map(str::to_owned)
 }
 
+/// Returns the part of a value in any format that clients connect to, such as `ADDRESS:PORT`.
+pub(crate) fn target_in(value: &str) -> String {
+    let object: serde_json::Value = serde_json::from_str(value).unwrap_or_default();
+    let text = |field: &str| object.get(field)?.as_str();
+    match (text("address").or(text("Addr")), text("host"), object.get("port")) {
+        (Some(address), ..) => address.to_owned(),
+        (None, Some(host), Some(port)) => format!("{host}:{port}"),
+        _ => value.to_owned(),
+    }
+}
+
+/// Returns the part of a key in any format that the instances of a service share.
+pub(crate) fn service_in(key: &str) -> &str {
+    key.rsplit_once("/loadbalancer/servers/").or(key.rsplit_once('/')).map_or(key, |(service, _)| service)
+}
+
+/// Returns whether a stored value is the desired one. Other registrators write only the host and the port of a
+/// DNS record, which counts as the same.
+pub(crate) fn is_same_value(stored: &str, desired: &str) -> bool {
+    let rest = stored.strip_suffix('}').and_then(|fields| desired.strip_prefix(fields));
+    stored == desired
+        || (desired.starts_with(r#"{"host":"#) && rest.is_some_and(|rest| rest.starts_with(r#","ttl":"#)))
+}
+
 /// Serializes a value to JSON. This cannot fail, because the values hold only strings and numbers.
 fn to_json(value: &impl Serialize) -> String {
     serde_json::to_string(value).unwrap_or_default()

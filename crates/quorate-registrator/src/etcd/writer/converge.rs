@@ -1,16 +1,27 @@
 //! Writes the difference between the desired keys and the keys that were observed in etcd.
+//!
+//! An operation that etcd rejects is singled out and postponed, so that it holds up no other key.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use super::Writer;
+use tokio::time::Instant;
+
+use super::{Task, Writer};
 use crate::{
-    diff::{Difference, Entries, Operation, Owner, applied, difference},
+    container::printable,
+    diff::{Change, Difference, Entries, Operation, Owner, applied, plan},
     etcd::{
         error::{CallError, Kind},
-        ledger::{Records, records},
+        ledger::records,
         write::Outcome,
     },
 };
+
+/// How often the guard of an operation may fail in one pass before the operation is postponed.
+const MAX_GUARD_FAILURES: u32 = 3;
 
 impl Writer {
     /// Returns the number of this host's keys in etcd.
@@ -18,73 +29,167 @@ impl Writer {
         self.mirror.values().filter(|seen| seen.owner == Owner::Mine).count()
     }
 
-    /// Writes the difference between the desired keys and the mirror.
-    pub(super) async fn converge(&mut self, desired: &Entries) -> Result<(), CallError> {
-        let is_recorded = self.ttl.is_none() && !self.marker.denied;
-        let records = if is_recorded { records(desired) } else { Records::new() };
-        self.ledger.add(&mut self.store, &records).await?;
-        self.write_difference(desired).await?;
-        self.ledger.retain(&mut self.store, &records).await
-    }
-
-    async fn write_difference(&mut self, desired: &Entries) -> Result<(), CallError> {
-        // A failed guard returns the current state of its keys for the next round. A few rounds are enough
-        // unless another client keeps writing the same keys.
-        for _ in 0..8 {
+    /// Writes the difference between the desired keys and the mirror. Returns `false` if it stopped early
+    /// because the desired keys have changed, so that new removals do not wait for a long series of additions.
+    pub(super) async fn converge(&mut self, desired: &Entries) -> Result<bool, CallError> {
+        let mut guard_failures = BTreeMap::new();
+        let mut has_written = false;
+        loop {
             self.mirror.retain(|key, seen| seen.owner != Owner::Foreign || desired.contains_key(key));
-            let found = difference(desired, &self.mirror, self.on_conflict);
+            let (found, postponed) =
+                plan(desired, &self.mirror, self.on_conflict, |change| self.rejected.contains_key(change));
+            self.rejected.retain(|change, _| postponed.contains(change));
             self.log_conflicts(&found, desired);
             if found.batches.is_empty() {
                 self.store.metrics.written(self.count(), found.conflicts.len());
-                return Ok(());
+                return self.rejected.values().next().cloned().map_or(Ok(true), Err);
             }
-            let mut full = None;
-            for batch in &found.batches {
-                match self.commit(batch, desired).await {
-                    Err(error) if error.kind == Kind::NoSpace => {
-                        full = Some(error);
-                        // A full database rejects transactions with puts, but accepts those that only delete.
-                        let deletes: Vec<Operation> =
-                            batch.iter().filter(|op| op.value.is_none()).cloned().collect();
-                        if !deletes.is_empty() {
-                            self.commit(&deletes, desired).await?;
+            self.enqueue(Task::WriteLedger);
+            for batch in found.batches {
+                if std::mem::replace(&mut has_written, true) && self.updates.has_changed().unwrap_or(false) {
+                    return Ok(false);
+                }
+                if !self.write_batch(batch, desired, &mut guard_failures).await? {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Writes a batch, in ever smaller parts if etcd rejects it. Returns whether all of it was written.
+    async fn write_batch(
+        &mut self,
+        batch: Vec<Operation>,
+        desired: &Entries,
+        guard_failures: &mut BTreeMap<Change, u32>,
+    ) -> Result<bool, CallError> {
+        if let Err(error) = self.record_ahead(&batch).await {
+            // Only the puts need their records.
+            let removals = Vec::from_iter(batch.into_iter().take_while(|op| op.value.is_none()));
+            if !removals.is_empty() {
+                self.commit(&removals, desired).await?;
+            }
+            return Err(error);
+        }
+        let (mut parts, mut is_complete) = (vec![batch], true);
+        while let Some(mut part) = parts.pop() {
+            // A later delete may rely on a put that has failed.
+            part.retain(|operation| is_complete || operation.value.is_some());
+            if part.is_empty() {
+                continue;
+            }
+            match self.commit(&part, desired).await {
+                Ok(outdated) => {
+                    for change in outdated {
+                        is_complete = false;
+                        let failures = guard_failures.entry(change.clone()).or_default();
+                        *failures += 1;
+                        if *failures >= MAX_GUARD_FAILURES {
+                            let message = "another client keeps modifying the key";
+                            self.postpone(
+                                change,
+                                CallError::other("write the keys", &self.store.endpoint(), message),
+                            );
                         }
                     }
-                    result => result?,
                 }
-            }
-            if let Some(error) = full {
-                return Err(error);
+                // A full database rejects every put, but accepts transactions that only delete.
+                Err(error) if error.kind == Kind::NoSpace && part.iter().any(|op| op.value.is_some()) => {
+                    is_complete = false;
+                    let puts = part.iter().filter(|operation| operation.value.is_some());
+                    self.rejected.extend(puts.map(|put| (put.change(), error.clone())));
+                }
+                Err(error) if error.kind.is_rejection() => match part.as_slice() {
+                    [operation] => {
+                        is_complete = false;
+                        self.postpone(operation.change(), error);
+                    }
+                    _ => parts.extend([part.split_off(part.len() / 2), part]),
+                },
+                Err(error) => return Err(error),
             }
         }
-        Err(CallError::other("write the keys", self.store.endpoint(), "another client keeps modifying them"))
+        Ok(is_complete)
     }
 
-    async fn commit(&mut self, batch: &[Operation], desired: &Entries) -> Result<(), CallError> {
-        match self.store.commit(self.ownership.lease, batch).await? {
+    fn postpone(&mut self, change: Change, mut error: CallError) {
+        error.message = format!("{}: {}", printable(&change.0), error.message);
+        self.rejected.insert(change, error);
+    }
+
+    /// Lets the next pass try one of the postponed operations. If that one succeeds, the others follow.
+    pub(super) fn retry_one_rejected(&mut self) {
+        let next = self.rejected.keys().find(|change| Some(*change) > self.retried.as_ref());
+        self.retried = next.or(self.rejected.keys().next()).cloned();
+        if let Some(change) = &self.retried {
+            self.rejected.remove(change);
+        }
+    }
+
+    /// Commits one transaction. Returns the operations whose guard failed.
+    async fn commit(&mut self, batch: &[Operation], desired: &Entries) -> Result<Vec<Change>, CallError> {
+        let mut first_attempts = Vec::from_iter(batch.iter().map(Operation::change));
+        first_attempts.retain(|change| self.unconfirmed.insert(change.clone(), Instant::now()).is_none());
+        let disruptions = self.store.disruptions;
+        let outcome = self.store.commit(self.ownership.lease, batch).await;
+        if self.store.disruptions == disruptions {
+            first_attempts.iter().for_each(|change| _ = self.unconfirmed.remove(change));
+        }
+        match outcome? {
             Outcome::Done(revision) => {
-                self.log_changes(batch, desired);
+                batch.iter().for_each(|operation| self.log_change(&operation.change(), desired));
                 applied(&mut self.mirror, batch, revision);
+                if self.retried.take_if(|retried| batch.iter().any(|op| op.change() == *retried)).is_some() {
+                    self.rejected.clear();
+                }
+                Ok(Vec::new())
             }
-            Outcome::GuardFailed(found) => self.update_mirror(found, desired),
+            Outcome::GuardFailed(found) => {
+                let revisions =
+                    found.iter().map(|(_, state)| state.as_ref().map_or(0, |state| state.revision));
+                let outdated = batch.iter().zip(revisions).filter(|(op, revision)| op.expects != *revision);
+                let outdated = outdated.map(|(operation, _)| operation.change()).collect();
+                self.update_mirror(found, desired);
+                Ok(outdated)
+            }
         }
-        Ok(())
     }
 
-    /// Logs one line for each change.
-    fn log_changes(&mut self, batch: &[Operation], desired: &Entries) {
-        for op in batch {
-            match (desired.get(&op.key), &op.value) {
-                (Some(target), Some(_)) => {
-                    let verb = if self.mirror.contains_key(&op.key) { "refreshed" } else { "added" };
-                    tracing::info!("{verb}: {} {} = {}", target.service, op.key, target.value);
-                    self.labels.insert(op.key.clone(), target.service.clone());
-                }
-                _ => {
-                    let service = self.labels.remove(&op.key);
-                    tracing::info!("removed: {} {}", service.as_deref().unwrap_or("-"), op.key);
-                }
-            }
+    /// Records the puts of a batch in the ledger. If etcd rejects that, [`Self::write_ledger`] reports it.
+    async fn record_ahead(&mut self, batch: &[Operation]) -> Result<(), CallError> {
+        if self.ttl.is_some() || self.marker.denied {
+            return Ok(());
+        }
+        let puts = records(batch.iter().filter_map(|op| Some((&op.key, op.value.as_ref()?))));
+        match self.ledger.add(&mut self.store, &puts).await {
+            Err(error) if error.kind.needs_connection() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the ledger list exactly the keys that this host may have without a lease.
+    pub(super) async fn write_ledger(&mut self) -> Result<(), CallError> {
+        if self.marker.denied || (self.ttl.is_some() && self.ledger.is_empty()) {
+            return Ok(());
+        }
+        let is_listed = |owner| owner == Owner::Left || (owner == Owner::Mine && self.ttl.is_none());
+        let owned = self.mirror.iter().filter(|(_, seen)| is_listed(seen.owner));
+        let mut all = records(owned.map(|(key, seen)| (key, &seen.value)));
+        let added = if self.ttl.is_none() { self.ledger.add(&mut self.store, &all).await } else { Ok(()) };
+        all.extend(records(self.unconfirmed.keys().filter_map(|(key, value)| Some((key, value.as_ref()?)))));
+        added.and(self.ledger.retain(&mut self.store, &all).await)
+    }
+
+    /// Logs a change that the mirror does not show yet.
+    pub(super) fn log_change(&mut self, (key, value): &Change, desired: &Entries) {
+        if let Some(value) = value {
+            let verb = if self.mirror.contains_key(key) { "refreshed" } else { "added" };
+            let service = desired.get(key).map_or_else(|| "-".into(), |target| target.service.clone());
+            tracing::info!("{verb}: {service} {key} = {}", printable(value));
+            self.labels.insert(key.clone(), service);
+        } else {
+            let service = self.labels.remove(key);
+            tracing::info!("removed: {} {}", service.as_deref().unwrap_or("-"), printable(key));
         }
     }
 
@@ -93,8 +198,8 @@ impl Writer {
         for key in now.difference(&self.conflicts) {
             let service = desired.get(key).map(|target| target.service.as_ref()).unwrap_or_default();
             tracing::warn!(
-                "conflict: {service} is not registered because another writer owns {key}; set a different \
-                 SERVICE_ID, or use -on-conflict=take to overwrite the key"
+                "conflict: {service} is not registered because another writer owns {key}; delete the key if \
+                 it is stale, set a different SERVICE_ID, or use -on-conflict=take to overwrite the key"
             );
         }
         self.conflicts = now;

@@ -1,13 +1,15 @@
 //! Keeps etcd in sync with the latest desired keys, writing only the differences.
 //!
-//! A failure only delays the next attempt. It is safe to retry a write whose response was lost, because its
-//! guard holds again only if the write did not take effect.
+//! The writer alternates between a pass over the keys and one task of bookkeeping, and each of them fails
+//! alone. A write without a response may be applied at any later time, so its key is read again at every check.
 
+mod claim;
 mod converge;
 mod observe;
+mod tasks;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -21,21 +23,24 @@ use tokio::{
 use super::{
     error::{CallError, Kind},
     identity::NO_ADDRESS,
-    lease::lease_id,
-    ledger::{Ledger, Records},
-    marker::{MAX_CHECK_INTERVAL, Marker, marker_key},
+    lease::Scope,
+    ledger::Ledger,
+    marker::{MAX_CHECK_INTERVAL, Marker},
     ownership::Ownership,
     predecessors::Predecessors,
+    renewal::Renewal,
     store::Store,
 };
 use crate::{
     cli::{LEASE_TTL, Options, Settings},
-    diff::{Entries, Mirror, OnConflict},
+    diff::{Change, Entries, Mirror, OnConflict},
     docker::Engine,
-    layout::key::digest,
+    layout::{Prefix, key::digest},
     metrics::Metrics,
     rules::{Host, Rules},
 };
+use claim::Claim;
+use tasks::{Failures, Task, Work};
 
 /// The container engine whose keys a writer maintains.
 pub(crate) struct Source {
@@ -59,22 +64,42 @@ pub struct Writer {
     refresh: Duration,
     on_conflict: OnConflict,
     on_exit: bool,
+    cleanup: bool,
     marker: Marker,
+    claim: Claim,
+    renewal: Renewal,
     ledger: Ledger,
+    is_ledger_read: bool,
+    updates: DesiredKeysReceiver,
     runs: watch::Receiver<Vec<u64>>,
     predecessors: Option<Predecessors>,
-    /// Whether the lease is held and this host's existing keys have been read.
+    /// Whether the lease and the host name are held.
     ready: bool,
     mirror: Mirror,
+    /// The prefixes that must still be searched for this host's keys.
+    unscanned: Vec<Prefix>,
+    /// The keys whose state in the mirror may be outdated.
+    suspects: BTreeSet<Arc<str>>,
+    /// The writes whose response was late or lost, and when they were last sent.
+    unconfirmed: BTreeMap<Change, Instant>,
+    /// The writes that etcd has rejected.
+    rejected: BTreeMap<Change, CallError>,
+    /// The rejected write that was last tried again.
+    retried: Option<Change>,
+    /// Other writers' keys that point to this host, and whether each has been reported.
+    unclaimed: BTreeMap<Arc<str>, bool>,
     /// The container and service of each written key, to log when the key is removed.
     labels: BTreeMap<Arc<str>, Arc<str>>,
     conflicts: BTreeSet<Arc<str>>,
-    last_error: LastError,
+    tasks: VecDeque<Task>,
+    failures: Failures,
     short_lease: LastError,
-    failures: u32,
     ticks: u128,
     full_read_ticks: u128,
 }
+
+/// How long a pass or a task may take before the keys no longer count as in sync.
+const STALL_TIME: Duration = Duration::from_secs(5);
 
 /// The time limit for removing the keys at shutdown. It is short because the sender of SIGTERM is waiting.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(900);
@@ -86,30 +111,44 @@ const FULL_READ_TICKS: u128 = 6;
 impl Writer {
     /// Creates a writer for a host without connecting to etcd.
     pub fn new(settings: &Settings, host: &str, metrics: Metrics) -> Self {
-        let outputs = settings.outputs_of(host);
-        let id = lease_id(&outputs, host);
+        Self::in_scope(settings, &Scope::new(settings, None), host, metrics)
+    }
+
+    fn in_scope(settings: &Settings, scope: &Scope, host: &str, metrics: Metrics) -> Self {
+        let (id, outputs) = (scope.lease_id(host), settings.outputs_of(host));
         let lease = if settings.lease_ttl.is_some() { id } else { 0 };
         let time = Duration::from_secs(settings.lease_ttl.unwrap_or(LEASE_TTL).unsigned_abs());
         let refresh = settings.refresh.min(settings.resync).min(MAX_CHECK_INTERVAL);
         Self {
             store: Store::new(settings.etcd.clone(), metrics),
-            ownership: Ownership { lease, outputs },
+            ownership: Ownership { id, lease, outputs },
             rules: settings.rules.clone(),
             ttl: settings.lease_ttl,
             refresh,
             on_conflict: settings.on_conflict,
             on_exit: settings.on_exit,
+            cleanup: false,
             marker: Marker::new(id, time),
+            claim: Claim::Pending,
+            renewal: Renewal::default(),
             ledger: Ledger::new(id),
+            is_ledger_read: false,
+            updates: watch::channel(None).1,
             runs: watch::channel(Vec::new()).1,
             predecessors: None,
             ready: false,
             mirror: Mirror::new(),
+            unscanned: Vec::new(),
+            suspects: BTreeSet::new(),
+            unconfirmed: BTreeMap::new(),
+            rejected: BTreeMap::new(),
+            retried: None,
+            unclaimed: BTreeMap::new(),
             labels: BTreeMap::new(),
             conflicts: BTreeSet::new(),
-            last_error: LastError::default(),
+            tasks: VecDeque::new(),
+            failures: Failures::default(),
             short_lease: LastError::default(),
-            failures: 0,
             ticks: 0,
             full_read_ticks: (settings.resync.as_millis() / refresh.as_millis().max(1))
                 .clamp(1, FULL_READ_TICKS),
@@ -120,14 +159,16 @@ impl Writer {
     /// running containers' IDs and start times.
     pub(crate) fn for_engine(
         settings: &Settings,
-        options: Options,
+        options: &Options,
         source: Source,
         runs: watch::Receiver<Vec<u64>>,
         metrics: Metrics,
     ) -> Self {
         let Source { engine, kind, host, container } = source;
-        let predecessors = Some(Predecessors::new(engine));
-        let mut writer = Self { runs, predecessors, ..Self::new(settings, &host.name, metrics) };
+        let scope = Scope::new(settings, options.compose_project.as_deref());
+        let mut writer =
+            Self { runs, cleanup: options.cleanup, ..Self::in_scope(settings, &scope, &host.name, metrics) };
+        writer.predecessors = Some(Predecessors::new(engine, scope));
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_place(format!("{} {address} {kind}", host.name));
         writer.marker.own.container = container;
@@ -140,146 +181,146 @@ impl Writer {
         self.marker.own.place = place;
     }
 
-    /// Waits for the initial container sync, and keeps a predecessor's lease alive in the meantime.
-    pub(crate) async fn wait_for_keys(&mut self, updates: &DesiredKeysReceiver) {
-        let mut updates = updates.clone();
-        loop {
-            if let Some(ttl) = self.ttl {
-                // `prepare` reports a failure that lasts.
-                let _ = self.store.keep_alive(self.ownership.lease, ttl).await;
-            }
-            if timeout(Duration::from_secs(1), updates.wait_for(Option::is_some)).await.is_ok() {
-                return;
-            }
-        }
-    }
-
     /// Syncs keys until `leave` resolves, then removes them if `-deregister-on-exit` is set.
-    pub async fn run(mut self, mut updates: DesiredKeysReceiver, mut leave: oneshot::Receiver<()>) {
-        let mut tick = Instant::now() + self.refresh;
-        let mut failed = false;
-        let mut closed = false;
-        loop {
-            tokio::select! {
-                biased;
-                _ = &mut leave => break,
-                changed = updates.changed(), if !failed && !closed => closed = changed.is_err(),
-                Ok(()) = self.runs.changed(), if !failed => {}
-                () = sleep_until(tick) => {}
-            }
-            let desired = updates.borrow_and_update().clone();
-            let is_due = Instant::now() >= tick;
-            if is_due {
-                tick = Instant::now() + self.refresh;
-            }
-            let work = self.sync(desired.as_deref(), is_due);
-            let result = tokio::select! {
-                biased;
-                _ = &mut leave => break,
-                result = work => result,
-            };
-            let pause = self.record_result(result);
-            failed = pause.is_some();
-            if let Some(pause) = pause {
-                // Start the retry with a lease renewal. With nothing to write, the retry would otherwise
-                // report success without contacting etcd.
-                tick = tick.min(Instant::now() + pause);
-            }
-            if updates.borrow().is_none() {
-                // Nothing is written before the initial sync, so etcd does not count as in sync yet.
-                self.store.metrics.writing(false);
-            }
+    pub async fn run(mut self, updates: DesiredKeysReceiver, leave: oneshot::Receiver<()>) {
+        self.updates = updates;
+        tokio::select! {
+            biased;
+            _ = leave => {}
+            () = Box::pin(self.follow()) => {}
         }
-        if timeout(SHUTDOWN_TIMEOUT, self.deregister()).await.is_err() {
+        self.updates = watch::channel(None).1;
+        if !self.ready {
+            return;
+        }
+        if !self.on_exit {
+            // Without this notice, the successor only starts later.
+            let _ =
+                timeout(SHUTDOWN_TIMEOUT, self.marker.retire(&mut self.store, self.ownership.lease)).await;
+        } else if timeout(SHUTDOWN_TIMEOUT, Box::pin(self.deregister())).await.is_err() {
             tracing::warn!("timed out removing this host's keys from etcd; {}", self.leftover_note());
         }
     }
 
-    /// Makes one attempt to bring etcd in sync. `is_due` is whether it is time to renew the lease.
-    async fn sync(&mut self, desired: Option<&Entries>, is_due: bool) -> Result<(), CallError> {
-        let mut is_marker_outdated = self.sample_runs();
-        if is_due {
-            self.tick(desired.unwrap_or(&Entries::new())).await?;
-        }
-        let Some(desired) = desired else { return Ok(()) };
+    /// Follows the desired keys. Never returns.
+    async fn follow(&mut self) {
+        let metrics = self.store.metrics.clone();
+        let (mut last_check, mut retries) = (Instant::now(), 0);
+        // Whether the next pass waits for the next check, so that an outage causes no flood of requests.
+        let mut is_paused = false;
         loop {
-            if !self.ready {
-                self.store.metrics.writing(false);
-                self.prepare().await?;
+            let renewed = self.renewal.result.borrow_and_update().clone();
+            self.record(Work::Renewal, renewed);
+            if last_check.elapsed() >= self.check_interval(retries)
+                && !self.tasks.contains(&Task::ListMembers)
+            {
+                retries = if self.failures.affect_keys() { retries + 1 } else { 0 };
+                (last_check, is_paused) = (Instant::now(), false);
+                self.begin_check();
             }
-            self.take_over(desired, is_due).await?;
-            self.converge(desired).await?;
-            if std::mem::take(&mut is_marker_outdated) {
-                self.check_marker().await?;
+            let desired = self.updates.borrow_and_update().clone();
+            if self.sample_runs() && !is_paused {
+                self.enqueue(Task::CheckMarker);
             }
-            if self.ready {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Replaces the keys of predecessors with another host name by this host's keys.
-    async fn take_over(&mut self, desired: &Entries, is_due: bool) -> Result<(), CallError> {
-        let predecessors = self.predecessors.as_mut().filter(|all| is_due || all.has_unprobed());
-        let Some(predecessors) = predecessors else { return Ok(()) };
-        for predecessor in predecessors.exited(&mut self.store, &self.marker).await? {
-            let mut ledger = self.inherit(predecessor.id).await?;
-            self.converge(desired).await?;
-            // The marker is deleted last, so that a successor can finish an interrupted takeover.
-            ledger.retain(&mut self.store, &Records::new()).await?;
-            self.store.swap(&marker_key(predecessor.id), predecessor.revision, None, 0).await?;
-            tracing::info!(
-                host = predecessor.name,
-                "took over the keys of this engine's previous registrator"
-            );
-        }
-        Ok(())
-    }
-
-    /// Records the result of an attempt. Returns the delay before the retry, or `None` after a success.
-    fn record_result(&mut self, result: Result<(), CallError>) -> Option<Duration> {
-        let error = match result {
-            Ok(()) => {
-                if self.last_error.settle().is_some() {
-                    tracing::info!("etcd calls succeed again; all keys are in sync");
+            let mut is_in_sync = false;
+            if !is_paused && let Some(desired) = &desired {
+                let result = report_stall(&metrics, self.pass(desired)).await;
+                is_in_sync = result == Ok(true);
+                is_paused = result.as_ref().is_err_and(|error| !self.ready || error.kind.needs_connection());
+                if result != Ok(false) {
+                    self.record(Work::Keys, result.map(drop));
                 }
-                self.failures = 0;
-                self.store.metrics.writing(true);
-                return None;
             }
-            Err(error) => error,
-        };
+            metrics.writing(is_in_sync && !self.failures.affect_keys());
+            if !self.ready {
+                self.tasks.clear();
+            }
+            if let Some(task) = self.tasks.pop_front() {
+                report_stall(&metrics, self.perform(task)).await;
+                continue;
+            }
+            let next_check = last_check + self.check_interval(retries);
+            tokio::select! {
+                Ok(()) = self.updates.changed() => {}
+                Ok(()) = self.runs.changed() => {}
+                Ok(()) = self.renewal.result.changed() => {}
+                () = sleep_until(next_check) => {}
+            }
+        }
+    }
+
+    async fn pass(&mut self, desired: &Entries) -> Result<bool, CallError> {
+        if self.ready {
+            return self.converge(desired).await;
+        }
         self.store.metrics.writing(false);
-        if error.kind == Kind::LeaseGone {
-            self.on_lease_lost();
-            return Some(Duration::ZERO);
+        Box::pin(self.prepare()).await?;
+        self.converge(&self.desired()).await
+    }
+
+    fn desired(&self) -> Arc<Entries> {
+        self.updates.borrow().clone().unwrap_or_default()
+    }
+
+    /// Returns the time between two checks, which is shorter while the keys may be wrong.
+    fn check_interval(&self, retries: u64) -> Duration {
+        if self.ready && !self.failures.affect_keys() {
+            return self.refresh;
         }
-        self.marker.interrupt();
-        self.predecessors.iter_mut().for_each(Predecessors::interrupt);
-        let message = error.to_string();
-        if self.last_error.is_new(&message) {
-            tracing::warn!("{message}");
-        }
-        self.failures = self.failures.saturating_add(1);
-        let longest = if error.kind == Kind::Away || error.kind == Kind::Login { 2_000 } else { 5_000 };
-        let base = 50_u64.saturating_mul(1 << self.failures.min(10)).min(longest);
+        let base = (100_u64 << retries.min(10)).min(if self.failures.is_outage() { 2_000 } else { 5_000 });
         // Add jitter, so that the hosts do not all reconnect at once after an etcd outage.
-        let jitter = digest(&format!("{}{}", self.marker.own.instance, self.failures)) % (base / 2 + 1);
-        Some(Duration::from_millis(base / 2 + jitter))
+        let jitter = digest(&format!("{}{retries}", self.marker.own.instance)) % (base / 2 + 1);
+        self.refresh.min(Duration::from_millis(base / 2 + jitter))
+    }
+
+    fn begin_check(&mut self) {
+        self.ticks += 1;
+        // etcd may have been restored during an outage.
+        if self.ticks.is_multiple_of(self.full_read_ticks) || self.failures.is_outage() {
+            self.suspects.extend(self.mirror.keys().cloned());
+            self.is_ledger_read &= self.ttl.is_some();
+        }
+        self.retry_one_rejected();
+        self.tasks = Task::CHECK.into();
+    }
+
+    fn enqueue(&mut self, task: Task) {
+        if !self.tasks.contains(&task) {
+            self.tasks.push_back(task);
+        }
+    }
+
+    async fn perform(&mut self, task: Task) {
+        let desired = self.desired();
+        let result = match task {
+            Task::ListLease => Box::pin(self.list_lease()).await,
+            Task::CheckMarker => Box::pin(self.check_marker()).await,
+            Task::ReadKeys => Box::pin(self.read_keys(&desired)).await,
+            Task::Scan => Box::pin(self.scan(&desired)).await,
+            Task::ReadLedger => Box::pin(self.read_ledger()).await,
+            Task::TakeOver => Box::pin(self.take_over(&desired)).await,
+            Task::WriteLedger => Box::pin(self.write_ledger()).await,
+            Task::ListMembers => Box::pin(self.store.refresh_endpoints()).await,
+        };
+        self.record(Work::Task(task), result);
+    }
+
+    fn record(&mut self, work: Work, result: Result<(), CallError>) {
+        match result {
+            Err(error) if error.kind == Kind::LeaseGone && self.ready => self.on_lease_lost(),
+            result => self.failures.record(work, result),
+        }
     }
 
     /// Removes this host's keys at shutdown, unless another registrator has taken over.
     async fn deregister(&mut self) {
-        if !self.on_exit || !self.ready {
-            return;
-        }
         if self.marker.withdraw(&mut self.store, self.ownership.lease).await {
             tracing::info!("leaving the keys in place because another registrator has taken over");
             return;
         }
         let count = self.count();
         let result = match self.ownership.lease {
-            0 => self.converge(&Entries::new()).await,
+            0 => self.delete_all().await,
             lease => self.store.revoke(lease).await,
         };
         match result {
@@ -290,6 +331,12 @@ impl Writer {
         }
     }
 
+    async fn delete_all(&mut self) -> Result<(), CallError> {
+        self.read_keys(&Entries::new()).await?;
+        self.converge(&Entries::new()).await?;
+        if self.marker.denied { Ok(()) } else { self.ledger.clear(&mut self.store).await }
+    }
+
     /// Describes what happens to keys that could not be removed.
     fn leftover_note(&self) -> &'static str {
         match self.ownership.lease {
@@ -297,4 +344,15 @@ impl Writer {
             _ => "they will expire with the lease",
         }
     }
+}
+
+/// Awaits work, and fails the readiness check in the meantime if the work takes long.
+async fn report_stall<T>(metrics: &Metrics, work: impl Future<Output = T>) -> T {
+    tokio::pin!(work);
+    if let Ok(result) = timeout(STALL_TIME, &mut work).await {
+        return result;
+    }
+    metrics.writing(false);
+    tracing::warn!(seconds = STALL_TIME.as_secs(), "still waiting for etcd; the keys may be out of date");
+    work.await
 }
