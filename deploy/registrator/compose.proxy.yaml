@@ -12,12 +12,17 @@ services:
       PING: 1
       VERSION: 1
       POST: 0
-    volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
+      SOCKET_PATH: /host/run/docker.sock
+    # Docker may recreate its socket when it restarts, so the directory is mounted.
+    volumes: ["/var/run:/host/run:ro"]
     ports: ["127.0.0.1:2375:2375"]
     restart: always
   registrator:
     image: ${REGISTRY:-docker.io/library}/quorate-registrator:0.1.0
-    command: ["-ip=${HOST_IP:?}", "${ETCD:-etcd://127.0.0.1:2379/registrator}"]
+    command: >-
+      -ip=${HOST_IP:?} -listen=${LISTEN:-127.0.0.1:8479}
+      -health -deregister-on-stop -deregister-on-exit=false -retry-attempts=-1
+      ${OPTIONS:-} "${ETCD:-etcd://127.0.0.1:2379/registrator}"
     network_mode: host
     environment: { DOCKER_HOST: "tcp://127.0.0.1:2375" }
     user: "65532:65532"
@@ -25,4 +30,3 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     restart: always
-    depends_on: [docker-proxy]

@@ -41,7 +41,7 @@ scrape_configs:
     relabel_configs:
       - { source_labels: [__address__], regex: "(.+):2381", target_label: etcd_member }
 
-  # Start each host's registrator with -listen=:9100.
+  # Start each host's registrator with -listen=:8479.
   - job_name: registrator
     static_configs:
-      - targets: ["host1:9100", "host2:9100"]
+      - targets: ["host1:8479", "host2:8479"]

@@ -6,7 +6,6 @@ use std::{
     net::{TcpStream, UdpSocket},
     path::PathBuf,
     process::Command,
-    time::Duration,
 };
 
 use quorate_plan::version::Minor;
@@ -29,7 +28,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::lifecycle::{Fixture, PREFIX};
 
 /// Finds a binary in `~/.cache/quorate/bin`, on `PATH`, or in `/usr/local/go/bin`.
-fn find(name: &str) -> Option<PathBuf> {
+pub fn find(name: &str) -> Option<PathBuf> {
     let cached = std::env::home_dir().unwrap_or_default().join(".cache/quorate/bin").join(name);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let named = std::env::split_paths(&path).map(|dir| dir.join(name));
@@ -40,10 +39,10 @@ fn find(name: &str) -> Option<PathBuf> {
 }
 
 const A: u16 = 1;
-const SRV: u16 = 33;
+pub const SRV: u16 = 33;
 
 /// Sends a DNS query. Returns the type and data of each record, or `None` if the server does not respond.
-fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
+pub fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
     let mut question = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         question.push(label.len() as u8);
@@ -51,8 +50,10 @@ fn query(port: u16, name: &str, kind: u16) -> Option<Vec<(u16, Vec<u8>)>> {
     }
     question.extend([0, 0, kind as u8, 0, 1]);
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    socket.send_to(&question, ("127.0.0.1", port)).unwrap();
+    socket.set_read_timeout(Some(HANG_TIMEOUT / 3)).unwrap();
+    // A connected socket reports a closed port at once.
+    socket.connect(("127.0.0.1", port)).unwrap();
+    socket.send(&question).unwrap();
     let mut buffer = [0; 4096];
     let length = socket.recv(&mut buffer).ok()?;
     let response = &buffer[..length];
@@ -135,7 +136,7 @@ async fn backend(name: &'static str) -> Run {
 }
 
 /// Returns the body of Traefik's response for `web.example.com`, or `None` if Traefik is not listening.
-fn fetch(port: u16) -> Option<String> {
+pub fn fetch(port: u16) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     stream.write_all(b"GET / HTTP/1.0\r\nHost: web.example.com\r\n\r\n").ok()?;

@@ -1,4 +1,4 @@
 //! The long suite `clients`.
 
-mod consumers;
+pub mod consumers;
 mod real;

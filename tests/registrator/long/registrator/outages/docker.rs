@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 /// The host's address, which `scripts/private-host` assigns.
 pub const ADDRESS: &str = "10.9.17.201";
-const IMAGE: &str = "localhost/web";
+pub const IMAGE: &str = "localhost/web";
 
 /// Runs the current test again inside `scripts/private-host`, and calls `test` there.
 pub fn on_private_host(test: impl FnOnce(Docker)) {

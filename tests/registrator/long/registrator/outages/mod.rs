@@ -1,8 +1,14 @@
 //! Restarts and outages on a real container engine that each test starts for itself.
 
 mod docker;
+mod isolation;
+mod lossy;
+mod ownership;
+mod proxy;
 mod runbooks;
 mod seeded;
+mod shipped;
+mod stage;
 
 use quorate_plan::version::Minor;
 use quorate_test::{

@@ -28,7 +28,7 @@ fn the_runbooks_show_a_conflict_a_lost_lease_and_a_twin() {
         };
         terminal.sh("etcdctl put KEY foreign");
         docker.run_web("one", "-p 80 -e SERVICE_ID=shared");
-        start("-listen=127.0.0.1:9100");
+        start("-listen=127.0.0.1:8479");
         wait("docker logs registrator", "conflict:");
         terminal.diagnose("RegistratorConflict", "foreign");
         terminal.sh("etcdctl del KEY");

@@ -16,13 +16,15 @@ use quorate_test::{
 };
 use rustix::process::Signal;
 
-use super::docker::{
-    ADDRESS, Docker, Web, keys_of, on_private_host, output, registrator_binary, responder, until_ok,
+use super::{
+    docker::{
+        ADDRESS, Docker, Web, keys_of, on_private_host, output, registrator_binary, responder, until_ok,
+    },
+    stage::LISTEN,
 };
 use crate::lifecycle::PREFIX;
 
 const TTL: u64 = 10;
-const LISTEN: &str = "127.0.0.1:9100";
 
 #[derive(Debug, Clone, Copy)]
 enum Action {
