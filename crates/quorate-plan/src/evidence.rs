@@ -1,7 +1,5 @@
 //! Finds evidence about a member's data in the last lines of its log.
 
-use crate::world::Contents;
-
 /// Log messages that etcd emits only when its data is corrupt, each with its meaning. Each was observed on a
 /// real server or comes from the named part of etcd's source.
 const CORRUPTION: &[(&str, &str)] = &[
@@ -38,8 +36,8 @@ pub fn of_corruption(log: &str) -> Option<String> {
 
 /// Describes the proven damage to the data of a crash-looping member. etcd dies of SIGBUS on a truncated database, but
 /// also on an I/O error or a full disk, so only the length of the file is proof.
-pub(crate) fn of_damage(contents: &Contents, log: &str) -> Option<String> {
-    if *contents != Contents::Truncated {
+pub(crate) fn of_damage(is_truncated: bool, log: &str) -> Option<String> {
+    if !is_truncated {
         return of_corruption(log);
     }
     let cause = shorten(exit_cause(log).unwrap_or("none"));
@@ -211,8 +209,8 @@ mod tests {
     #[test]
     fn a_bus_error_is_evidence_only_with_a_truncated_file() {
         let log = "fatal error: fault\n[signal SIGBUS: bus error code=0x2]\n\ngoroutine 1";
-        assert_eq!(of_damage(&Contents::Present, log), None);
-        assert!(of_damage(&Contents::Truncated, log).unwrap().contains("SIGBUS"));
+        assert_eq!(of_damage(false, log), None);
+        assert!(of_damage(true, log).unwrap().contains("SIGBUS"));
     }
 
     #[test]

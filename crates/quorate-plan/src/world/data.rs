@@ -41,6 +41,10 @@ impl Data {
         self.contents == Contents::Absent
     }
 
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.contents == Contents::Truncated
+    }
+
     /// Returns whether an error hides what the directory holds.
     pub fn is_unreadable(&self) -> bool {
         matches!(self.contents, Contents::Unreadable(_))

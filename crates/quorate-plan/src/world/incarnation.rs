@@ -298,7 +298,7 @@ impl Incarnation {
                 _ => EMPTY.into(),
             });
         }
-        evidence::of_damage(&self.data.contents, self.crash_loop_log()?)
+        evidence::of_damage(self.data.is_truncated(), self.crash_loop_log()?)
     }
 
     /// Returns whether the member was created on a previous cluster's volume.
