@@ -52,6 +52,10 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
         return Some(Remedy::Machine(message));
     }
     let member = overdue(view.filter(|view| replacement_helps(view))?)?;
+    // The member may hold one of the last copies that can be read again.
+    if world.incarnations.iter().any(|other| other.name != member.name && other.data.is_unreadable()) {
+        return None;
+    }
     Some(if member.replace_requested { Remedy::Fix(member) } else { Remedy::Replace(member) })
 }
 

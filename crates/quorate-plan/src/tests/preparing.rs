@@ -31,6 +31,12 @@ fn unreadable_data_is_reported_and_kept() {
 }
 
 #[test]
+fn no_replacement_is_suggested_while_other_copies_are_unreadable() {
+    let suggests = |world: World| world.exited(2, 3, 0, "").decide().reason().contains("quorate replace");
+    assert!(suggests(cluster(3, 3).change(2, unreadable)) && !suggests(all(unreadable)));
+}
+
+#[test]
 fn members_on_terminating_pvcs_are_moved_and_never_restarted() {
     let stalled = || all(terminating).successor(Some("no node fits"));
     check([
