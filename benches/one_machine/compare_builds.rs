@@ -27,12 +27,13 @@ const ROUNDS: usize = 5;
 const IDLE: Duration = Duration::from_secs(20);
 
 /// The names of the values that each round measures.
-const FIGURES: [&str; 7] = [
+const FIGURES: [&str; 8] = [
     "time to three ready members, s",
     "memory when idle, MiB",
     "CPU in 20 idle seconds, s",
     "3 → 5 → 3 and a rolling restart, s",
     "longest gap during these changes, ms",
+    "replacement of a member with lost data, s",
     "peak memory, MiB",
     "total CPU, s",
 ];
@@ -91,6 +92,12 @@ fn run_round(binary: &Binary, executable: &Path) -> [f64; FIGURES.len()] {
     let changed = start.elapsed();
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0);
+    let (lost, start) = (up.follower(), Instant::now());
+    up.delete_data(&lost);
+    up.wait("the member is replaced", SECONDS(90), |status| {
+        status.is("Ready") && status.members.iter().all(|member| member.name != lost)
+    });
+    let repaired = start.elapsed();
     let mib = |kib: u64| kib as f64 / 1024.0;
     [
         ready.as_secs_f64(),
@@ -98,6 +105,7 @@ fn run_round(binary: &Binary, executable: &Path) -> [f64; FIGURES.len()] {
         idle,
         changed.as_secs_f64(),
         outcome.longest_gap().as_secs_f64() * 1e3,
+        repaired.as_secs_f64(),
         mib(peak_kib(up.pid())),
         cpu(up.pid()),
     ]
