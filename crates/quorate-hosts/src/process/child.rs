@@ -57,7 +57,7 @@ impl ProcessId {
     pub fn started(&self, now: Timestamp) -> Timestamp {
         let start = Duration::from_millis(self.start_ticks.saturating_mul(1000 / TICKS));
         let age = uptime().unwrap_or_default().saturating_sub(start);
-        let ticked = now.checked_sub(age).unwrap_or(now);
+        let Ok(ticked) = now.checked_sub(age) else { return self.since.min(now) };
         let set_back = self.since > now || self.since.duration_since(ticked) > MAX_CLOCK_DRIFT;
         if self.start_ticks > 0 && set_back { ticked } else { self.since }
     }

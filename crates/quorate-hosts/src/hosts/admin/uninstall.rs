@@ -163,7 +163,7 @@ async fn identify<'s>(machine: &HostSpec, state: &'s StoredState) -> Result<Iden
         return Ok(Identity::HostOrClone(host));
     }
     let boot_id = |host| shell(host, "echo; cat /proc/sys/kernel/random/boot_id", &[]);
-    let (named, recorded) = tokio::try_join!(boot_id(machine), boot_id(&host.spec))?;
+    let (named, recorded) = futures::future::try_join(boot_id(machine), boot_id(&host.spec)).await?;
     Ok(if named.lines().last() == recorded.lines().last() { Identity::Host(host) } else { Identity::Other })
 }
 

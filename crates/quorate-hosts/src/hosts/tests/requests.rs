@@ -1,10 +1,7 @@
 //! Drains, the review of a manifest, and what the planner is told about hosts.
 
 use quorate_api::manifest::{self, hosts::HostSettings};
-use quorate_plan::{
-    hosts::choose,
-    status::{ClusterStatus, ConditionType},
-};
+use quorate_plan::{hosts::choose, status::ConditionType};
 use serde_json::json;
 
 use super::*;
