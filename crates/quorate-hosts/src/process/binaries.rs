@@ -130,9 +130,12 @@ impl Binaries {
             Some((path, version_of(path)?))
         };
         // A wrapper script stays the same when the binary behind it is replaced, so the cache is not enough.
-        let (path, found) = choose()
-            .filter(|(path, cached)| probe(path).is_ok_and(|found| found == *cached))
-            .ok_or_else(|| self.missing(version))?;
+        let (path, found) = choose().ok_or_else(|| self.missing(version))?;
+        match probe(path) {
+            Ok(current) if current == found => {}
+            Err(error @ BinaryError::NotRunnable(..)) => return Err(error.to_string()),
+            _ => return Err(self.missing(version)),
+        }
         if found != version {
             let path = path.display();
             tracing::warn!(%path, %found, configured = %version, "using another etcd version than configured");
@@ -200,6 +203,12 @@ fn probe(path: &Path) -> Result<EtcdVersion, BinaryError> {
             Some(text) => text.parse().map_err(|source| BinaryError::Unsupported(path.to_owned(), source)),
             None => Err(BinaryError::NotEtcd(path.to_owned(), shorten(&line))),
         },
+        // On an overloaded machine, a timeout does not disprove what the same file has reported before.
+        Err(error)
+            if PROBES.lock().get(path).is_some_and(|last| last.file == file && last.version.is_some()) =>
+        {
+            return Err(not_runnable(error));
+        }
         Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(BinaryError::Silent(path.to_owned())),
         // This is not cached, because it takes no time and may be temporary.
         Err(error) => return Err(not_runnable(error)),
