@@ -22,7 +22,8 @@ impl Policy {
         policy
     }
 
-    /// Sets a field of every new object of a resource to the value of a CEL expression. Needs Kubernetes 1.36.
+    /// Sets a field of every new object of a resource to the value of a CEL expression. Before Kubernetes 1.36, this
+    /// needs the feature gate `MutatingAdmissionPolicy` and its beta API.
     pub fn mutating(namespace: &TestNamespace, resource: &str, path: &str, value: &str) -> Self {
         let patch = |path, value| format!("[JSONPatch{{op: 'add', path: '{path}', value: {value}}}]");
         let expression = format!(
@@ -57,10 +58,14 @@ impl Policy {
         binding["policyName"] = json!(name);
         let uid =
             namespace.kubectl.must(&["get", "namespace", name, "--output=jsonpath={.metadata.uid}"], "");
+        let kinds =
+            namespace.kubectl.must(&["api-resources", "--api-group=admissionregistration.k8s.io"], "");
+        let served = kinds.lines().find(|line| line.ends_with(self.0)).expect(self.0);
+        let version = served.split_whitespace().nth_back(2);
         let owner = json!({ "apiVersion": "v1", "kind": "Namespace", "name": name, "uid": uid });
         for (kind, spec) in [(self.0.to_owned(), policy), (format!("{}Binding", self.0), binding)] {
             let metadata = json!({ "name": name, "ownerReferences": [owner] });
-            let object = json!({ "apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": metadata, "spec": spec });
+            let object = json!({ "apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec });
             namespace.kubectl.must(&["create", "--filename=-"], &object.to_string());
         }
     }
