@@ -13,7 +13,9 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// How long to wait for an alert. After verifying a peer's certificate, etcd may spend seconds on a reverse DNS lookup.
+const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a TLS handshake with a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,8 +48,8 @@ pub(super) async fn handshake(
         // In TLS 1.3, a rejection of the client arrives after the handshake. A closed connection is no rejection: etcd
         // verifies a peer's certificate first, and then hangs up because the operator has another address.
         let _ = stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await;
-        match stream.read_u8().await {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error),
+        match timeout(ALERT_TIMEOUT, stream.read_u8()).await {
+            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => Err(error),
             _ => Ok(presented),
         }
     };

@@ -42,7 +42,7 @@ pub(super) enum Verdict {
     Replace,
     /// Another member goes first.
     Wait,
-    /// Its replacement would not work, for this reason.
+    /// Its replacement would not work or cannot be tried, for this reason.
     Rejected(String),
 }
 
@@ -101,7 +101,13 @@ fn judge(name: &str, all: &[Participant]) -> Verdict {
         .filter(can_prove)
         .min_by_key(|member| (!member.is_updated, !has_failed(member), &member.name))
     {
-        Some(first) if first.name != name && own.is_some_and(|own| own.is_ready) => Verdict::Wait,
+        Some(first) if first.name != name => Verdict::Wait,
+        None if all.iter().any(|member| member.is_ready) => Verdict::Rejected(
+            "the new certificate cannot be tried, because no member completes a TLS handshake with the operator; check \
+             that NetworkPolicies allow the operator to reach all member ports"
+                .into(),
+        ),
+        // If no member serves, the new certificate may be the repair.
         _ => Verdict::Replace,
     }
 }
@@ -235,7 +241,8 @@ mod tests {
             (["new, broken", "old, unready", "old"], "Rejected Rejected"),
             (["old", "old, broken", "old"], "Wait Replace Wait"),
             (["new, silent, unready", "old", "old"], "Replace Wait"),
-            (["old, silent"; 3], "Replace Replace Replace"),
+            (["old, silent"; 3], "Rejected Rejected Rejected"),
+            (["old, unready", "old", "old"], "Wait Replace Wait"),
             (["old, unready"; 3], "Replace Replace Replace"),
         ] {
             let all: Vec<_> = states.into_iter().enumerate().map(participant).collect();

@@ -1,13 +1,13 @@
 //! Lost Secrets, and certificates that would not work.
 
 use jiff::Timestamp;
-use quorate_pki::{Certificate, Issued, Request, SecretKey};
+use quorate_pki::{Authority, Certificate, Issued, SecretKey};
 use quorate_test::kubernetes::namespace::TestNamespace;
 
 use super::{assert_key_is_kept, cluster, linger, wait_for};
 use crate::{
     adoption::{delete, until},
-    external_certificates::{YEAR, apply_secret, authority, leaf, member_files},
+    external_certificates::{apply_secret, authority, leaf, member_files},
     tls::DISABLED,
 };
 
@@ -70,6 +70,23 @@ fn constrained_ca() -> Issued {
     Issued { certificate: params.self_signed(&key).unwrap().pem(), key: SecretKey::new(key.serialize_pem()) }
 }
 
+/// Reissues a certificate with an extension that the operator ignores, and that etcd cannot parse.
+fn with_malformed_policies(ca: &Authority, like: &Issued) -> Issued {
+    let issuer = rcgen::Issuer::from_ca_cert_pem(
+        ca.certificate(),
+        rcgen::KeyPair::from_pem(ca.key().reveal()).unwrap(),
+    );
+    let mut params =
+        rcgen::CertificateParams::new(Certificate::read(&like.certificate).unwrap().names).unwrap();
+    params.custom_extensions = vec![rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 32], vec![5, 0])];
+    params.use_authority_key_identifier_extension = true;
+    let key = rcgen::KeyPair::generate().unwrap();
+    Issued {
+        certificate: params.signed_by(&key, &issuer.unwrap()).unwrap().pem(),
+        key: SecretKey::new(key.serialize_pem()),
+    }
+}
+
 #[test]
 fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     let (namespace, ca) = (TestNamespace::new("quorate-trial"), authority("ours"));
@@ -83,7 +100,7 @@ fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     let first = leaf(&namespace, &ca, "peer");
     apply_secret(&namespace, "my-peer", ca.certificate(), &first);
     let tls = "tls: {peer: {mode: Secret, secretName: my-peer}, client: {mode: Disabled}}";
-    namespace.apply("demo", &format!("size: 3\netcd: {{extraArgs: {{peer-cert-allowed-cn: peer}}}}\n{tls}"));
+    namespace.apply("demo", &format!("size: 3\n{tls}"));
     namespace.wait_ready("demo", 3);
     let pods = namespace.pod_uids();
 
@@ -92,17 +109,14 @@ fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     wait_for(&namespace, "CertificatesReady", &["False NotUsable", "Secret my-peer: the name constraints"]);
     assert_eq!(holders(&first), 3);
 
-    // Only etcd knows that it rejects this common name.
-    let request =
-        Request { common_name: "other".into(), names: Certificate::read(&first.certificate).unwrap().names };
-    let renamed = ca.issue(&request, Timestamp::now(), YEAR).unwrap();
-    provide(ca.certificate(), &renamed);
+    let malformed = with_malformed_policies(&ca, &first);
+    provide(ca.certificate(), &malformed);
     wait_for(
         &namespace,
         "CertificatesReady",
         &["False NotUsable", "the new certificate does not work on demo-"],
     );
-    assert_eq!((holders(&first), holders(&renamed)), (2, 1));
+    assert_eq!((holders(&first), holders(&malformed)), (2, 1));
     assert!(namespace.status("demo").is("Available"));
 
     let renewed = leaf(&namespace, &ca, "peer");

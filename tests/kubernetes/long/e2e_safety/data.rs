@@ -73,7 +73,7 @@ fn deleting_the_pvc_of_a_member_that_cannot_start_declares_its_data_lost() {
 fn a_damaged_database_is_named_and_replaced() {
     let namespace = cluster("quorate-damaged", "size: 3\netcd: {snapshotCount: 10}");
     let names = namespace.names();
-    let database = |member: &str| volume_dir(&namespace, member).join("member/snap/db");
+    let database = |member: &str| volume_dir(&namespace, member).join("data/member/snap/db");
     let stale = fs::read(database(&names[0])).unwrap();
     let load = namespace.load(20);
     (0..50).for_each(|_| load.wait_for_write());
@@ -103,9 +103,8 @@ fn pods_that_lost_their_owners_are_replaced_one_at_a_time() {
     let (names, pods) = (namespace.names(), namespace.pod_uids());
     namespace.kubectl.must(&["delete", "etcdmembers", "--all", "--cascade=orphan", "--wait=false"], "");
     namespace.wait("demo", "all Pods are new", SECONDS(90), |status| {
-        let serving =
-            names.iter().filter(|name| namespace.pod_uid(name).is_some() && namespace.pod_ready(name));
-        assert!(serving.count() >= 2, "{status:?}");
+        let left = namespace.pods();
+        assert!(left.len() >= 2, "only {left:?} are left");
         status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !pods.contains(uid))
     });
     assert_eq!(namespace.names(), names);

@@ -52,7 +52,7 @@ fn a_member_is_not_removed_for_a_successor_whose_pod_would_be_refused() {
     let namespace = cluster("quorate-successor", "size: 3");
     let (member, policy) = (namespace.follower(), Policy::refusing(&namespace, "true"));
     namespace.kubectl.must(&["create", "quota", "team", "--hard=persistentvolumeclaims=3"], "");
-    namespace.kubectl.must(&["annotate", "etcdmember", &member, "quorate.dev/replace=true"], "");
+    namespace.kubectl.must(&["annotate", "etcdmember", &member, "quorate.dev/replace-requested=true"], "");
     wait_for(&namespace, "Progressing", &["its successor could not start", REFUSAL]);
     assert!(namespace.pod_ready(&member));
     policy.delete(&namespace);
@@ -64,7 +64,7 @@ fn altered_pvcs_and_etcdmembers_are_reported_instead_of_being_replaced_forever()
     let namespace = cluster("quorate-mutated", &storage::spec("standard", "1Gi"));
     let (member, pvcs) = (namespace.follower(), namespace.pvcs());
     let policy = Policy::mutating(&namespace, "etcdmembers", "/spec/imagePullPolicy", "'Never'");
-    namespace.kubectl.must(&["annotate", "etcdmember", &member, "quorate.dev/replace=true"], "");
+    namespace.kubectl.must(&["annotate", "etcdmember", &member, "quorate.dev/replace-requested=true"], "");
     wait_for(&namespace, "Progressing", &["the API server alters its spec (imagePullPolicy"]);
     assert_eq!(namespace.pvcs(), pvcs);
 

@@ -82,10 +82,12 @@ pub fn inject(fault: Fault, volume: &Path, crash: impl Fn()) {
             io::copy(&mut io::repeat(0), &mut File::create(volume.join("filler")).unwrap()).unwrap_err();
         }
         // No file may be open for writing. On a real disk, etcd crashes at its next write.
-        Fault::ReadOnlyDisk => wait_until("the volume is read-only", || {
-            crash();
-            mount("remount,ro", volume)
-        }),
+        Fault::ReadOnlyDisk => {
+            _ = wait_until("the volume is read-only", || {
+                crash();
+                mount("remount,ro", volume)
+            })
+        }
         Fault::MissingFile => fs::remove_file(volume.join(DATABASE)).unwrap(),
         Fault::TruncatedDatabase => {
             File::options().write(true).open(volume.join(DATABASE)).unwrap().set_len(8192).unwrap();

@@ -19,7 +19,10 @@ use quorate_api::EtcdCluster;
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     SECONDS,
-    kubernetes::{PVC, namespace::TestNamespace},
+    kubernetes::{
+        PVC,
+        namespace::{TestNamespace, secret},
+    },
     load::connect,
     sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, State, Subject},
 };
@@ -30,7 +33,6 @@ use crate::{
     admission::{Policy, REFUSAL},
     adoption::{delete, etcdctl},
     storage::{Volumes, volume_dir},
-    tls::secret,
 };
 
 /// The exit code of a command that stops waiting for a request that goes on.
@@ -264,7 +266,7 @@ impl Subject for Cluster {
             Operation::RollingUpdate => self.apply(3, "etcd: {snapshotCount: 5000}"),
             Operation::CertificateChange => self.quorate("rotate-certificates")?,
             Operation::Move => self.kubectl(&format!(
-                "annotate etcdmember {} quorate.dev/replace=true",
+                "annotate etcdmember {} quorate.dev/replace-requested=true",
                 self.before.members[1].name
             )),
             Operation::Restore => self.quorate("restore --claim=backups --yes --timeout=1s")?,
