@@ -171,7 +171,13 @@ fn a_corrected_certificate_is_used_while_a_member_is_down() {
     );
     home.wait_ready("demo", 3);
     let lost = home.follower();
-    for command in ["user add root:secret", "user grant-role root root", "auth enable"] {
+    // The operator has already given its own user a role.
+    for command in [
+        "user add keeper:secret",
+        "user grant-role keeper root",
+        "auth enable",
+        "--user keeper:secret user delete nobody",
+    ] {
         etcdctl(&home, &Vec::from_iter(command.split(' ')));
     }
     let wait_degraded = |reason: &str| {
@@ -189,7 +195,7 @@ fn a_corrected_certificate_is_used_while_a_member_is_down() {
         |missing| missing == "true",
     );
 
-    connect_as("root");
+    connect_as("keeper");
     home.wait("demo", "the lost member is replaced", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready")
             && !status.is("Degraded")

@@ -102,6 +102,7 @@ fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     let tls = "tls: {peer: {mode: Secret, secretName: my-peer}, client: {mode: Disabled}}";
     namespace.apply("demo", &format!("size: 3\n{tls}"));
     namespace.wait_ready("demo", 3);
+    namespace.kubectl.must(&["wait", "pods", "--all", "--for=condition=Ready", "--timeout=120s"], "");
     let pods = namespace.pod_uids();
 
     let constrained = constrained_ca();
