@@ -186,7 +186,7 @@ fn added_fields_are_applied_with_the_spec_and_kept_by_other_requests() {
     let apply = |state: &mut StoredState, added| {
         let (spec, added) = (Box::new(state.cluster.spec.clone()), Box::new(added));
         let sent = json!(Amendment::Apply { spec, hosts: Vec::new(), added });
-        serde_json::from_value::<Amendment>(sent).unwrap().apply(state, None)
+        serde_json::from_value::<Amendment>(sent).unwrap().apply(state)
     };
     let added = fields(
         json!({ "spec": { "tls": { "peer": { "testOnly": "a" } } }, "hosts": { "c": { "testOnly": "b" } } }),
