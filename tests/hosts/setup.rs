@@ -4,6 +4,7 @@ use std::fs;
 
 use quorate_test::{
     MILLIS, SECONDS,
+    etcd::wait_until,
     hosts::{Hosts, assert_refused},
 };
 
@@ -35,11 +36,12 @@ fn up_creates_a_cluster_that_does_not_need_the_admin_machine() {
     std::thread::sleep(SECONDS(5));
     assert_eq!(revision(all()), revision(before), "an idle cluster gets no writes");
 
-    // Delete twice, in case the test's status poller was writing to the directory.
-    for _ in 0..2 {
-        quorate_util::files::remove_dir(&hosts.dir()).unwrap();
+    // The test's status poller may still be writing to the directory.
+    wait_until("the directory stays deleted", || {
+        let _ = fs::remove_dir_all(hosts.dir());
         std::thread::sleep(MILLIS(400));
-    }
+        !hosts.dir().exists()
+    });
     assert!(hosts.sh(2, "quorate status").contains("3 of 3 members are ready"));
     hosts.sh(3, &format!("quorate restart {} --wait --timeout 60", members[0]));
 
