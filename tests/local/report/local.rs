@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use quorate_hosts::process::state::MemberFile;
 use quorate_plan::version::Minor;
 use quorate_test::{
     HANG_TIMEOUT,
@@ -12,6 +13,7 @@ use quorate_test::{
     report::{ALWAYS_SLOW, INVALID, MARK, Report, Secrets, USER, add_files, spec},
     up::{Up, command},
 };
+use quorate_util::files;
 use rustix::process::Signal;
 
 use super::{END_OF_LONG_LOG, long_log};
@@ -37,16 +39,33 @@ fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     report.assert_complete(&format!("members/{}", member.name), &raw_log);
     report.assert_has("reconciler.log", r#"enabled etcd authentication step="AuthEnable""#);
 
-    // A member crashes, and the status and the reconciler's log quote its last line.
+    // The trial of a flag fails, and the status quotes its value.
     up.apply(&spec(&format!("{slow}, {INVALID}")).join(", "), USER);
+    up.wait("the failed trial", HANG_TIMEOUT, |status| {
+        status
+            .condition("SpecApplied")
+            .is_some_and(|condition| condition.message.contains("rejects its flags"))
+    });
+    take(&up);
+
+    // A member crashes with that flag, and the status and the reconciler's log quote its last line.
+    let follower = up.follower();
+    let (path, (flag, value)) =
+        (up.member_dir(&follower).join("member.yaml"), INVALID.split_once(": ").unwrap());
+    let mut file: MemberFile = files::read_yaml(&path).unwrap().unwrap();
+    file.options.extra_args.insert(flag.into(), value.into());
+    files::write_yaml(&path, &file).unwrap();
+    up.signal_member(&follower, Signal::KILL);
     let crashed = || {
         let mut members = up.status().members.into_iter();
-        members.find(|condition| condition.message.as_ref().is_some_and(|message| message.contains(MARK)))
+        members.find(|member| {
+            member.name == follower && member.message.as_ref().is_some_and(|message| message.contains(MARK))
+        })
     };
     let mut found = None;
     wait_until("a member crashes", || {
         found = crashed();
-        found.is_some() && up.log().contains(MARK)
+        found.is_some() && up.log().contains("last log line: invalid value")
     });
     let crashed = found.unwrap().name;
     let report = take(&up);
