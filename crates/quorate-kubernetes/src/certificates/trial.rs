@@ -78,8 +78,7 @@ pub(super) fn sample(
 fn judge(name: &str, all: &[Participant]) -> Verdict {
     let has_failed = |member: &Participant| matches!(member.handshake, Handshake::Failed(_));
     let updated = || all.iter().filter(|member| member.is_updated);
-    let is_proven =
-        updated().any(|member| member.is_ready && member.handshake == Handshake::Done { is_expected: true });
+    let is_proven = updated().any(|member| member.handshake == Handshake::Done { is_expected: true });
     let own = all.iter().find(|member| member.name == name);
     if is_proven || own.is_some_and(has_failed) {
         return Verdict::Replace;
@@ -92,15 +91,12 @@ fn judge(name: &str, all: &[Participant]) -> Verdict {
             ));
         }
     }
-    // A member that an earlier trial has broken goes first again. A member that is down proves nothing.
-    let can_prove = |member: &&Participant| {
-        has_failed(member) || (member.is_ready && member.handshake != Handshake::Unreachable)
-    };
-    match all
-        .iter()
-        .filter(can_prove)
-        .min_by_key(|member| (!member.is_updated, !has_failed(member), &member.name))
-    {
+    // A member that an earlier trial has broken goes first again. The kubelet of an unready Pod may never deliver a
+    // Secret, so a ready member is preferred. An unready member may still serve, and waits like any other.
+    let candidates = all.iter().filter(|member| {
+        member.handshake != Handshake::Unreachable || (member.is_updated && member.is_ready)
+    });
+    match candidates.min_by_key(|member| (!has_failed(member), !member.is_ready, !member.is_updated, &member.name)) {
         Some(first) if first.name != name => Verdict::Wait,
         None if all.iter().any(|member| member.is_ready) => Verdict::Rejected(
             "the new certificate cannot be tried, because no member completes a TLS handshake with the operator; check \
@@ -241,9 +237,11 @@ mod tests {
             (["new, broken", "old, unready", "old"], "Rejected Rejected"),
             (["old", "old, broken", "old"], "Wait Replace Wait"),
             (["new, silent, unready", "old", "old"], "Replace Wait"),
+            (["new, silent", "old", "old"], "Wait Wait"),
             (["old, silent"; 3], "Rejected Rejected Rejected"),
             (["old, unready", "old", "old"], "Wait Replace Wait"),
-            (["old, unready"; 3], "Replace Replace Replace"),
+            (["old, unready"; 3], "Replace Wait Wait"),
+            (["old, silent, unready"; 3], "Replace Replace Replace"),
         ] {
             let all: Vec<_> = states.into_iter().enumerate().map(participant).collect();
             let verdict = |member: &Participant| match judge(&member.name, &all) {

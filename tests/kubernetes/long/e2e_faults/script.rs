@@ -85,10 +85,10 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns whether the call is a write. Leases and Events do not count, because they do not affect
+    /// Returns whether the call is a write. Leases, Events and dry runs do not count, because they do not affect
     /// clusters.
     pub fn writes(&self) -> bool {
-        let apart = ["/leases", "/events"].iter().any(|kind| self.path.contains(kind));
+        let apart = ["/leases", "/events", "dryRun="].iter().any(|kind| self.path.contains(kind));
         self.method != Method::GET && !apart
     }
 
