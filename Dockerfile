@@ -14,7 +14,7 @@ FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS manifests
 WORKDIR /quorate
 COPY Cargo.toml Cargo.lock ./
 COPY crates crates
-RUN for crate in . crates/*; do rm -rf "$crate/src" "$crate/tests" && mkdir "$crate/src" && touch "$crate/src/lib.rs"; done && \
+RUN for crate in . crates/*/; do rm -rf "$crate/src" "$crate/tests" && mkdir "$crate/src" && touch "$crate/src/lib.rs"; done && \
     mkdir src/bin && echo 'fn main() {}' | tee src/bin/quorate.rs >src/bin/registrator.rs
 
 FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS build

@@ -24,7 +24,10 @@ struct Declarations {
 impl Declarations {
     fn of_workspace() -> Self {
         let (mut all, root) = (Self::default(), Path::new(env!("CARGO_MANIFEST_DIR")));
-        let crates = fs::read_dir(root.join("crates")).unwrap().map(Result::unwrap);
+        let crates = fs::read_dir(root.join("crates"))
+            .unwrap()
+            .map(Result::unwrap)
+            .filter(|entry| entry.path().is_dir());
         let crates =
             crates.map(|entry| (entry.file_name().to_string_lossy().replace('-', "_"), entry.path()));
         for (name, dir) in crates.chain([("quorate".into(), root.into())]) {

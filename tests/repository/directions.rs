@@ -82,7 +82,10 @@ fn no_rule_depends_on_another() {
 
 #[test]
 fn no_modules_depend_on_each_other_in_a_cycle() {
-    let crates = fs::read_dir(tree::path("crates")).unwrap().map(|entry| entry.unwrap().path().join("src"));
+    let crates = fs::read_dir(tree::path("crates"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path().join("src"))
+        .filter(|dir| dir.is_dir());
     let mut cycles = BTreeMap::new();
     for root in crates.chain([tree::path("src")]) {
         let files = source::files(&root);

@@ -53,7 +53,21 @@ fn the_status_matches_the_crd(up: &Up) {
     assert!(mismatches.is_empty(), "not in the CRD: {mismatches:?}");
     let missing: Vec<_> =
         schema["properties"].as_object().unwrap().keys().filter(|name| json.get(name).is_none()).collect();
-    assert_eq!(missing, ["backup", "dailyGrowth", "join", "operation"], "only unset fields are omitted");
+    assert_eq!(
+        missing,
+        [
+            "backup",
+            "dailyGrowth",
+            "dataDiverged",
+            "decision",
+            "join",
+            "losses",
+            "operation",
+            "restore",
+            "roleMissing"
+        ],
+        "only unset fields are omitted"
+    );
 }
 
 /// Collects the fields of a value that are missing from its schema or have another type.

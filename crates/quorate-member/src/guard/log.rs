@@ -92,7 +92,8 @@ impl Recent {
     }
 
     fn summary(mut self, report: &ExitReport) -> String {
-        let report = format!("{}\n", serde_json::json!(report));
+        // etcd may have been killed in the middle of a line.
+        let report = format!("\n{}\n", serde_json::json!(report));
         while self.0.iter().map(String::len).sum::<usize>() > SUMMARY_LIMIT.saturating_sub(report.len()) {
             self.0.remove(self.0.iter().position(|line| !is_fatal(line)).unwrap_or_default());
         }
