@@ -145,6 +145,11 @@ mod long {
         fn every_mutation_is_caught() {
             crate::catch_every_mutation();
         }
+
+        #[test]
+        fn no_operation_makes_a_lasting_fault_worse() {
+            crate::sweep::run_all();
+        }
     }
 }
 

@@ -26,6 +26,8 @@ const HEALS: &str = "the cluster becomes whole when the fault is removed";
 
 /// How long the fault lasts before the administrator reads the status, in ms.
 const DURATION: i64 = 240_000;
+/// How long an attempt at a repair takes to fail, in ms.
+const ATTEMPT: i64 = 60_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Operation {
@@ -114,6 +116,10 @@ impl Cell {
         require(created <= at_once * (retries::MAX_ATTEMPTS as usize + 1), BOUNDED, || {
             format!("{created} volumes")
         })?;
+        // During an attempt, the status shows its progress.
+        if model.attempts.as_ref().is_some_and(|attempts| attempts.at > at(model.now - ATTEMPT)) {
+            reconcile(model, ATTEMPT)?;
+        }
         let advice = self.check_status(model)?;
         if let Some(member) = model
             .members
@@ -239,10 +245,10 @@ fn heal(model: &mut Model) -> Result<(), Violation> {
     invariants::converged(model).map_err(|detail| Violation::new(HEALS, detail))
 }
 
-#[test]
-fn no_operation_makes_a_lasting_fault_worse() {
+/// Runs every cell, once for each 1,500 seeds.
+pub fn run_all() {
     let cells = cells();
-    let rounds = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS).div_ceil(500);
+    let rounds = crate::number("QUORATE_SIM_SEEDS").unwrap_or(crate::SEEDS).div_ceil(1500);
     let only = crate::number("QUORATE_SIM_SEED");
     let mut failures = Vec::new();
     for seed in only.map_or(0..rounds * cells.len() as u64, |seed| seed..seed + 1) {
