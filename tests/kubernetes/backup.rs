@@ -126,12 +126,15 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     until("no backup is running", all, |all| all.iter().all(over));
     kubectl.must(&["apply", "--filename", "-"], &[UNREACHABLE_STORE, UNREACHABLE_BACKUP].join("---"));
     namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| {
-        // Without spec.backup, the condition is absent until a backup has ended.
-        status.condition("BackedUp").is_some_and(|condition| condition.status == "False")
+        // Without spec.backup, the condition is absent until a backup has ended. A scheduled backup may have failed
+        // too, if the restore removed its members.
+        status.condition("BackedUp").is_some_and(|condition| {
+            condition.status == "False" && condition.message.contains("s3://backups")
+        })
     });
     let status = namespace.status("demo");
     let message = &status.condition("BackedUp").unwrap().message;
-    assert!(message.contains("s3://backups") && !message.contains("a-secret-key"), "{message}");
+    assert!(!message.contains("a-secret-key"), "{message}");
     assert!(status.is("Ready") && status.condition("Recording").is_none(), "{status:?}");
 
     namespace.delete_all_with_data(&namespace.names());
