@@ -72,14 +72,16 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
         assert!(lost.message.contains(expected), "{expected:?} is not in {lost:?}");
     }
     assert!(!status.is("Available") && !status.is("Ready"), "{status:?}");
-    let mut members: Vec<_> = namespace.members().iter().map(ResourceExt::name_any).collect();
+    // kubectl deletes the PVCs before the Pods, so the operator may have reserved a successor for a rescue.
+    let (admitted, reserved): (Vec<_>, Vec<_>) =
+        namespace.members().into_iter().partition(|member| member.spec.admission.is_some());
+    assert!(reserved.len() <= 1, "{reserved:?}");
+    let mut pvcs = namespace.pvcs();
+    pvcs.retain(|pvc| reserved.iter().all(|member| member.name_any() != *pvc));
+    let mut members: Vec<_> = admitted.iter().map(ResourceExt::name_any).collect();
     members.sort();
     assert_eq!(members, before, "no member may be removed or added");
-    assert_eq!(
-        namespace.pvcs(),
-        [before[2].clone()],
-        "the remaining PVC must be kept, and no PVC may be created"
-    );
+    assert_eq!(pvcs, [before[2].clone()], "the remaining PVC must be kept, and no lost PVC may be recreated");
     assert!(
         namespace.events().iter().any(|event| event.contains("MajorityDataLost")),
         "{:?}",
