@@ -195,11 +195,15 @@ impl Platform for KubernetesPlatform {
     /// last, because it causes the next pass to repeat this step.
     async fn discard(&self, name: &MemberName) -> Result<(), KubernetesError> {
         let parsed = self.parsed()?;
-        let succeeds = |member: Arc<MemberView>| render::succeeds(&member.object, &parsed.cluster);
+        // Neither a member that is only reserved nor the new cluster's member has any of the former data.
+        let is_new = |member: Arc<MemberView>| {
+            let is_reserved = member.object.spec.admission.is_none() && !member.started();
+            is_reserved || render::succeeds(&member.object, &parsed.cluster)
+        };
         // The observed request decides, so that the data is kept even if the request is canceled during the switch.
         let replaced = parsed.record.cluster_id.is_some()
             && parsed.cluster.annotations().contains_key(labels::REPLACE_DATA)
-            && !self.objects.member(name).is_some_and(succeeds);
+            && !self.objects.member(name).is_some_and(is_new);
         if let Some(member) = self.objects.member(name) {
             // An earlier step of this pass may have raised the serial.
             let cluster = self.objects.cluster()?;
