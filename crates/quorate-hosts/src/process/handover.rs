@@ -3,15 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use quorate_util::files::{self, FileError};
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 
-use super::{
-    Members, ProcessError,
-    cluster_dir::ClusterDir,
-    observe::member_names,
-    preparation::{check_files, check_permission},
-    restore,
-};
+use super::{Members, ProcessError, cluster_dir::ClusterDir, restore};
 
 /// A request to the running `up` to switch to loaded data.
 #[derive(Debug)]
@@ -91,34 +84,4 @@ pub(super) async fn serve(members: &Members) -> Result<(), ProcessError> {
         Err(error) if files::exists(&request)? => Ok(files::write(&refusal, &error.to_string())?),
         result => result.map(drop),
     }
-}
-
-/// Checks that this process can move the restore in `prepared` into place, and can start its member.
-pub(super) fn check(current: &Members, prepared: &Path) -> Result<(), ProcessError> {
-    let dir = &current.dir;
-    for path in [dir.root(), prepared, &dir.members(), &dir.replaced()] {
-        check_permission(path)?;
-    }
-    for path in [dir.members(), dir.replaced()] {
-        // Linux before 5.8 does not report mount points.
-        if let Ok(found) = statx(CWD, &path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
-            && found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)
-        {
-            let cause =
-                std::io::Error::other("it is a mount point; restore into another directory with --dir");
-            return Err(FileError::io("moving the old data through", &path, cause).into());
-        }
-    }
-    let restored = Members::new(ClusterDir::new(prepared), current.binaries.lock().clone());
-    // A command that switches by itself starts no member, and has no binaries.
-    let starts = !restored.binaries.lock().is_empty();
-    for name in member_names(&restored.dir)? {
-        let (member_dir, file) = restored.member(&name)?;
-        check_files(&member_dir)?;
-        if starts {
-            current.try_binary(&member_dir, &file)?;
-            current.try_certificates(&member_dir, &file)?;
-        }
-    }
-    Ok(())
 }

@@ -31,7 +31,6 @@ use super::{
     observe::{readable_members, running},
     ports,
     process_state::{ProcessState, crash::Stderr},
-    setup,
     state::{MemberFile, Ports},
     tls,
 };
@@ -115,7 +114,7 @@ impl Members {
         guard(&dir, &file).map_err(refuse)?;
         let binaries = self.binaries.lock().clone();
         let binary = binaries.for_member(file.version, &dir.data()).map_err(refuse)?;
-        setup::refuse_copy(name, &dir)?;
+        super::observe::refuse_copy(name, &dir)?;
         let site = Site::of(&dir, &file)?;
         ports::check(&site, &file.transport).map_err(refuse)?;
         self.prepare_certificates(&dir, &file).map_err(|error| refuse(error.to_string()))?;

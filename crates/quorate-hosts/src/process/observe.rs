@@ -229,3 +229,12 @@ fn incarnation(member_dir: &MemberDir, file: MemberFile, process: Process, data:
         ..Incarnation::new(file.name, template, file.created, process, data)
     }
 }
+
+/// Returns an error if the member is already running in another directory. Two instances with the same member
+/// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
+/// own.
+pub(super) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
+    child::find_elsewhere(name, member_dir.root())?.map_or(Ok(()), |(process, path)| {
+        Err(ProcessError::RunsElsewhere { name: name.clone(), process, place: path })
+    })
+}

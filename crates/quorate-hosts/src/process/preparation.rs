@@ -6,12 +6,18 @@ use quorate_member::{binary::rejected_flag, data};
 use quorate_plan::{MemberName, MemberTemplate, evidence::shorten, preparation::Change};
 use quorate_util::files::{self, FileError};
 use rustix::{
-    fs::{Access, access, statvfs},
+    fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statvfs, statx},
     io::Errno,
 };
 
 use super::{
-    Members, ProcessError, cluster_dir::MemberDir, launch::arguments, network::Site, ports, state::MemberFile,
+    Members, ProcessError,
+    cluster_dir::{ClusterDir, MemberDir},
+    launch::arguments,
+    network::Site,
+    observe::member_names,
+    ports,
+    state::MemberFile,
 };
 
 /// The space that etcd preallocates for its current and its next WAL file.
@@ -77,7 +83,7 @@ impl Members {
 
 /// Checks that a start can write the member's files. A restart needs no room for the next WAL file, because the
 /// stopping etcd releases the one that it has preallocated.
-pub(super) fn check_files(dir: &MemberDir) -> Result<(), FileError> {
+fn check_files(dir: &MemberDir) -> Result<(), FileError> {
     data::check_access(&dir.data())?;
     check_writable(dir.root())?;
     // The data may be on a disk of its own.
@@ -105,4 +111,34 @@ fn try_write(dir: &Path) -> io::Result<()> {
 #[expect(clippy::disallowed_methods, reason = "a failed disk must not prevent the member's replacement")]
 pub(super) fn database_size(dir: &MemberDir) -> Option<u64> {
     Some(files::metadata(&dir.data().join("member/snap/db")).ok()??.len())
+}
+
+/// Checks that this process can move the restore in `prepared` into place, and can start its member.
+pub(super) fn check_restore(current: &Members, prepared: &Path) -> Result<(), ProcessError> {
+    let dir = &current.dir;
+    for path in [dir.root(), prepared, &dir.members(), &dir.replaced()] {
+        check_permission(path)?;
+    }
+    for path in [dir.members(), dir.replaced()] {
+        // Linux before 5.8 does not report mount points.
+        if let Ok(found) = statx(CWD, &path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
+            && found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)
+        {
+            let cause =
+                std::io::Error::other("it is a mount point; restore into another directory with --dir");
+            return Err(FileError::io("moving the old data through", &path, cause).into());
+        }
+    }
+    let restored = Members::new(ClusterDir::new(prepared), current.binaries.lock().clone());
+    // A command that switches by itself starts no member, and has no binaries.
+    let starts = !restored.binaries.lock().is_empty();
+    for name in member_names(&restored.dir)? {
+        let (member_dir, file) = restored.member(&name)?;
+        check_files(&member_dir)?;
+        if starts {
+            current.try_binary(&member_dir, &file)?;
+            current.try_certificates(&member_dir, &file)?;
+        }
+    }
+    Ok(())
 }

@@ -4,25 +4,10 @@ use std::fs;
 
 use quorate_api::{PinnedDefaults, manifest::Manifest};
 use quorate_pki::Entries;
-use quorate_plan::{MemberName, Record, Side};
+use quorate_plan::{Record, Side};
 use quorate_util::files::{self, FileError};
 
-use super::{
-    ProcessError, child,
-    cluster_dir::{ClusterDir, MemberDir},
-    observe, restore,
-    state::RecordFile,
-    tls,
-};
-
-/// Returns an error if the member is already running in another directory. Two instances with the same member
-/// ID cast conflicting votes, and `up` in a copied directory would mistake the members on its ports for its
-/// own.
-pub(super) fn refuse_copy(name: &MemberName, member_dir: &MemberDir) -> Result<(), ProcessError> {
-    child::find_elsewhere(name, member_dir.root())?.map_or(Ok(()), |(process, path)| {
-        Err(ProcessError::RunsElsewhere { name: name.clone(), process, place: path })
-    })
-}
+use super::{ProcessError, cluster_dir::ClusterDir, observe, restore, state::RecordFile, tls};
 
 /// Creates the directory and the cluster record if they do not exist. A record that has not allocated a
 /// member name yet is recreated from the manifest, so that corrections to the manifest take effect.
@@ -49,7 +34,7 @@ pub fn prepare_with(
     remove_partial_dirs(dir)?;
     let found = files::read_yaml::<RecordFile>(&dir.record())?;
     let names = observe::member_names(dir)?;
-    names.iter().try_for_each(|name| refuse_copy(name, &dir.member(name)))?;
+    names.iter().try_for_each(|name| observe::refuse_copy(name, &dir.member(name)))?;
     let none_exists = names.is_empty();
     if let Some(record) = found.filter(|found| found.record != Record::default() || !none_exists) {
         return Ok(record);

@@ -11,28 +11,17 @@ use quorate_plan::{Policy, Side, Sides, Transport, transport::Listen};
 use serde_json::json;
 
 use super::{
-    CACHE_TTL, ClusterCertificates, EntryNames, PASS_MAX_AGE, SecretView, is_of_member, leaves,
-    source::CertificateSource,
-    trial::{self, Verdict},
+    CACHE_TTL, ClusterCertificates, EntryNames, PASS_MAX_AGE, is_of_member, leaves,
+    trial::{self, Inputs, Verdict},
 };
 use crate::{
     cache::{cached::MemberView, partial_types::Pod},
     error::{KubernetesError, unworkable},
-    labels,
-    render::{self, SecretData},
+    labels, render,
 };
 
 /// How often a member that waits for the trial of a new certificate checks the result.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(3);
-
-/// A member's Secret, and what its contents are derived from.
-pub(super) struct Inputs {
-    pub sources: Sides<CertificateSource>,
-    /// The names under which clients outside Kubernetes reach the members.
-    pub outside: Vec<String>,
-    found: Option<SecretView>,
-    pub data: SecretData,
-}
 
 impl ClusterCertificates<'_> {
     /// Creates or updates a member's Secret. Runs before the Pod is created and whenever an update is due. Returns when to

@@ -11,16 +11,16 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_pki::{Authorities, Entries, Issued, Rejection, Request, verify_strictly};
 use quorate_plan::{
-    Policy, Side,
+    Policy, Side, Sides,
     certificates::{LeafFacts, StoredCertificate},
     elapsed,
 };
 
 use super::{
-    CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames,
+    CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames, SecretView,
     handshake::{Handshake, handshake},
     leaves,
-    member_secret::Inputs,
+    source::CertificateSource,
 };
 use crate::{
     cache::cached::{MemberView, PodView},
@@ -28,6 +28,15 @@ use crate::{
     labels,
     render::SecretData,
 };
+
+/// A member's Secret, and what its contents are derived from.
+pub(super) struct Inputs {
+    pub sources: Sides<CertificateSource>,
+    /// The names under which clients outside Kubernetes reach the members.
+    pub outside: Vec<String>,
+    pub found: Option<SecretView>,
+    pub data: SecretData,
+}
 
 /// A certificate that expires within this time is replaced without a trial. The kubelet may need two minutes to deliver
 /// the new one.
