@@ -42,7 +42,10 @@ fn assert_operators_take_over(old: &Path) {
     for (binary, identity, from, to) in [(&*quorate_path(), "new", 3, 5), (old, "old-again", 5, 3)] {
         let standby = candidate(binary, identity);
         scenario.namespace.scale(to);
-        scenario.until("scaling has begun", SECONDS(60), |observed| observed.members.len() != from);
+        // Two surplus members are removed in quick succession, so a scale-in has to be interrupted at its drain.
+        let drains = || scenario.namespace.members().iter().any(|member| member.spec.draining.is_some());
+        scenario
+            .until("scaling has begun", SECONDS(60), |observed| observed.members.len() != from || drains());
         assert!(standby.connection.writes().is_empty(), "{identity}: {:?}", standby.connection.writes());
         std::mem::replace(&mut leader, standby).kill();
         scenario.settled(to, SECONDS(150));
