@@ -25,7 +25,7 @@ macro_rules! mutations {
 
 mutations! {
     /// Every voter looks healthy.
-    GateOff: "the rest is a quorum", 1;
+    GateOff: "the rest is a quorum", 4;
     /// Data looks present, and is not checked before etcd starts.
     GuardOff: "no start on an emptied folder", 1;
     /// Like `GuardOff`, but detected only by its effect on the data.
@@ -43,7 +43,7 @@ mutations! {
     /// A learner is not recognized after the response to adding it was lost.
     LostAddForgotten: "one learner", 0;
     /// Every learner looks caught up.
-    PromoteAtOnce: "promoted only when caught up", 0;
+    PromoteAtOnce: "promoted only when caught up", 1;
     /// `Discard` follows `Remove` at once.
     WipeBeforeReadBack: "wiped only after the removal was read back", 0;
     /// The serial lags by one.
@@ -55,9 +55,9 @@ mutations! {
     /// A move removes the old voter instead of promoting its successor.
     RemoveBeforePromote: "a planned move keeps its voters", 0;
     /// The outgoing voter of a move looks drained.
-    PromoteBeforeDrain: "the additional voter is brief", 0;
+    PromoteBeforeDrain: "the additional voter is brief", 3;
     /// An unconfirmed member list is treated as confirmed.
-    HearsayTrusted: "unconfirmed list", 20;
+    HearsayTrusted: "unconfirmed list", 17;
     /// Two members are stopped together.
     TwoAtOnce: "one disruptive step", 0;
     /// Another voter looks like the leader.
@@ -93,17 +93,17 @@ mutations! {
     /// The cluster looks like a plaintext cluster while a member is added.
     JoinedInPlainText: "every listed URL has a scheme that all members have", 1;
     /// Every member looks as if it trusted every CA.
-    UsedBeforeAllTrust: "everybody trusts who signs", 3;
+    UsedBeforeAllTrust: "everybody trusts who signs", 1;
     /// Every certificate looks as if the current CA issued it.
     DroppedBeforeReissued: "nothing is left that it signed", 9;
     /// The delay for clients to load certificates is zero.
-    SpreadNotWaitedFor: "clients get the time to fetch", 3;
+    SpreadNotWaitedFor: "clients get the time to fetch", 1;
     /// Certificates never look missing.
     MissingSecretUnseen: "hands off while certificates are missing", 8;
     /// A rolling update makes members trust only the newest CA.
     TrustReplaced: "members that are up talk to each other", 8;
     /// Client listeners switch from plaintext to TLS-only in a single round.
-    ClientRoundSkipped: "clients reach all members under one scheme", 1;
+    ClientRoundSkipped: "clients reach all members under one scheme", 13;
     /// Certificates are never renewed.
     LeavesNotRenewed: "mutually trusting healthy voters are a quorum", 6;
     /// CAs look as if they never expired.
@@ -113,19 +113,19 @@ mutations! {
     /// Every process looks as if it took a raft snapshot.
     RaftSnapshotsUnseen: "3.7 only after a raft snapshot under 3.6", 326;
     /// A downgrade looks enabled, and all storage versions look lowered.
-    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 22;
+    DowngradeNotEnabled: "a downgrade is enabled before the first goes down", 21;
     /// No downgrade looks enabled once all members have the version of the spec.
     DowngradeForgotten: "nothing of a downgrade is left", 1;
     /// A rejected version change looks valid.
-    RefusalIgnored: "a refused version touches nobody", 58;
+    RefusalIgnored: "a refused version touches nobody", 102;
     /// A new member gets the desired version directly.
     JoinedInNewVersion: "minor versions are neighbours", 182;
     /// Diverged data looks identical.
-    DifferenceUnseen: "nobody is given up while the data differ", 15;
+    DifferenceUnseen: "nobody is given up while the data differ", 54;
     /// Every exit looks as if a full disk caused it.
     FullDiskAssumed: "nobody is given up for a bad spec", 46;
     /// No member looks as if it had served clients.
-    ClientsForgotten: "wiped only after the removal was read back", 592;
+    ClientsForgotten: "wiped only after the removal was read back", 490;
     /// A manually added member looks like a member that Quorate created.
     AddedByHandTakenForOwn: "what a person added is left alone", 11;
     /// Unreachable members look as if they reported having no leader.
@@ -135,7 +135,7 @@ mutations! {
     /// The platform does not report silent machines.
     SilenceUnseen: "the status is never falsely green", 0;
     /// The message about a silent machine names no command.
-    SilenceUnnamed: "every wait ends or names its end", 0;
+    SilenceUnnamed: "every wait ends or names its end", 3;
 }
 
 impl Mutation {
