@@ -119,14 +119,20 @@ async fn a_step_does_not_remove_a_request_that_was_made_after_the_observation() 
 
 #[tokio::test]
 async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() {
-    let (api, platform) = Api::start(Some(REQUEST), &[]).await;
-    let identity = Identity { cluster: Some("demo".into()), ..recreated().identity };
-    api.stores.claims.learn(PvcView { identity, cluster_uid: Some("c".into()), ..PvcView::default() });
-    platform.observe().await.unwrap();
-    api.request(None);
-    api.deliver();
-    platform.discard(&MemberName("demo-a".into())).await.unwrap();
-    assert_eq!(api.take_writes("persistentvolumeclaims"), ["PATCH persistentvolumeclaims/demo-a"]);
+    // A member that is only reserved has no data to keep.
+    for (started, method) in [(true, "PATCH"), (false, "DELETE")] {
+        let (api, platform) = Api::start(Some(REQUEST), &[]).await;
+        let mut previous = member(2, false);
+        merge(&mut previous, &json!({ "status": { "started": started } }));
+        api.stores.members.learn(MemberEntry::of(Ok(serde_json::from_value(previous).unwrap())));
+        let identity = Identity { cluster: Some("demo".into()), ..recreated().identity };
+        api.stores.claims.learn(PvcView { identity, cluster_uid: Some("c".into()), ..PvcView::default() });
+        platform.observe().await.unwrap();
+        api.request(None);
+        api.deliver();
+        platform.discard(&MemberName("demo-a".into())).await.unwrap();
+        assert_eq!(api.take_writes("persistentvolumeclaims"), [format!("{method} persistentvolumeclaims/demo-a")]);
+    }
 }
 
 #[tokio::test]
