@@ -109,6 +109,23 @@ fn removals_precede_additions_unless_a_key_is_only_renamed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_sidecar_never_cleans_up_the_keys_of_another() {
+    let stage = Fixture::new().await;
+    let watcher = stage.registry.watch(PREFIX).await;
+    let start = |name: &str| {
+        stage.engine.run(&Run::new(name, 8080).label("com.docker.compose.project", name));
+        stage.spawn(&["-compose-project", name, "-lease-ttl=0", "-cleanup"], &[])
+    };
+    let _blog = start("blog");
+    stage.expect(&["blog"]).await;
+    let _shop = start("shop");
+    stage.expect(&["blog", "shop"]).await;
+    stage.engine.die(&id_of("shop"), 0);
+    eventually("only the stopped container's key is deleted", async || watcher.deleted() == [key("shop")])
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_sidecars_of_one_host_can_share_a_prefix() {
     let stage = Fixture::new().await;
     assert_eq!(stage.spawn(&["-compose-project="], &[]).wait().code(), Some(1));

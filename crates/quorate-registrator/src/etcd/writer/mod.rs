@@ -65,6 +65,8 @@ pub struct Writer {
     on_conflict: OnConflict,
     on_exit: bool,
     cleanup: bool,
+    /// Whether the registrator is limited to one Compose project.
+    is_sidecar: bool,
     marker: Marker,
     claim: Claim,
     renewal: Renewal,
@@ -128,6 +130,7 @@ impl Writer {
             on_conflict: settings.on_conflict,
             on_exit: settings.on_exit,
             cleanup: false,
+            is_sidecar: false,
             marker: Marker::new(id, time),
             claim: Claim::Pending,
             renewal: Renewal::default(),
@@ -166,8 +169,12 @@ impl Writer {
     ) -> Self {
         let Source { engine, kind, host, container } = source;
         let scope = Scope::new(settings, options.compose_project.as_deref());
-        let mut writer =
-            Self { runs, cleanup: options.cleanup, ..Self::in_scope(settings, &scope, &host.name, metrics) };
+        let mut writer = Self {
+            runs,
+            cleanup: options.cleanup,
+            is_sidecar: options.compose_project.is_some(),
+            ..Self::in_scope(settings, &scope, &host.name, metrics)
+        };
         writer.predecessors = Some(Predecessors::new(engine, scope));
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_place(format!("{} {address} {kind}", host.name));

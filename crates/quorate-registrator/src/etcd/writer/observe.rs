@@ -80,13 +80,17 @@ impl Writer {
                 Err(error) => result = Err(error),
             }
         }
+        // Both apply only to the keys that exist at startup.
         self.marker.follows_unrecorded &= result.is_err();
+        self.cleanup &= result.is_err();
         result
     }
 
     async fn scan_prefix(&mut self, prefix: &Prefix, desired: &Entries) -> Result<(), CallError> {
-        // Without a lease and a ledger, only their form identifies the keys of an earlier registrator.
+        // Without a lease and a ledger, only their form identifies the keys of an earlier registrator. The keys of another
+        // sidecar on this host have the same form.
         let trusts_form = !self.may_have_rival()
+            && !self.is_sidecar
             && (self.cleanup || self.marker.follows_unrecorded || (self.ttl.is_none() && self.marker.denied));
         let (mut leased, mut unrecorded, mut targets) = (Vec::new(), Vec::new(), None::<BTreeSet<String>>);
         let visit = |key: &str, state: KeyState| {
