@@ -22,6 +22,8 @@ pub struct Uninstall<'a> {
     wipe: bool,
     /// The names of the hosts that leave a cluster which continues.
     leaving: Vec<String>,
+    /// Whether a machine may be the clone of a host that still runs its member.
+    may_be_clone: bool,
     /// The name of the cluster, if all its members are deleted.
     pub deleted_cluster: Option<String>,
     /// What the uninstallation leaves behind, and how to remove it.
@@ -45,8 +47,14 @@ impl<'a> Uninstall<'a> {
     /// quorum.
     pub async fn plan(installation: &'a Installation, wipe: bool) -> Result<Self> {
         installation.check(None)?;
-        let mut plan =
-            Self { installation, wipe, leaving: Vec::new(), deleted_cluster: None, warnings: Vec::new() };
+        let mut plan = Self {
+            installation,
+            wipe,
+            leaving: Vec::new(),
+            may_be_clone: false,
+            deleted_cluster: None,
+            warnings: Vec::new(),
+        };
         let mut has_data = installation.check_empty().is_err();
         // A machine that has lost its cluster state may still run a member.
         if installation.has_cluster() || has_data && installation.admin.survey().await.is_ok() {
@@ -80,6 +88,7 @@ impl<'a> Uninstall<'a> {
                     affected.push(host);
                 }
                 Identity::HostOrClone(host) => {
+                    self.may_be_clone = true;
                     self.warnings.push(format!(
                         "host {0} stays in the cluster, because the machine with its disk may be a clone; if {0} does not \
                          return at {1}, run `quorate host forget {0}`",
@@ -102,6 +111,13 @@ impl<'a> Uninstall<'a> {
             self.leaving.clear();
             self.warnings =
                 state.hosts.iter().filter(|host| !affected.contains(host)).map(left_behind).collect();
+            if self.may_be_clone {
+                self.warnings.push(format!(
+                    "{} is kept, because a machine may be the clone of a host that is still running; delete that directory \
+                     once no host is left",
+                    self.installation.admin.folder.root().display()
+                ));
+            }
         } else if !lost.is_empty() {
             let admin = &self.installation.admin;
             let checked = async { gate::check(&admin.agents, &admin.survey().await?.replica, &lost).await };
@@ -122,7 +138,7 @@ impl<'a> Uninstall<'a> {
     /// # Errors
     /// Returns an error if a check fails now, or if the removal fails on a machine.
     pub async fn run(&self, report: &dyn Fn(&str)) -> Result<Vec<String>> {
-        let Self { installation, leaving, deleted_cluster, .. } =
+        let Self { installation, leaving, may_be_clone, deleted_cluster, .. } =
             Self::plan(self.installation, self.wipe).await?;
         if deleted_cluster != self.deleted_cluster {
             return Err(HostsError::Refused(
@@ -131,7 +147,7 @@ impl<'a> Uninstall<'a> {
         }
         installation.remove_all(report).await?;
         let admin = &installation.admin;
-        if deleted_cluster.is_some() {
+        if deleted_cluster.is_some() && !may_be_clone {
             admin.forget_cluster()?;
         } else if !leaving.is_empty() && admin.survey().await.is_err() {
             report(&format!(
