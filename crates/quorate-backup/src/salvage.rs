@@ -49,11 +49,27 @@ pub struct Salvaged {
     pub revision: i64,
 }
 
-/// Returns the etcd data directories among `dir` and its immediate subdirectories.
+/// Returns the etcd data directories among `dir` and its immediate subdirectories. Beside such a directory, one that
+/// cannot be inspected counts too, because it may hold a newer copy.
 pub fn data_in(dir: &Path) -> Vec<PathBuf> {
     let inside = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let data = |path: &PathBuf| path.join("member/wal").is_dir() && database(path).is_file();
-    let mut found: Vec<_> = [dir.to_owned()].into_iter().chain(inside).filter(data).collect();
+    let candidates = [dir.to_owned()].into_iter().chain(inside.filter(|path| !path.ends_with("lost+found")));
+    let is_data = |path: &Path| -> Result<bool, FileError> {
+        Ok(files::is_dir(path)?
+            && files::is_dir(&path.join("member/wal"))?
+            && files::is_file(&database(path))?)
+    };
+    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+    for path in candidates {
+        match is_data(&path) {
+            Ok(true) => found.push(path),
+            Ok(false) => {}
+            Err(_) => unknown.push(path),
+        }
+    }
+    if !found.is_empty() {
+        found.append(&mut unknown);
+    }
     found.sort();
     found
 }
@@ -135,4 +151,18 @@ fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[test]
+fn a_copy_that_cannot_be_inspected_is_not_passed_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let [readable, broken] = ["a", "b"].map(|name| dir.path().join(name));
+    // Unlike a missing permission, a loop of links is an error for root too.
+    std::os::unix::fs::symlink(&broken, &broken).unwrap();
+    assert!(data_in(dir.path()).is_empty());
+    for part in ["member/wal", "member/snap"] {
+        fs::create_dir_all(readable.join(part)).unwrap();
+    }
+    fs::write(database(&readable), "").unwrap();
+    assert_eq!(data_in(dir.path()), [readable, broken]);
 }
