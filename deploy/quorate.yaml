@@ -101,6 +101,10 @@ rules:
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get]
+# Finds out why a member's volume is not attached or mounted.
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
 # For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
@@ -256,9 +260,7 @@ spec:
       serviceAccountName: quorate
       enableServiceLinks: false
       securityContext:
-        runAsGroup: 65532
         runAsNonRoot: true
-        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       affinity:

@@ -105,11 +105,9 @@ affinity: {}
 # -- Topology spread constraints for the operator's Pods. A constraint without a `labelSelector` selects those Pods.
 topologySpreadConstraints: []
 
-# -- The security context of the operator's Pods. On OpenShift, set `runAsUser` and `runAsGroup` to null.
+# -- The security context of the operator's Pods. The image runs as user 65532, unless OpenShift assigns another.
 podSecurityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
   seccompProfile: {type: RuntimeDefault}
 # -- The security context of the operator's container.
 securityContext:

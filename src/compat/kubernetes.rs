@@ -48,6 +48,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         formed: facts.formed,
         peers_placed: facts.peers_placed,
         volume_gone: facts.volume_gone,
+        pod_wait: None,
         setback: facts.setback,
         restart_all: facts.restart_all,
         drift: facts.behind.as_deref().map(drift),

@@ -89,7 +89,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'etcd cluster {{ $labels.etcd_cluster }} in {{ $labels.etcd_namespace }} is at risk'
-      description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a vulnerable etcd version, a database that is filling up, a slow disk, clock skew, an expiring CA, a failed defragmentation, or a quorum on one node or in one zone.'
+      description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a vulnerable etcd version, a database or volume that is filling up, a slow disk, clock skew, an expiring CA, a failed defragmentation, or a quorum on one node or in one zone.'
       runbook_url: docs/runbooks/EtcdAtRisk.md
   - alert: EtcdMemoryPressure
     expr: max by (etcd_namespace, etcd_cluster) (quorate_cluster_condition{condition="MemoryPressure"}) == 1

@@ -52,6 +52,10 @@ Only the permissions that the operator uses. tests/kubernetes/permissions compar
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get]
+# Finds out why a member's volume is not attached or mounted.
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
 # For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]

@@ -35,6 +35,7 @@ mod bootstrap;
 mod compare;
 pub mod compat;
 mod connection_limit;
+mod links;
 mod logins;
 mod maintenance;
 mod observe;
@@ -137,6 +138,8 @@ struct Observation {
     generation: Option<i64>,
     /// The members whose first start is not recorded yet.
     first_starts: Vec<MemberName>,
+    /// Whether slow trials have run since the members were queried.
+    is_outdated: bool,
 }
 
 impl<P: Platform> Engine<P> {
@@ -233,7 +236,7 @@ impl<P: Platform> Engine<P> {
         let started = Instant::now();
         let unapplied = self.platform.ensure().await?;
         let (observation, now, ruling) = self.observe_and_decide(&unapplied).await?;
-        let Observation { world, generation, first_starts } = observation;
+        let Observation { world, generation, first_starts, .. } = observation;
         self.record_starts(&first_starts).await;
         self.attempts = plan::retries::after(&world, &ruling.decision, now);
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
@@ -287,7 +290,11 @@ impl<P: Platform> Engine<P> {
     ) -> Result<(Observation, Timestamp, Ruling), P::Error> {
         let mut trust_kubelet = self.settled;
         loop {
-            let observation = self.observe_with(trust_kubelet, unapplied).await?;
+            let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
+            // The second observation reuses the results of the trials.
+            if observation.is_outdated {
+                observation = Box::pin(self.observe_with(false, unapplied)).await?;
+            }
             let now = Timestamp::now();
             let ruling = plan::apply_rules(&observation.world, now);
             if !trust_kubelet || ruling.decision == Decision::Settled {
@@ -331,9 +338,10 @@ impl<P: Platform> Engine<P> {
             (self.trials, self.attempts) = Default::default();
         }
         world.attempts.clone_from(&self.attempts);
-        Box::pin(self.trials.observe(&mut world, &self.platform)).await;
+        let is_outdated = Box::pin(self.trials.observe(&mut world, &self.platform)).await;
+        Box::pin(links::observe(&mut world, &self.clients)).await;
         self.compare(&world);
-        Ok(Observation { world, generation, first_starts })
+        Ok(Observation { world, generation, first_starts, is_outdated })
     }
 
     /// Records first starts before any step runs, so that they survive a crash of the operator.
@@ -357,6 +365,7 @@ impl<P: Platform> Engine<P> {
                 continue;
             };
             self.log_failure(step, &error);
+            self.trials.record_failure(step, error.to_string());
             self.metrics.step(step.kind(), error.result());
             outcomes.push(Outcome { step: step.clone(), error: Some(error.to_string()) });
             return (outcomes, error.pause());

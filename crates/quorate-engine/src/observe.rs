@@ -223,6 +223,7 @@ pub async fn observe_world(
         auth: None,
         rejected_logins: [].into(),
         attempts: None,
+        failed_switch: Default::default(),
         findings: Findings::default(),
         policy,
     }

@@ -1,7 +1,8 @@
 //! Decides which members clients are routed to.
 
+use jiff::Timestamp;
 use quorate_plan::{
-    MemberName, World,
+    MemberName, World, links,
     status::{self, ClusterStatus, Role},
 };
 
@@ -19,10 +20,12 @@ impl<P: Platform> Engine<P> {
                 // Without credentials, the operator cannot enable authentication. A failed read proves nothing.
                 None => self.clients.user().is_none() || self.awaits_authentication,
             };
-        let Some(open) = status::in_service(world) else { return self.keep_routing(status).await };
+        let Some(mut open) = status::in_service(world) else { return self.keep_routing(status).await };
         let names = world.incarnations.iter().map(|member| member.name.clone());
         // Only observed members are closed. The next reconcile pass handles any member added since.
         let closed: Vec<_> = names.filter(|name| !open.contains(name)).collect();
+        let withheld = links::withheld(world, Timestamp::now());
+        open.retain(|name| !withheld.contains(name));
         self.platform.serve(if self.awaits_authentication { &[] } else { &open }, &closed).await
     }
 

@@ -47,7 +47,7 @@ pub use identity::{Identity, IdentityError, OperatorCredentials, OperatorIdentit
 pub use keys::Key;
 pub use login::Login;
 pub use maintenance::ADVANCED_ENTRIES;
-pub use metrics::report_in_metrics;
+pub use metrics::{active_peers, report_in_metrics};
 pub use peer::PeerMember;
 pub use ranges::{Entry, GuardedChange, KeyRange, Page};
 pub use replay::{Pipeline, PipelineError};

@@ -1,6 +1,6 @@
 //! Parses a member's `/metrics`, which needs no authentication and responds even while other calls block.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use quorate_plan::{ClusterId, MemberId, Report, Side};
 
@@ -12,16 +12,28 @@ impl MemberClient {
     /// # Errors
     /// Fails if the metrics are unavailable.
     pub async fn sends_snapshot(&self) -> Result<bool, Failure> {
+        self.in_metrics(|metrics| metrics.sends_snapshot()).await
+    }
+
+    async fn in_metrics<T>(&self, read: impl FnOnce(Metrics<'_>) -> T) -> Result<T, Failure> {
         let (call, endpoint) = (Call::Metrics, self.endpoint());
         let base_url = endpoint.metrics_url.as_ref().unwrap_or(&endpoint.client_url);
         let url = format!("{}/metrics", base_url.trim_end_matches('/'));
         self.observed(call, async {
             let result = self.inner.http.get_as(Side::Client, &url, call.deadline()).await;
             let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
-            Ok(Metrics::read(&reply.body).sends_snapshot())
+            Ok(read(Metrics::read(&reply.body)))
         })
         .await
     }
+}
+
+/// Returns the peers with which a member has a working raft connection.
+///
+/// # Errors
+/// Fails if the metrics are unavailable.
+pub async fn active_peers(client: &MemberClient) -> Result<BTreeSet<MemberId>, Failure> {
+    client.in_metrics(|metrics| metrics.active_peers()).await
 }
 
 /// Returns the report in the response of a member's `/metrics`. It lacks the cluster ID, the alarms and the readiness.
@@ -56,6 +68,15 @@ impl<'a> Metrics<'a> {
     fn sends_snapshot(&self) -> bool {
         let calls = |name| self.sum(name, r#"grpc_method="Snapshot""#);
         calls("grpc_server_started_total") > calls("grpc_server_handled_total")
+    }
+
+    fn active_peers(&self) -> BTreeSet<MemberId> {
+        let peer = |line: &str| {
+            let (_, rest) = line.strip_prefix("etcd_network_active_peers{")?.split_once("Remote=\"")?;
+            let (id, value) = rest.split_once("\"} ")?;
+            (value.parse::<f64>().ok()? > 0.0).then_some(MemberId(u64::from_str_radix(id, 16).ok()?))
+        };
+        self.0.lines().filter_map(peer).collect()
     }
 
     /// Returns the value of the first label of an info metric.
@@ -97,4 +118,10 @@ fn a_metric_is_matched_by_its_full_name() {
     let text = b"# TYPE etcd_a gauge\netcd_a_total 7\netcd_a{id=\"9\"} 1\netcd_a 2.1266432e+07\n";
     assert_eq!(Metrics::read(text).value("etcd_a"), Some(21_266_432.0));
     assert_eq!(Metrics::read(text).value("etcd"), None);
+}
+
+#[test]
+fn a_peer_that_has_disconnected_is_not_active() {
+    let text = b"etcd_network_active_peers{Local=\"1\",Remote=\"2a\"} 1\netcd_network_active_peers{Local=\"1\",Remote=\"3\"} 0\n";
+    assert_eq!(Metrics::read(text).active_peers(), [MemberId(0x2a)].into());
 }

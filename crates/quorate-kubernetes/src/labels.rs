@@ -86,6 +86,8 @@ pub const VOLUME_SIZE: &str = "quorate.dev/volume-size";
 /// Label on a Pod that takes, checks or lists backups: the name of the EtcdCluster. The Pod has no member labels,
 /// because Services and PodDisruptionBudgets select Pods by them.
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";
+/// Label on every Pod that mounts a backup store: a hash of the PVC's name, which may be too long for a label.
+pub(crate) const STORE: &str = "quorate.dev/store";
 /// Label on a change log recorder Pod: the name of the EtcdCluster.
 pub const RECORDS: &str = "quorate.dev/records";
 /// Label on an EtcdBackup that its cluster's schedule created.
@@ -98,6 +100,8 @@ pub const EXTRA: &str = "quorate.dev/extra";
 pub const IN_SERVICE: &str = "quorate.dev/in-service";
 /// Annotation on a Pod: whether the cluster autoscaler may evict the Pod to remove its node.
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+/// Annotation on a Pod: Karpenter must not remove the Pod's node to save cost.
+pub(crate) const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 /// The recommended Kubernetes label for the application name.
 pub const APP_NAME: &str = "app.kubernetes.io/name";
 /// The recommended Kubernetes label for the instance: the name of the EtcdCluster.

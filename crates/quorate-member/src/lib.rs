@@ -19,6 +19,7 @@ pub mod guard;
 mod joining;
 mod readyz;
 mod snapshots;
+mod space;
 pub mod v2;
 mod versioned_flags;
 
@@ -27,4 +28,5 @@ pub use flags::{Addresses, CertificateFiles, Launch, render};
 pub use joining::is_unresponsive;
 pub use readyz::EtcdReadiness;
 pub use snapshots::Snapshots;
+pub use space::space;
 pub use versioned_flags::{checked_flags, incompatibilities, unknown_flag};

@@ -5,12 +5,15 @@ use std::time::Duration;
 use crate::{
     changes::{stall, start},
     decision::{Decision, WaitingOn},
+    evidence, space,
     view::View,
-    world::{Blocker, Incarnation, PlatformKind, Process, World, elapsed},
+    world::{Blocker, Contents, Incarnation, PlatformKind, Process, World, elapsed},
 };
 
 /// How long a member may take to start before replacing it is suggested.
 const START_GRACE_PERIOD: Duration = Duration::from_secs(60);
+/// The same for a member that waits for Kubernetes, which may take six minutes to detach a disk.
+const INFRASTRUCTURE_GRACE_PERIOD: Duration = Duration::from_secs(600);
 
 /// What an administrator can do about a wait.
 enum Remedy<'a> {
@@ -29,6 +32,15 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     let advice = match remedy(world, view) {
         Some(Remedy::Machine(message)) => Some(message.to_owned()),
         Some(Remedy::Replace(_)) if *on == WaitingOn::Backoff => None,
+        Some(Remedy::Replace(member)) if space::is_full(member) => {
+            Some(space::remedy(world, member).to_owned())
+        }
+        Some(Remedy::Replace(member @ Incarnation { name, .. })) if needs_new_mount(world, member) => {
+            Some(format!(
+                "run `kubectl delete pod {name}`, which keeps the data and mounts the volume again; only if the errors \
+             return, run `quorate replace {name}`"
+            ))
+        }
         Some(Remedy::Replace(Incarnation { name, .. })) => {
             Some(format!("if {name} does not recover, fix the cause or run `quorate replace {name}`"))
         }
@@ -59,6 +71,17 @@ fn remedy<'a>(world: &'a World, view: Option<&View<'a>>) -> Option<Remedy<'a>> {
     Some(if member.replace_requested { Remedy::Fix(member) } else { Remedy::Replace(member) })
 }
 
+/// Returns whether a stopped member's PVC returns I/O errors. A file system does so until it is unmounted, even if the disk
+/// was unavailable only for a moment.
+fn needs_new_mount(world: &World, member: &Incarnation) -> bool {
+    let error = match (&member.process, &member.data.contents) {
+        (Process::Running { .. } | Process::NotStarted, _) | (_, Contents::Terminating) => return false,
+        (_, Contents::Unreadable(error))
+        | (Process::Exited { last_words: error, .. } | Process::Blocked { why: error, .. }, _) => error,
+    };
+    world.platform == PlatformKind::Kubernetes && !member.ephemeral && evidence::reports_io_error(error)
+}
+
 /// A replacement would fail in the same way with a bad spec, cannot run without the `root` role, and is pointless
 /// during a restore. If the members' data differs, an administrator has to choose the member.
 fn replacement_helps(view: &View<'_>) -> bool {
@@ -86,8 +109,12 @@ fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
     // Outside Kubernetes, a failed start is retried and gets a new time at each attempt.
     let retried = view.world.platform != PlatformKind::Kubernetes && member.admission.is_some();
     match member.process {
+        _ if needs_new_mount(view.world, member) => true,
         Process::Running { since: at } => elapsed(at, view.now) >= START_GRACE_PERIOD,
         Process::Blocked { .. } if member.blocker == Some(Blocker::Manual) => false,
+        Process::Blocked { at, .. } if member.blocker == Some(Blocker::Infrastructure) => {
+            elapsed(at, view.now) >= INFRASTRUCTURE_GRACE_PERIOD
+        }
         Process::Blocked { at, .. } => retried || elapsed(at, view.now) >= START_GRACE_PERIOD,
         Process::Exited { .. } => member.crash_loop_log().is_some(),
         Process::NotStarted => false,

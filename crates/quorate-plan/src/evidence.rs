@@ -55,6 +55,12 @@ pub fn reports_full_disk(log: &str) -> bool {
     log.contains("no space left on device")
 }
 
+/// Returns whether a text quotes the kernel's error for a file system that has failed or has become read-only.
+pub(crate) fn reports_io_error(text: &str) -> bool {
+    let text = text.to_lowercase();
+    text.contains("input/output error") || text.contains("read-only file system")
+}
+
 /// Returns whether etcd 3.6 exited because of v2 data.
 pub(crate) fn of_v2_data(log: &str) -> bool {
     match fatal_line(log) {

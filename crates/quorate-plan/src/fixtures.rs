@@ -146,6 +146,7 @@ pub fn none(size: i64) -> World {
         missing_role: None,
         rejected_logins: [].into(),
         attempts: None,
+        failed_switch: Default::default(),
         membership: Membership::Unknown { why: "nobody answers".into(), hearsay: Vec::new() },
         certificates: Sides::default(),
         snapshots: Vec::new(),

@@ -56,6 +56,12 @@ pub fn zone_warning(hosts: &[Host]) -> Option<String> {
     })
 }
 
+/// Returns the command that gives up Kubernetes nodes. After `kubectl delete node`, their disks would stay attached for six
+/// minutes.
+pub fn out_of_service(nodes: &str) -> String {
+    format!("kubectl taint node {nodes} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
+}
+
 fn members_in(hosts: &[Host], zone: &str) -> usize {
     hosts.iter().filter(|host| host.occupied && host.zone == zone).count()
 }

@@ -34,6 +34,7 @@ pub mod evidence;
 mod gate;
 pub mod hosts;
 pub mod join;
+pub mod links;
 pub mod maintenance;
 mod name;
 mod named;
@@ -49,6 +50,7 @@ pub mod restore;
 pub mod retries;
 mod rules;
 pub mod server_only;
+mod space;
 pub mod status;
 mod step;
 pub mod transport;
@@ -65,7 +67,7 @@ mod tests;
 
 use jiff::Timestamp;
 
-pub use changes::{outgoing::VOLUME_OVERHEAD, timing::joining};
+pub use changes::timing::joining;
 pub use decision::{Decision, Operation, OperationKind, WaitingOn};
 pub use gate::may_take_down;
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
@@ -75,14 +77,15 @@ pub use presence::Presence;
 pub use probe_errors::{MissingRole, OPERATOR, ProbeError};
 pub use quorum::{ClusterSize, SizeError, quorum};
 pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
+pub use space::VOLUME_OVERHEAD;
 pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
     Admission, Attempts, Blocker, CLOCKS_DIFFER, ClusterState, Contents, Data, Desired, Draining, Drift,
     DriftCause, Eviction, FailedMember, Failure, Incarnation, Listed, MemberTemplate, Membership, OldMember,
-    Peer, PlatformKind, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Successor,
-    Unprepared, World, elapsed,
+    Peer, PlatformKind, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Space,
+    Successor, Unprepared, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

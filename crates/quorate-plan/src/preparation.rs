@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{moves, reservation, template},
-    rules::view_of,
+    view::view_of,
     world::{Incarnation, MemberTemplate, World},
 };
 

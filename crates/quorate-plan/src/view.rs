@@ -212,6 +212,12 @@ impl<'a> ListedMember<'a> {
     }
 }
 
+/// Returns the confirmed member list of a cluster that has formed.
+pub(super) fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
+    let Membership::Known(list) = &world.membership else { return None };
+    world.record.cluster_id.map(|_| View::new(world, list, now))
+}
+
 /// Returns whether Quorate created an entry, judging by its name or, if it never started, by its peer URL.
 fn is_managed(world: &World, listed: &Listed) -> bool {
     listed.is_named_for(&world.cluster)

@@ -175,7 +175,7 @@ impl Restorer for KubernetesRestorer {
                 let (namespace, name, request) =
                     (&self.server.namespace, self.cluster.name_any(), labels::REPLACE_DATA);
                 let advice = format!(
-                    "to cancel the request, run `kubectl annotate -n {namespace} etcd {name} {request}-`"
+                    "to cancel the request, run `kubectl annotate -n {namespace} etcdcluster {name} {request}-`"
                 );
                 CommandError::new(error.code, format!("{error}\n{advice}"))
             }

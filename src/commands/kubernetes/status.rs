@@ -81,7 +81,7 @@ fn list(all: &[Cluster]) -> Vec<Value> {
     all.iter().map(entry).collect()
 }
 
-/// Formats clusters with the columns of `kubectl get etcd -A`.
+/// Formats clusters with the columns of `kubectl get etcdcluster -A`.
 fn lines(all: &[Cluster], wide: bool, now: Timestamp) -> String {
     let mut header = vec!["NAMESPACE", "NAME", "READY", "VERSION", "LEADER", "STATUS", "DB", "BACKUP", "AGE"];
     if wide {

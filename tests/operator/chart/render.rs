@@ -136,7 +136,7 @@ fn the_notes_list_the_next_steps() {
         "manages EtcdClusters in all namespaces",
         "--namespace etcd rollout status deployment/demo-quorate",
         "helm test demo --namespace etcd",
-        "kubectl get etcd --watch",
+        "kubectl get etcdcluster --watch",
     ] {
         assert!(output.contains(fragment), "{fragment}: {output}");
     }

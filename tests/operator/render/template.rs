@@ -230,6 +230,19 @@ fn only_members_with_a_pvc_are_safe_to_evict() {
 }
 
 #[test]
+fn only_the_tls_peer_port_is_excluded_from_a_mesh() {
+    let excluded = |listen| {
+        let mut member = member("{size: 3}");
+        member.spec.transport.peer.listen = listen;
+        let annotations =
+            render::pod(&member, true, &render_context()).unwrap().metadata.annotations.unwrap();
+        annotations.get("traffic.sidecar.istio.io/excludeInboundPorts").cloned()
+    };
+    use quorate_plan::transport::Listen;
+    assert_eq!((excluded(Listen::Both).as_deref(), excluded(Listen::Plain)), (Some("2383"), None));
+}
+
+#[test]
 fn a_version_without_readyz_is_rejected() {
     let old = "{size: 3, version: 3.5.10}";
     let expected = "etcd 3.5.10 has no readiness endpoint (/readyz): use 3.5.11 or later";

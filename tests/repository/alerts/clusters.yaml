@@ -264,7 +264,7 @@ tests:
     - exp_labels: {etcd_namespace: prod, etcd_cluster: demo, severity: warning}
       exp_annotations:
         summary: 'etcd cluster demo in prod is at risk'
-        description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a vulnerable etcd version, a database that is filling up, a slow disk, clock skew, an expiring CA, a failed defragmentation, or a quorum on one node or in one zone.'
+        description: 'The AtRisk condition has been True for 30 minutes. Its message gives the cause: a vulnerable etcd version, a database or volume that is filling up, a slow disk, clock skew, an expiring CA, a failed defragmentation, or a quorum on one node or in one zone.'
         runbook_url: docs/runbooks/EtcdAtRisk.md
 - name: the leading agent of one cluster is replaced, and that of another is not
   interval: 1m

@@ -36,3 +36,18 @@ fn every_command_parses() {
     assert!(count > 40, "only {count} commands were found");
     assert!(errors.is_empty(), "{}", errors.join("\n"));
 }
+
+/// On OpenShift, the short name `etcd` selects the control plane's own resource.
+#[test]
+fn no_kubectl_command_uses_the_short_name() {
+    for page in all_pages() {
+        for (_, command) in page.text.lines().filter_map(|line| line.split_once("kubectl ")) {
+            let words = Vec::from_iter(
+                command.split([' ', '/']).take_while(|word| !word.contains('`') && *word != "--"),
+            );
+            let is_short =
+                |pair: &[&str]| pair[1] == "etcd" && !["-c", "--container", "readyz"].contains(&pair[0]);
+            assert!(!words.windows(2).any(is_short), "{}: kubectl {command}", page.path.display());
+        }
+    }
+}

@@ -290,9 +290,11 @@ fn incarnation(
         }
     });
     let template = created.map_or_else(|| member.recipe.clone(), |(template, _)| template);
-    let oom_killed = reported
-        .and(response.as_ref().ok())
-        .and_then(|(report, ahead)| Some(to_local_time(report.oom_killed?, *ahead)));
+    let resources = reported.and(response.as_ref().ok()).map(|(report, ahead)| Resources {
+        oom_killed: report.oom_killed.map(|at| to_local_time(at, *ahead)),
+        space: report.space,
+        ..Resources::default()
+    });
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();
     Incarnation {
         peer_url: peer_urls.next().unwrap_or_default(),
@@ -302,7 +304,7 @@ fn incarnation(
         supervised: true,
         supervisor_responded: response.is_ok(),
         blocker: is_unusable.then_some(Blocker::Manual),
-        resources: Resources { oom_killed, ..Resources::default() },
+        resources: resources.unwrap_or_default(),
         drift,
         clock_offset: ahead,
         misplaced: host.leaving.then(|| format!("its host {name} is being removed")).or(unusable),

@@ -162,6 +162,9 @@ pub(super) struct Report {
     /// When the member's etcd last exited, if the kernel killed it for lack of memory.
     #[serde(default)]
     pub oom_killed: Option<Timestamp>,
+    /// The capacity of the disk that holds the member's data.
+    #[serde(default)]
+    pub space: Option<quorate_plan::Space>,
     /// The failures of the agent's optional parts.
     #[serde(default)]
     pub failures: Vec<(OptionalPart, String)>,

@@ -87,7 +87,8 @@ impl Members {
                 }
             };
             let (process, data) = self.state(&mut file, now)?;
-            let resources = Resources { oom_killed: self.oom_killed(&name), ..Resources::default() };
+            let space = quorate_member::space(&member_dir.data());
+            let resources = Resources { oom_killed: self.oom_killed(&name), space, ..Resources::default() };
             endpoints.insert(name, file.ports.endpoint(&file.transport));
             incarnations.push(Incarnation { resources, ..incarnation(&member_dir, file, process, data) });
         }

@@ -15,7 +15,7 @@ use super::{
     server::Server,
 };
 use crate::{
-    controllers::backup::{PodProgress, progress},
+    controllers::backup::PodProgress,
     labels,
     render::{self, RenderContext, StoreTask, TaskOptions},
 };
@@ -25,6 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a recovery waits for a check of the store. The cluster is down in the meantime.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the announcement of a restore may take. The store's disk may first have to move to another node.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(150);
 /// The start of each line that the binary writes to standard error. A Pod's log has both streams.
 pub const NOTE: &str = "quorate: ";
 
@@ -43,7 +45,8 @@ pub async fn newest_backup(
         return shown;
     };
     let task = StoreTask::Check { cluster_id, expected: shown.as_ref().map(|backup| backup.place.as_str()) };
-    let check = check(StorePod::new(server), cluster, task, &policy.store, on_progress, warn).await;
+    let check =
+        check(StorePod::new(server), cluster, task, &policy.store, CHECK_TIMEOUT, on_progress, warn).await;
     match check {
         Ok(check) => {
             let checked =
@@ -65,8 +68,16 @@ pub async fn announce_restore(server: &Server, cluster: &Cluster, store: &Backup
         |(_, provenance): &(_, Provenance)| provenance.is_successor() && provenance.lineage.parent.is_some();
     let Some((cluster_id, provenance)) = render::last_restore(cluster).filter(is_due) else { return };
     let pod = StorePod { options: TaskOptions::announcing(provenance), ..StorePod::new(server) };
-    let checked =
-        check(pod, cluster, StoreTask::Check { cluster_id, expected: None }, store, &drop, warn).await;
+    let checked = check(
+        pod,
+        cluster,
+        StoreTask::Check { cluster_id, expected: None },
+        store,
+        ANNOUNCE_TIMEOUT,
+        &drop,
+        warn,
+    )
+    .await;
     if let Some(reason) = checked.map_or_else(Some, |check| check.problem) {
         warn(&quorate_backup::unannounced(&reason));
     }
@@ -77,12 +88,13 @@ async fn check(
     cluster: &Cluster,
     task: StoreTask<'_>,
     store: &BackupStore,
+    limit: Duration,
     on_progress: &dyn Fn(String),
     warn: &dyn Fn(&str),
 ) -> Result<StoreCheck, String> {
     // Ctrl-C is not intercepted, because it must still work at the prompt. The operator deletes an abandoned Pod.
     let template = backup_policy(cluster).and_then(|policy| policy.pod_template);
-    let finished = timeout(CHECK_TIMEOUT, async {
+    let finished = timeout(limit, async {
         pod.start(cluster, task, store, template.as_ref(), on_progress).await?;
         pod.wait_for_exit(on_progress).await
     });
@@ -91,7 +103,7 @@ async fn check(
     match finished {
         Ok(Ok((_, message))) => serde_json::from_str::<StoreCheck>(&message).map_err(|_| message),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no result within {} s", CHECK_TIMEOUT.as_secs())),
+        Err(_) => Err(format!("no result within {} s", limit.as_secs())),
     }
 }
 
@@ -173,10 +185,10 @@ impl<'s> StorePod<'s> {
             .writer()
             .pod(&self.server.namespace, self.name.as_deref().unwrap_or_default())
             .await?;
-        match pod.as_ref().map(progress) {
-            Some(PodProgress::Lost(reason)) => Err(AdminError::Failed(self.describe_failure(&reason))),
-            Some(progress) => Ok(progress),
-            None => Err(AdminError::Failed(self.describe_failure("it was deleted"))),
+        let pod = pod.ok_or_else(|| AdminError::Failed(self.describe_failure("it was deleted")))?;
+        match self.server.writer().explained_progress(&pod).await {
+            PodProgress::Lost(reason) => Err(AdminError::Failed(self.describe_failure(&reason))),
+            progress => Ok(progress),
         }
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod managed_fields;
 pub(crate) mod partial_types;
 pub(crate) mod pod_progress;
 pub(crate) mod pod_resources;
+pub(crate) mod pod_wait;
 pub mod store;
 pub mod users;
 pub mod watch;

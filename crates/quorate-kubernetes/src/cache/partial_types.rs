@@ -234,6 +234,9 @@ pub struct NodeStatus {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct NodeSpec {
+    /// Such as `aws:///eu-west-1a/i-0123`. Empty without a cloud provider.
+    #[serde(rename = "providerID")]
+    pub provider_id: String,
     pub taints: Vec<Taint>,
 }
 
@@ -241,4 +244,14 @@ pub struct NodeSpec {
 #[serde(default)]
 pub struct Taint {
     pub key: String,
+}
+
+#[derive(Resource, Debug, Clone, Default, Deserialize)]
+#[resource(inherit = api::core::v1::Event)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Event {
+    pub metadata: ObjectMeta,
+    pub reason: String,
+    pub message: String,
+    pub last_timestamp: Option<Timestamp>,
 }

@@ -66,6 +66,14 @@ pub(crate) fn has_terminated(pod: &Pod) -> bool {
     ["Failed", "Succeeded"].contains(&pod.status.phase.as_str())
 }
 
+/// Returns whether Kubernetes has overruled the last report of a silent kubelet, which changes only `Ready`.
+pub(crate) fn is_marked_unready(pod: &Pod) -> bool {
+    let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
+    condition("ContainersReady").is_some_and(|ready| ready.status == "True")
+        && condition("Ready")
+            .is_some_and(|ready| ready.status != "True" && ready.reason != "ReadinessGatesNotReady")
+}
+
 pub(crate) fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status.container_statuses.iter().find(|status| status.name == labels::BACKUP_CONTAINER)
 }

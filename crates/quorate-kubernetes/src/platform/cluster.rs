@@ -16,12 +16,17 @@ use quorate_plan::{MemberName, MissingRole, Sides, backlog::Backlog, backups::Ba
 use tokio::sync::{Notify, mpsc};
 
 use super::{
-    credentials_fetch::Fetch, guards::Guards, nodes::Nodes, parsed::ParsedCluster,
-    restore_source::RestoreSource, volumes::Volumes,
+    credentials_fetch::Fetch,
+    guards::Guards,
+    nodes::Nodes,
+    parsed::ParsedCluster,
+    restore_source::RestoreSource,
+    volumes::{LookupCache, Volumes},
 };
 use crate::{
     api_server::{cluster::ClusterObjects, writes::ApiWriter},
     cache::{
+        pod_wait::PodWait,
         store::Key,
         users::{CredentialSpecs, UserStore},
     },
@@ -141,6 +146,7 @@ pub struct KubernetesPlatform {
     pub(super) changed: Arc<Notify>,
     pub(super) volumes: Volumes,
     pub(super) nodes: Nodes,
+    pub(super) pod_waits: LookupCache<Option<PodWait>>,
     pub(super) restore_source: RestoreSource,
     /// The UIDs of the Pods whose tolerations are in order. A restarted operator examines each Pod once more.
     pub(super) examined: Mutex<BTreeSet<String>>,
@@ -182,6 +188,7 @@ impl KubernetesPlatform {
             changed,
             volumes: Volumes::default(),
             nodes: Nodes::default(),
+            pod_waits: LookupCache::default(),
             restore_source: RestoreSource::default(),
             examined: Mutex::default(),
             lost: Mutex::default(),

@@ -1,7 +1,8 @@
 //! Keeps the PVCs that a restore leaves behind from getting in the way.
 //!
 //! The first member's Pod mounts the PVC that it restores from, and a Pod's volumes cannot be changed. The Pod is
-//! therefore recreated when that PVC is deleted, and no sooner, so that a restore costs no extra restart.
+//! therefore recreated when that PVC is deleted or is needed on another node, and no sooner, so that a restore costs no extra
+//! restart.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ impl KubernetesPlatform {
         names.unwrap_or_default().into_iter().map(MemberName).collect()
     }
 
-    /// Marks the member whose Pod holds up the deletion of a PVC as outdated, and tells how to make room for members
+    /// Marks the member whose Pod has to release a PVC as outdated, and tells how to make room for members
     /// that a ResourceQuota rejects.
     pub(super) async fn observe_former_data(
         &self,
@@ -35,11 +36,9 @@ impl KubernetesPlatform {
             member.object.spec.restores.is_some() && formed_with(&parsed.cluster, &member.object).is_some()
         });
         let held = match first {
-            Some(first) => self
-                .restore_source
-                .blocked_deletion(&self.objects, first)
-                .await
-                .map(|pvc| (&first.identity.name, pvc)),
+            Some(first) => {
+                self.restore_source.blocked(&self.objects, first).await.map(|pvc| (&first.identity.name, pvc))
+            }
             None => None,
         };
         // During a restore, the old PVCs may be the only copy of the data.
@@ -49,7 +48,7 @@ impl KubernetesPlatform {
             let name = &member.identity.name;
             let Some(observed) = incarnations.iter_mut().find(|item| item.name.0 == *name) else { continue };
             if let Some((_, pvc)) = held.filter(|(holder, _)| *holder == name) {
-                let message = format!("its Pod holds up the deletion of PVC {pvc}");
+                let message = format!("its Pod has to release PVC {pvc}");
                 observed.drift.get_or_insert(Drift::new(DriftCause::RestoreSource, message));
             }
             let quota = self.shared.exceeded_quotas.lock().get(&member.identity.key()).cloned();

@@ -11,7 +11,10 @@ use std::{
 
 use kube::{ResourceExt, api::ListParams};
 use parking_lot::Mutex;
-use quorate_plan::{Incarnation, hosts::Host};
+use quorate_plan::{
+    Incarnation,
+    hosts::{Host, out_of_service},
+};
 use serde_json::Value;
 use tracing::debug;
 
@@ -67,6 +70,13 @@ impl Nodes {
     pub(super) async fn accepts(&self, writer: &ApiWriter, name: &str, template: Option<&Value>) -> bool {
         let found = self.list(writer, &named(name), |_| SHORT_TTL).await.unwrap_or_default();
         found.iter().any(|node| problem(node).is_none() && !is_drained(node) && tolerates(template, node))
+    }
+
+    /// Returns whether a cloud provider runs a node that [`Self::host`] has read.
+    pub(super) fn is_in_cloud(&self, name: &str) -> bool {
+        let all = self.0.lock();
+        let nodes = named(name).field_selector.and_then(|key| all.get(&key)?.1.as_ref());
+        nodes.into_iter().flatten().any(is_in_cloud)
     }
 
     /// Returns whether the API server has refused to list nodes.
@@ -129,6 +139,11 @@ fn named(node: &str) -> ListParams {
     ListParams::default().fields(&format!("metadata.name={node}"))
 }
 
+/// kind and k3s set a provider ID too, but add no nodes.
+fn is_in_cloud(node: &Node) -> bool {
+    node.spec.provider_id.split_once("://").is_some_and(|(provider, _)| !["kind", "k3s"].contains(&provider))
+}
+
 fn is_drained(node: &Node) -> bool {
     node.spec.taints.iter().any(|taint| DRAIN_TAINTS.contains(&taint.key.as_str()))
 }
@@ -169,7 +184,10 @@ fn problem(node: &Node) -> Option<String> {
         "Unknown" => format!("silent{since}"),
         _ => format!("not ready{since} ({})", ready.message),
     };
-    Some(format!("node {name} has been {state}; if it is permanently lost, run `kubectl delete node {name}`"))
+    Some(format!(
+        "node {name} has been {state}; if it is powered off and permanently lost, run `{}`",
+        out_of_service(&name)
+    ))
 }
 
 fn deleted(name: &str) -> String {
@@ -204,7 +222,8 @@ mod tests {
             host(&node("True", &[])),
             Host { name: "node2".into(), zone: "a".into(), ..Host::default() }
         );
-        let advice = "if it is permanently lost, run `kubectl delete node node2`";
+        let advice = "if it is powered off and permanently lost, run `kubectl taint node node2 \
+                      node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`";
         let problem = |ready| host(&node(ready, &[])).trouble.unwrap();
         assert_eq!(
             problem("Unknown"),

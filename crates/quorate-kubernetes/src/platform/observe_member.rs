@@ -138,6 +138,11 @@ impl KubernetesPlatform {
         let (report, date) = response.unzip();
         let guard_blocker = report.as_ref().and_then(GuardReport::blocker);
         let guard_contents = report.as_ref().and_then(|report| report.data.clone()).map(Contents::from);
+        let space = report.as_ref().and_then(|report| report.space);
+        let pod_wait = match &pod {
+            Some(pod) => Box::pin(self.pod_wait(member, pod, pvc.as_deref())).await,
+            None => None,
+        };
         let (guard, measured) = report.map(|report| (report.state, report.resources)).unzip();
         let measured = pod.as_ref().map(|pod| self.last_resource_report(pod, measured)).unwrap_or_default();
         let clock_offset = date.flatten().map(|date| date.duration_since(now));
@@ -157,6 +162,7 @@ impl KubernetesPlatform {
             formed: formed.is_some(),
             peers_placed: self.peers_placed(member),
             volume_gone: volume_gone.as_deref(),
+            pod_wait,
             setback: creation_error.as_deref(),
             drift: self.drift(member, pod.as_deref(), cluster, &measured),
             restart_all: annotation(cluster, labels::RESTART_ALL),
@@ -172,7 +178,8 @@ impl KubernetesPlatform {
             now,
         };
         let mut incarnation = Incarnation {
-            resources: self.resources(member, pod.as_deref(), cluster, measured),
+            resources: self.resources(member, pod.as_deref(), cluster, measured, space),
+            on_cloud_node: node.as_deref().is_some_and(|node| self.nodes.is_in_cloud(node)),
             node: node.unwrap_or_default(),
             ..incarnation::incarnation(&facts)
         };

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_member::guard::protocol::ResourceReport;
-use quorate_plan::Resources;
+use quorate_plan::{Resources, Space};
 
 use super::cluster::KubernetesPlatform;
 use crate::{
@@ -37,6 +37,7 @@ impl KubernetesPlatform {
         pod: Option<&PodView>,
         cluster: &EtcdCluster,
         report: ResourceReport,
+        space: Option<Space>,
     ) -> Resources {
         let eviction = member.object.annotations().get(labels::EVICTION);
         let pending_resize = |pod| match needs_resize(pod, cluster) {
@@ -48,6 +49,7 @@ impl KubernetesPlatform {
             oom_killed: pod.and_then(|pod| pod.container.oom_killed()),
             eviction: eviction.and_then(|text| serde_json::from_str(text).ok()),
             pending_resize: pod.and_then(pending_resize),
+            space,
         }
     }
 }

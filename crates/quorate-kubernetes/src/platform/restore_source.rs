@@ -1,12 +1,21 @@
-//! Notices the deletion of the PVC that a cluster's first member was restored from.
+//! Notices that a cluster's first member gets in the way, by still mounting the PVC that it was restored from.
 
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
+use kube::ResourceExt;
 use parking_lot::Mutex;
+use quorate_plan::elapsed;
 
 use crate::{
-    api_server::{cluster::ClusterObjects, writes::ApiWriter},
-    cache::{cached::MemberView, store::Identity},
+    api_server::{
+        cluster::ClusterObjects,
+        writes::{ApiWriter, USUAL_START},
+    },
+    cache::{
+        cached::{MemberView, PodView},
+        partial_types::Pod,
+    },
     error::CallError,
     render,
 };
@@ -31,35 +40,31 @@ enum Mount {
     /// The Pod was created after the restore.
     Released,
     Held,
-    BlocksDeletion,
+    /// The PVC is being deleted, or another Pod needs it on another node.
+    Blocks,
 }
 
 impl RestoreSource {
-    /// Returns the PVC that a member was restored from, if it is being deleted and the member's Pod still mounts it.
-    pub async fn blocked_deletion<'m>(
-        &self,
-        objects: &ClusterObjects,
-        member: &'m MemberView,
-    ) -> Option<&'m String> {
+    /// Returns the PVC that a member was restored from, if the member's Pod has to release it.
+    pub async fn blocked<'m>(&self, objects: &ClusterObjects, member: &'m MemberView) -> Option<&'m String> {
         let pvc = member.object.spec.restores.as_ref()?.store.claim_name.as_ref()?;
         let pod = objects.pod(&member.identity.name).filter(|pod| !pod.identity.deleting)?;
         let known = self.0.lock().clone().filter(|known| known.pod == pod.identity.uid);
         let mount = match known {
             Some(known) if known.mount != Mount::Held || known.read.elapsed() < READ_INTERVAL => known.mount,
             known => {
-                let mount =
-                    Self::read_mount(&objects.writer, &pod.identity, pvc, known.is_some()).await.ok()?;
+                let mount = Self::read_mount(&objects.writer, &pod, pvc, known.is_some()).await.ok()?;
                 let source = Reading { pod: pod.identity.uid.clone(), mount, read: Instant::now() };
                 *self.0.lock() = Some(source);
                 mount
             }
         };
-        (mount == Mount::BlocksDeletion).then_some(pvc)
+        (mount == Mount::Blocks).then_some(pvc)
     }
 
     async fn read_mount(
         writer: &ApiWriter,
-        pod: &Identity,
+        PodView { identity: pod, node, .. }: &PodView,
         pvc: &str,
         is_held: bool,
     ) -> Result<Mount, CallError> {
@@ -70,6 +75,14 @@ impl RestoreSource {
             }
         }
         let deleted = writer.pvc(&pod.namespace, pvc).await?.and_then(|pvc| pvc.metadata.deletion_timestamp);
-        Ok(if deleted.is_some() { Mount::BlocksDeletion } else { Mount::Held })
+        let waits = |other: &Pod| {
+            let is_late =
+                other.creation_timestamp().is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
+            is_late && other.status.phase == "Pending" && other.spec.node_name != *node
+        };
+        let blocks = deleted.is_some()
+            || writer.store_users(&pod.namespace, &render::store_label(pvc)).await?.iter().any(waits)
+                && writer.is_single_node(&pod.namespace, pvc).await?;
+        Ok(if blocks { Mount::Blocks } else { Mount::Held })
     }
 }

@@ -4,11 +4,15 @@
 //! local volume, and destroys the data of a member on an emptyDir. If several nodes only lost the API server, their
 //! kubelets would stop a healthy quorum on reconnecting.
 //!
-//! Whether a volume is local is known only after the Pod is scheduled, so the tolerations of the running Pod are
-//! changed, which needs no restart.
+//! Karpenter ignores the node affinity of local volumes when it consolidates nodes, so it must not evict such a member
+//! either.
+//!
+//! Whether a volume is local is known only after the Pod is scheduled, so the running Pod is changed, which needs no
+//! restart.
 
 use std::collections::BTreeSet;
 
+use kube::ResourceExt;
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
@@ -19,6 +23,7 @@ use crate::{
         partial_types::Pod,
     },
     error::CallError,
+    labels::DO_NOT_DISRUPT,
 };
 
 /// The taints that Kubernetes puts on a node that is silent or not ready.
@@ -62,12 +67,13 @@ impl KubernetesPlatform {
         let chosen =
             spec.pod_template.as_ref().and_then(|template| template.pointer("/spec/tolerations")?.as_array());
         let desired = unlimited(&current.spec.tolerations, chosen.map_or(&[], Vec::as_slice));
-        if desired != current.spec.tolerations {
-            writer.change::<Pod>(&pod.identity, json!({ "spec": { "tolerations": desired } })).await?;
-            info!(
-                member = name,
-                "member cannot move, so its Pod now tolerates a failed node without a time limit"
-            );
+        let disruption = current.annotations().get(DO_NOT_DISRUPT);
+        if desired != current.spec.tolerations || disruption.is_none() {
+            let annotations = json!({ DO_NOT_DISRUPT: disruption.map_or("true", String::as_str) });
+            let change =
+                json!({ "metadata": { "annotations": annotations }, "spec": { "tolerations": desired } });
+            writer.change::<Pod>(&pod.identity, change).await?;
+            info!(member = name, "member cannot move, so its Pod is now protected from eviction");
         }
         Ok(())
     }

@@ -374,7 +374,8 @@ fn shared(template: Option<&Value>) -> Map<String, Value> {
     SHARED.iter().filter_map(part).chain(affinity).collect()
 }
 
-/// Prefers the recorder's node if the store is a PVC, which only one node may be able to mount.
+/// Prefers the recorder's node if the store is a PVC. This matters if the PVC cannot be read, so that
+/// [`super::sharing_store`] adds no requirement.
 fn prefer_recorder_node(pod: &mut Value, store: &BackupStore, cluster: &str) {
     if store.claim_name.is_some() {
         let term = json!({

@@ -1,11 +1,11 @@
-//! Checks that a Pod's limits leave enough space for a member whose data is in an emptyDir.
+//! Checks that a member's PVC, or the limits of a Pod whose data is in an emptyDir, leave enough space for etcd.
 //!
-//! Kubernetes terminates a Pod that exceeds its limits. All members hold the same data, so they would all
-//! reach the limits at the same time.
+//! etcd exits on a full volume, and Kubernetes terminates a Pod that exceeds its limits. All members hold the same
+//! data, so they would all fail at the same time.
 
 use std::ops::Add;
 
-use quorate_api::{Amount, EtcdClusterSpec, Quantity};
+use quorate_api::{Amount, EtcdClusterSpec, Quantity, Storage};
 use quorate_plan::VOLUME_OVERHEAD;
 use serde_json::Value;
 
@@ -17,13 +17,20 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// Returns a warning for each limit that is below the space that the backend quota allows etcd to use.
 pub(super) fn too_low(spec: &EtcdClusterSpec) -> Vec<String> {
-    let Some(dir) = spec.storage.as_ref().and_then(|storage| storage.empty_dir.as_ref()) else {
-        return Vec::new();
-    };
     let quota = spec.etcd.as_ref().and_then(|etcd| etcd.0.quota_backend_bytes);
     let quota = quota.and_then(|quota| u64::try_from(quota).ok()).filter(|quota| *quota > 0);
     let needed = quota.unwrap_or(DEFAULT_QUOTA).saturating_add(VOLUME_OVERHEAD).div_ceil(1 << 20);
     let needed = Quantity(format!("{needed}Mi"));
+    let Some(dir) = spec.storage.as_ref().and_then(|storage| storage.empty_dir.as_ref()) else {
+        let size = Storage::volume_size(spec.storage.as_ref()).filter(|size| size.parse() < needed.parse());
+        return Vec::from_iter(size.map(|size| {
+            format!(
+                "the volumes of {size} are too small: a member may need {needed} with the current \
+                 spec.etcd.quotaBackendBytes, and all volumes would fill up at once; raise the storage request or lower \
+                 the quota"
+            )
+        }));
+    };
     let template = spec.pod_template.as_ref();
     let (kind, limit) = match dir.medium.as_deref() {
         // A memory-backed emptyDir counts toward the memory of the container that writes to it.
@@ -110,6 +117,11 @@ mod tests {
             (
                 format!("storage: {{emptyDir: {{medium: Memory}}}}, {}", etcd("memory: 1Gi")),
                 Some("the memory limit"),
+            ),
+            (
+                "storage: {volumeClaimTemplate: {spec: {resources: {requests: {storage: 400Mi}}}}}"
+                    .to_owned(),
+                Some("the volumes of 400Mi are too small: a member may need 2448Mi"),
             ),
             // A PVC does not count toward the Pod's limits.
             (etcd("memory: 1Gi, ephemeral-storage: 100Mi"), None),

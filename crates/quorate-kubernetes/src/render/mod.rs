@@ -27,6 +27,7 @@ mod reserved;
 mod restore;
 mod secret;
 mod service;
+mod store_disk;
 mod task_options;
 mod template;
 
@@ -54,6 +55,7 @@ pub use secret::{
     user_secret,
 };
 pub use service::{client_service, peer_service};
+pub(crate) use store_disk::{sharing_store, store_claim, store_label};
 pub use task_options::TaskOptions;
 pub use template::{check, check_service};
 

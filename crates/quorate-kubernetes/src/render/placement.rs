@@ -6,7 +6,7 @@ use super::meta;
 use crate::labels;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
-const NODE: &str = "kubernetes.io/hostname";
+pub(super) const NODE: &str = "kubernetes.io/hostname";
 
 /// Prefers a different node for each member. This is not required, because sharing a node beats not running.
 ///

@@ -1,12 +1,14 @@
 //! Renders a member's Pod, in which the guard supervises etcd, and merges the user's template into it.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
 use quorate_backup::{pod::SELECTION, timeline::Selection};
 use quorate_member::guard::protocol::{
-    ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, GO_MEMORY_PERCENT, POD_DIR, VOLUME,
-    authorities_file, certificate_file, key_file,
+    ASSIGNMENT, Assignment, CERTIFICATES, CLIENT_PORT, CLIENT_TLS_PORT, GO_MEMORY_PERCENT, PEER_TLS_PORT,
+    POD_DIR, VOLUME, authorities_file, certificate_file, key_file,
 };
 use quorate_plan::{
     MemberName, PeerDomain, Scheme, Side, Sides,
@@ -41,6 +43,13 @@ const INIT_BINARY_DIR: &str = "/program";
 const CLIENT_LISTEN: &str = "--client-listen=";
 /// The user and group ID of the processes: an unprivileged ID that owns nothing else.
 const USER: i64 = 65532;
+/// The annotations with the ports that the sidecars of Istio and Linkerd leave alone.
+const MESH_EXCLUSIONS: [&str; 4] = [
+    "traffic.sidecar.istio.io/excludeInboundPorts",
+    "traffic.sidecar.istio.io/excludeOutboundPorts",
+    "config.linkerd.io/skip-inbound-ports",
+    "config.linkerd.io/skip-outbound-ports",
+];
 
 /// Renders a member's Pod. `started` is whether etcd has ever been started on the member's volume.
 ///
@@ -160,11 +169,16 @@ fn base_pod(
 /// Marks the Pod as safe to evict, within the PodDisruptionBudget, unless its data is in an emptyDir.
 /// Otherwise the cluster autoscaler would never remove the node, because the Pod has an emptyDir and an
 /// unknown controller.
-fn annotations(member: &EtcdMember) -> Value {
-    match member.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some()) {
-        true => json!({}),
-        false => json!({labels::SAFE_TO_EVICT: "true"}),
+///
+/// Also keeps the sidecar of a service mesh off the TLS peer port: etcd rejects a peer whose source address does not match
+/// its certificate. Plaintext peer traffic stays in the mesh, which may be all that protects it.
+fn annotations(member: &EtcdMember) -> BTreeMap<&'static str, String> {
+    let is_ephemeral = member.spec.storage.as_ref().is_some_and(|storage| storage.empty_dir.is_some());
+    let mut all = BTreeMap::from_iter((!is_ephemeral).then(|| (labels::SAFE_TO_EVICT, "true".to_owned())));
+    if member.spec.transport.peer.listen.has(Scheme::Https) {
+        all.extend(MESH_EXCLUSIONS.map(|name| (name, PEER_TLS_PORT.to_string())));
     }
+    all
 }
 
 /// Renders the init container, which copies the guard binary to a volume shared with the main container.

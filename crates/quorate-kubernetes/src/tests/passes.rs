@@ -131,7 +131,10 @@ async fn the_previous_data_is_kept_if_a_restore_is_canceled_during_the_switch() 
         api.request(None);
         api.deliver();
         platform.discard(&MemberName("demo-a".into())).await.unwrap();
-        assert_eq!(api.take_writes("persistentvolumeclaims"), [format!("{method} persistentvolumeclaims/demo-a")]);
+        assert_eq!(
+            api.take_writes("persistentvolumeclaims"),
+            [format!("{method} persistentvolumeclaims/demo-a")]
+        );
     }
 }
 

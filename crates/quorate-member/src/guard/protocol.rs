@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
-    Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Transport,
-    compat, version::Minor,
+    Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Space,
+    Transport, compat, version::Minor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -187,6 +187,8 @@ pub struct GuardReport {
     pub resources: ResourceReport,
     /// A guard up to 7304d5e sends only [`GuardState::present`], which it also sets to `false` after an error.
     pub data: Option<DataReport>,
+    /// The capacity of the volume. A guard up to 7304d5e sends none.
+    pub space: Option<Space>,
 }
 
 /// What a guard finds on its volume. A new variant would make the whole report invalid for an older operator.

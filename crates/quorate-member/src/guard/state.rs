@@ -193,6 +193,7 @@ impl SharedState {
         let data = self.markers.inspect();
         #[expect(clippy::disallowed_methods, reason = "the description is only displayed")]
         let restored = files::read(&self.markers.restored()).ok().flatten();
+        let space = crate::space(&self.markers.data());
         let current = self.current.lock();
         let state = GuardState {
             phase: current.phase,
@@ -213,6 +214,7 @@ impl SharedState {
             code: Some(current.code),
             resources: self.resources.lock().clone(),
             data: Some(data),
+            space,
         }
     }
 

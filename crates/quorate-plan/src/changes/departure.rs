@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{obstacles, outgoing, recreate, template};
 use crate::{
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
+    links,
     name::MemberName,
     step::Step,
     view::{ListedMember, View},
@@ -115,6 +116,11 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
             format!("{cause}; waiting for its clients to move to other members"),
         );
     }
+    if view.leader() == Some(entry.listed.id)
+        && let Some(obstacle) = links::obstacle_to_transfer(view)
+    {
+        return wait(WaitingOn::Leader, format!("{cause}; it is the leader, and {obstacle}"));
+    }
     // Without the root role the operator cannot transfer leadership. For a restart that is acceptable,
     // because etcd transfers leadership on shutdown.
     let requested = purpose != Purpose::Change || view.world.missing_role.is_none();
@@ -179,9 +185,20 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
         Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => None,
     };
     let counted = view.listed_members().filter(|entry| hands_over || !entry.listed.learner);
-    let others = counted.filter_map(|entry| entry.incarnation).filter(|member| member.name != leaving.name);
+    let others = Vec::from_iter(counted.filter(|entry| !entry.is(&leaving.name)));
+    // The clients of a member that is not in service yet have nowhere to go.
+    if leaving.draining.is_none()
+        && !only_starts
+        && let Some(cause) = others.iter().find_map(|entry| links::hold(view, entry))
+    {
+        return Some((
+            RECHECK_INTERVAL,
+            format!("waiting before taking down {}, because {cause}", leaving.name),
+        ));
+    }
+    let members = others.iter().filter_map(|entry| entry.incarnation);
     let (name, age) =
-        others.filter_map(|member| Some((&member.name, returned(member)?))).min_by_key(|(_, age)| *age)?;
+        members.filter_map(|member| Some((&member.name, returned(member)?))).min_by_key(|(_, age)| *age)?;
     let left = view.world.policy.settle.saturating_sub(age);
     (!left.is_zero()).then(|| {
         (left, format!("waiting for clients to reconnect to {name} before taking down {}", leaving.name))
@@ -189,7 +206,7 @@ fn unsettled(view: &View<'_>, leaving: &Incarnation, purpose: Purpose) -> Option
 }
 
 /// Transfers leadership to the oldest healthy voter that is not due for a move, which is the last to be taken down
-/// itself.
+/// itself. That voter must be [connected](links) to the other followers.
 pub fn transfer_leadership(
     view: &View<'_>,
     entry: &ListedMember<'_>,
@@ -198,7 +215,7 @@ pub fn transfer_leadership(
 ) -> Decision {
     let candidate = view
         .healthy()
-        .filter(|other| other.listed.id != entry.listed.id)
+        .filter(|other| other.listed.id != entry.listed.id && links::missing(view, other).is_none())
         .filter_map(|other| other.incarnation.map(|member| (other.listed.id, member)))
         .filter(|(_, member)| member.draining.is_none())
         .min_by_key(|(_, member)| (outgoing::cause(view.world, member).is_some(), member.created))

@@ -3,12 +3,10 @@
 use std::cmp::Reverse;
 
 use crate::{
+    space::VOLUME_OVERHEAD,
     view::{ListedMember, View},
     world::{Contents, Incarnation, World},
 };
-
-/// The space that etcd needs besides its database, in bytes: six WAL files of 64 MB, and small snapshots.
-pub const VOLUME_OVERHEAD: u64 = 400 << 20;
 
 /// Why a member is due for a move, in order of urgency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

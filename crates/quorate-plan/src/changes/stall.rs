@@ -10,9 +10,9 @@ use super::{
     timing,
 };
 use crate::{
-    evidence,
+    evidence, space,
     view::{ListedMember, View},
-    world::{Incarnation, Process, elapsed},
+    world::{Blocker, Incarnation, Process, elapsed},
 };
 
 /// How long an updated member may take to become healthy before the update is reported as stopped. A crash is
@@ -28,14 +28,17 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
     let abandons = match &member.process {
         _ if member.data.is_unreadable() => true,
         Process::Exited { failures, .. } => *failures > 0,
+        Process::Blocked { .. } if member.blocker == Some(Blocker::Infrastructure) => false,
         Process::Blocked { at, .. } => !member.supervised || elapsed(*at, view.now) >= limit,
         Process::Running { since } => elapsed(*since, view.now) >= limit,
         Process::NotStarted => false,
     };
     let others = if differing(view) { ", the others are unchanged" } else { "" };
+    let remedy =
+        if space::is_full(member) { space::remedy(view.world, member) } else { "fix or revert the spec" };
     abandons.then(|| {
         format!(
-            "the rolling update stopped at {}: {}; {}{others}; fix or revert the spec",
+            "the rolling update stopped at {}: {}; {}{others}; {remedy}",
             member.name,
             unready_reason(member, "not becoming ready"),
             progress(view)

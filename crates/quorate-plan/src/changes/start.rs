@@ -111,7 +111,7 @@ pub fn cause(member: &Incarnation) -> Option<String> {
 fn blocked(member: &Incarnation, reason: &str) -> String {
     match member.blocker {
         Some(Blocker::Restoring) => format!("is {reason}"),
-        Some(Blocker::Starting) => format!("is starting: {reason}"),
+        Some(Blocker::Starting | Blocker::Infrastructure) => format!("is starting: {reason}"),
         Some(Blocker::Stopping) => format!("is stopping: {reason}"),
         _ => format!("cannot start: {reason}"),
     }

@@ -52,6 +52,9 @@ crate::released! {
         unready_since: None,
         shrinks_to: None,
         keeps_address: false,
+        awaits_service: false,
+        active_peers: None,
+        on_cloud_node: false,
         blocker: match &member.process {
             Process::Blocked { why, .. } => blocker(why),
             _ => None,

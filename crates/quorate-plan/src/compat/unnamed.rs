@@ -52,6 +52,7 @@ crate::released! {
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),
         attempts: None,
+        failed_switch: Default::default(),
     }
 }
 
@@ -112,6 +113,9 @@ crate::released! {
     to_current(member) {
         data: member.data.into(),
         unprepared: crate::Unprepared::default(),
+        awaits_service: false,
+        active_peers: None,
+        on_cloud_node: false,
     }
 }
 

@@ -56,6 +56,7 @@ crate::released! {
         record: world.record.clone(),
         user_cas: BTreeSet::new(),
         attempts: None,
+        failed_switch: Default::default(),
         rejected_logins: BTreeSet::new(),
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),

@@ -142,7 +142,10 @@ fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
     after(since, window, view.now, format!("waiting for clients to load the new {side} CA {id}"))
         .unwrap_or_else(|| {
             let reason = format!("switching to the new {side} CA {id}, which every member trusts");
-            step(Step::UseAuthority { side, id: id.clone() }, reason)
+            match view.world.failed_switch.get(side) {
+                Some(error) => waiting(format!("{reason}; {error}"), RECHECK_INTERVAL),
+                None => step(Step::UseAuthority { side, id: id.clone() }, reason),
+            }
         })
 }
 

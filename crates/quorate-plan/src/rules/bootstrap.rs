@@ -278,7 +278,8 @@ fn waiting(world: &World, now: Timestamp) -> Decision {
             },
             None => {
                 let cause = format!(
-                    "the cluster did not form within {seconds} s: the members must reach each other's peer URLs, such as {}",
+                    "the cluster did not form within {seconds} s: NetworkPolicies, firewalls and any service mesh must \
+                     let the members reach each other's peer URLs, such as {}",
                     first.peer_url
                 );
                 start_over(world, first, Failure::Timeout, &cause, now)

@@ -32,8 +32,9 @@ use super::{
     advice,
     changes::upgrade,
     decision::{Decision, WaitingOn},
-    view::View,
-    world::{Membership, World},
+    links,
+    view::{View, view_of},
+    world::World,
 };
 
 /// A planner rule, which returns a decision if it applies.
@@ -420,6 +421,12 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(rollout::wait_for_preparation),
     },
     Rule {
+        name: "wait-for-links",
+        phase: Phase::Update,
+        why: "a new Pod must not permit the leader's eviction before it is connected to the other followers",
+        decide: WithQuorum(links::wait),
+    },
+    Rule {
         name: "wait-for-data",
         phase: Phase::Review,
         why: "the member with the restored data is not serving yet, and there is nothing else to do",
@@ -471,12 +478,6 @@ pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Tim
     }
     advice::add(world, view.as_ref(), &mut ruling.decision);
     ruling
-}
-
-/// Returns the confirmed member list of a cluster that has formed.
-pub fn view_of(world: &World, now: Timestamp) -> Option<View<'_>> {
-    let Membership::Known(list) = &world.membership else { return None };
-    world.record.cluster_id.map(|_| View::new(world, list, now))
 }
 
 fn paused(world: &World) -> Option<Decision> {

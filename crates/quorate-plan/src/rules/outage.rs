@@ -8,9 +8,10 @@ pub use crate::voters::{Voters, voters};
 use crate::{
     changes::{recreate, start, template},
     decision::{Decision, WaitingOn},
+    hosts::out_of_service,
     presence::Presence,
     quorum::quorum,
-    restore,
+    restore, space,
     view::{ListedMember, View},
     world::{Incarnation, Listed, Membership, World},
 };
@@ -70,6 +71,12 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
              {reason}"
         );
     }
+    if let Some(successor) = sole_successor(world) {
+        return format!(
+            "the previous members were removed, and {} does not serve the restored data yet",
+            successor.name
+        );
+    }
     let voters = voters(world, unconfirmed_members);
     let kind = kind(world, &voters);
     // A restore that was canceled after it removed members may have left only its own new member.
@@ -107,6 +114,11 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
     outage + &rollback_advice
 }
 
+/// Returns the member with the restored data, once no previous member is left.
+fn sole_successor(world: &World) -> Option<&Incarnation> {
+    if world.incarnations.is_empty() { world.successor.as_ref()?.member.as_ref() } else { None }
+}
+
 /// Describes the voters that are down, as a continuation of a message.
 fn stopped(world: &World, voters: &Voters<'_>) -> String {
     let down = || voters.intact.iter().filter(|member| world.presence(member) == Presence::Down);
@@ -117,6 +129,8 @@ fn stopped(world: &World, voters: &Voters<'_>) -> String {
     }
     if down().any(|member| member.resources.oom_killed.is_some()) {
         message += "; give the members more memory, as the MemoryPressure condition describes";
+    } else if let Some(member) = down().find(|member| space::is_full(member)) {
+        message += &format!("; {}", space::remedy(world, member));
     } else if down().any(|member| member.crash_loop_log().is_some()) {
         message += "; if a change of the spec makes etcd exit, revert it";
     }
@@ -151,13 +165,13 @@ fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
         true => ("hosts", String::new()),
         false => (
             "nodes",
-            format!("`kubectl delete node {}` and, if data is then reported lost, ", machines.join(" ")),
+            format!("`{}` and, if data is then reported lost, ", out_of_service(&machines.join(" "))),
         ),
     };
     let named = format!("; silent {kind}: {}", machines.join(", "));
     match voters.intact.len() - silent.count() < quorum(voters.count) {
         true => format!(
-            "{named}. The cluster needs them back; if they are permanently lost, run {first}`quorate recover`"
+            "{named}. The cluster needs them back; if they are powered off and permanently lost, run {first}`quorate recover`"
         ),
         false => named,
     }
@@ -165,6 +179,9 @@ fn silent_machines(world: &World, voters: &Voters<'_>) -> String {
 
 /// Returns the message for the loss of a majority's data, which Quorate never recovers from automatically.
 fn data_lost(voters: &Voters<'_>) -> String {
+    if voters.lost.is_empty() && voters.intact.is_empty() {
+        return "no member exists; restore a backup with `quorate restore`".to_owned();
+    }
     let lost: Vec<_> =
         voters.lost.iter().map(|(member, evidence)| format!("{} ({evidence})", member.name)).collect();
     let intact: Vec<_> = voters.intact.iter().map(|member| member.name.0.as_str()).collect();

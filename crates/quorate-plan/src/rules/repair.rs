@@ -62,6 +62,12 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
         });
     let successor = reservation::usable(view).first().copied().filter(|_| moves::has_successor(view));
     let stalled = successor.and_then(start::obstacle).map(|obstacle| format!("; the new member {obstacle}"));
+    let refused = member
+        .unprepared
+        .restart
+        .as_ref()
+        .map(|cause| format!("; it is not restarted, because it could not start again: {cause}"));
+    let detail = detail + &refused.unwrap_or_default();
     Some(Decision::wait(
         WaitingOn::Member,
         Operation { kind: OperationKind::Recover, member: Some(member.name.clone()), since: None },

@@ -191,6 +191,9 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
     }
     match lost.status {
         Some(true) => Fact::new(Available, false, lost.reason, lost.message.clone()),
+        Some(false) if lost.reason == Reason::Forming => {
+            Fact::new(Available, false, lost.reason, lost.message.clone())
+        }
         Some(false) => {
             let message = format!("only {healthy} of {} voters are serving", view.voters.len());
             Fact::new(Available, false, Reason::NoLeader, message)
@@ -455,6 +458,14 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
     let world = view.world;
     if world.record.cluster_id.is_none() {
         return Fact::new(QuorumLost, false, Reason::Forming, "the cluster has not formed yet");
+    }
+    let successor = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
+    if !confirmed
+        && let Some(member) =
+            successor.filter(|member| member.report.as_ref().is_some_and(|report| report.ready))
+    {
+        let message = format!("{} is taking over with the restored data", member.name);
+        return Fact::new(QuorumLost, false, Reason::Forming, message);
     }
     if confirmed {
         return match outage::majority_data_lost(view) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 
 use super::{ConditionType::AtRisk, Reason, amount, fact::Fact, placement};
-use crate::{Decision, EtcdVersion, World, advisories, elapsed, maintenance::quota, view::View};
+use crate::{Decision, EtcdVersion, World, advisories, elapsed, maintenance::quota, space, view::View};
 
 /// How far in advance a predicted problem is reported.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -16,7 +16,7 @@ const DRIFT: SignedDuration = SignedDuration::from_secs(10);
 pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     let (world, now) = (view.world, view.now);
     let findings = &world.findings;
-    let mut risks = Vec::new();
+    let mut risks = Vec::from_iter(space::warning(world).map(|message| (Reason::FillingUp, message)));
     if let Some(quota) = quota(&world.desired.options)
         && let Some((daily, left)) = findings.growth(quota).filter(|(_, left)| *left < NOTICE)
     {

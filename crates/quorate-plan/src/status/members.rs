@@ -5,6 +5,7 @@ use crate::{
     Incarnation, Membership, Process, Report, World,
     changes::start,
     join::JoinPhase,
+    links,
     view::{ListedMember, View},
 };
 
@@ -14,7 +15,7 @@ pub(super) fn all(view: &View<'_>, previous: Option<&ClusterStatus>) -> Vec<Memb
     let confirmed = matches!(world.membership, Membership::Known(_));
     let leader = view.leader().filter(|_| confirmed);
     let entries =
-        view.listed_members().map(|entry| listed(world, entry, confirmed, leader == Some(entry.listed.id)));
+        view.listed_members().map(|entry| listed(view, entry, confirmed, leader == Some(entry.listed.id)));
     let without_list = world.record.cluster_id.is_some() && view.listed_members().next().is_none();
     let others = view.unlisted().map(|member| match without_list && member.data.started {
         true => remembered(existing(world, member), previous),
@@ -36,7 +37,8 @@ fn remembered(member: MemberStatus, previous: Option<&ClusterStatus>) -> MemberS
     MemberStatus { id: member.id.clone().or_else(|| before?.id.clone()), role: role.to_string(), ..member }
 }
 
-fn listed(world: &World, entry: &ListedMember<'_>, confirmed: bool, leads: bool) -> MemberStatus {
+fn listed(view: &View<'_>, entry: &ListedMember<'_>, confirmed: bool, leads: bool) -> MemberStatus {
+    let world = view.world;
     let join = world.record.open_join();
     let base = match entry.incarnation {
         Some(member) => existing(world, member),
@@ -66,7 +68,8 @@ fn listed(world: &World, entry: &ListedMember<'_>, confirmed: bool, leads: bool)
     };
     let retires = entry.unmanaged && join.is_some_and(|join| join.phase == JoinPhase::Retiring);
     let draining = entry.is_drained() || retires;
-    let closed = entry.incarnation.and_then(|member| member.closed.clone());
+    let closed =
+        entry.incarnation.and_then(|member| member.closed.clone()).or_else(|| links::hold(view, entry));
     let ready = confirmed && !entry.listed.learner && entry.serving(world) && !draining && closed.is_none();
     let message = if ready {
         None

@@ -4,16 +4,24 @@ use super::Reason;
 use crate::{Incarnation, hosts::Host, quorum::quorum, view::View};
 
 /// Returns the reason and message for the `AtRisk` condition. A cluster that has no other node or zone to use is
-/// not reported, and neither is one whose members are still being added or removed.
+/// not reported unless a cloud can add a node, and neither is one whose members are still being added or removed.
 pub(super) fn risk(view: &View<'_>) -> Option<(Reason, String)> {
     if view.managed_voters().count() != view.world.desired_size() {
         return None;
     }
-    let node = || Some((Reason::MembersShareNode, concentration_risk(view, "node", |host| &host.name)?));
-    node().or_else(|| Some((Reason::MembersShareZone, concentration_risk(view, "zone", |host| &host.zone)?)))
+    let can_add_node = view.world.incarnations.iter().any(|member| member.on_cloud_node);
+    let node = concentration_risk(view, "node", |host| &host.name, can_add_node);
+    let zone = || concentration_risk(view, "zone", |host| &host.zone, false);
+    node.map(|message| (Reason::MembersShareNode, message))
+        .or_else(|| Some((Reason::MembersShareZone, zone()?)))
 }
 
-fn concentration_risk(view: &View<'_>, kind: &str, domain_of: impl Fn(&Host) -> &str) -> Option<String> {
+fn concentration_risk(
+    view: &View<'_>,
+    kind: &str,
+    domain_of: impl Fn(&Host) -> &str,
+    can_add: bool,
+) -> Option<String> {
     let (world, voters) = (view.world, view.voters.len());
     let domains = || world.hosts.iter().map(&domain_of).filter(|name| !name.is_empty());
     let members = |name: &str| -> Vec<&Incarnation> {
@@ -21,12 +29,19 @@ fn concentration_risk(view: &View<'_>, kind: &str, domain_of: impl Fn(&Host) -> 
         all.filter(|member| world.host_of(member).is_some_and(|host| domain_of(host) == name)).collect()
     };
     let crowded = domains().find(|name| voters - members(name).len() < quorum(voters))?;
-    domains().find(|name| *name != crowded)?;
+    let has_other = domains().any(|name| name != crowded);
+    if !has_other && !can_add {
+        return None;
+    }
     let members = members(crowded);
     // The youngest member is the least likely to lead, and the advice stays the same across elections.
     let moved = members.iter().max_by_key(|member| member.created)?;
     let advice = match world.assigns_hosts() {
         true => format!("add a host in another zone, and run `quorate host remove {}`", moved.node),
+        false if !has_other => format!(
+            "add nodes, which an autoscaler does only for a required anti-affinity, and run `quorate replace {}`",
+            moved.name
+        ),
         false => format!("once another {kind} can take a member, run `quorate replace {}`", moved.name),
     };
     Some(format!(

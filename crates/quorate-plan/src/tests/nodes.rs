@@ -56,13 +56,27 @@ fn the_last_report_from_a_silent_machine_proves_nothing() {
 }
 
 #[test]
+fn a_single_node_is_a_risk_only_where_another_can_be_added() {
+    let single = on_nodes(cluster(3, 3), "abc").with(|world| {
+        world.hosts.truncate(1);
+        world.incarnations.iter_mut().for_each(|member| member.node = "host1".into());
+    });
+    assert_eq!(single.status().condition("AtRisk"), None);
+    let in_cloud = single.change(1, |member| member.on_cloud_node = true);
+    assert_eq!(verdict(&in_cloud, "AtRisk"), "True MembersShareNode");
+}
+
+#[test]
 fn a_silent_majority_is_a_lost_quorum_on_every_platform() {
     let leaderless = Some(Report { ready: false, ..report(1, None) });
     let lose = |world: World| {
         off(off(world.no_quorum(), 2), 3).change(1, |member| member.report = leaderless.clone())
     };
     for (world, advice) in [
-        (lose(on_nodes(cluster(3, 3), "abc")), "run `kubectl delete node host2 host3` and"),
+        (
+            lose(on_nodes(cluster(3, 3), "abc")),
+            "run `kubectl taint node host2 host3 node.kubernetes.io/out-of-service",
+        ),
         (lose(supervised(cluster(3, 3), "abc")), "silent hosts: host2, host3. The cluster needs them back"),
     ] {
         assert_eq!(verdict(&world, "QuorumLost"), "True MajorityDown");

@@ -15,9 +15,10 @@ use crate::{
     hosts::Host,
     join::{Join, JoinPhase, JoinRequest},
     maintenance::{Maintenance, NOSPACE},
-    rules::{Phase, view_of},
+    rules::Phase,
     transport::Listen,
     version::Minor,
+    view::view_of,
 };
 
 /// Changes a world so that a rule applies. The number is the member to change, if one is needed.
@@ -117,6 +118,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
             (member.restart_requested, member.unprepared.restart) = (Some(ago(1)), Some("no room".into()))
         })
     }),
+    ("wait-for-links", |w, n| super::links::recreated(w, 5, n)),
 ];
 
 /// The neighbors in [`PRECEDENCE`] that never compete, because they need opposite states.
@@ -255,7 +257,7 @@ fn the_earlier_of_two_competing_rules_wins() {
             let rivals: Vec<_> = applying.filter(|(_, decision)| *decision != expected).collect();
             let won = winner(&world);
             let mut expected = expected.clone();
-            crate::advice::add(&world, crate::rules::view_of(&world, second(NOW)).as_ref(), &mut expected);
+            crate::advice::add(&world, view_of(&world, second(NOW)).as_ref(), &mut expected);
             assert_eq!(world.decide(), expected, "{won} won over {first}, in the situations of {a} and {b}");
             competed.extend(rivals.into_iter().map(|(rival, _)| (first, rival)));
         }

@@ -66,6 +66,14 @@ fn a_failed_trial_stops_an_update_but_no_repair() {
 }
 
 #[test]
+fn the_status_says_why_an_unhealthy_member_is_not_restarted() {
+    let hung = cluster(3, 3).change(2, unready).change(2, |member| {
+        (member.restart_requested, member.unprepared.restart) = (Some(ago(1)), Some("no room".into()));
+    });
+    hung.waits_for("it could not start again: no room");
+}
+
+#[test]
 fn a_recreated_pod_is_neither_recreated_again_nor_new() {
     let stopping = cluster(3, 3).dead(2).change(2, outdated).change(2, |member| {
         member.process = Process::Blocked { why: "its Pod is being deleted".into(), at: ago(10) };

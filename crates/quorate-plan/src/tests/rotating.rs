@@ -175,12 +175,19 @@ fn changing(edit: impl FnOnce(&mut CaChange)) -> World {
 fn a_change_of_the_source_takes_the_steps_of_a_rotation() {
     let long_window =
         || changing(|_| {}).with(|w| w.desired.rotation_window = Some(std::time::Duration::from_secs(3600)));
+    let failed = || changing(|_| {}).with(|w| w.failed_switch.client = Some("bad certificate".into()));
     let switched =
         |seconds| changing(|change| (change.is_switched, change.since) = (true, Some(ago(seconds))));
     check([
         ("a member lacks the CA", changing(|_| {}).one(2, Tls), "Drain 2"),
         ("the age of the CA does not count", changing(|change| change.since = Some(ago(1))), "wait"),
         ("all are ready", changing(|_| {}), "UseAuthority"),
+        ("the last attempt has failed", failed(), "wait"),
+        (
+            "that holds up no restart",
+            failed().change(2, |member| member.restart_requested = Some(ago(1))),
+            "Drain 2",
+        ),
         ("a long window", long_window(), "wait"),
         (
             "certificates would expire in it",

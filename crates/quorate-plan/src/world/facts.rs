@@ -37,7 +37,7 @@ pub enum DriftCause {
     InPlaceUpdate,
     /// The guard is too old for the next operation.
     Guard,
-    /// The Pod still mounts the PVC that its data was restored from, which holds up the deletion of that PVC.
+    /// The Pod still mounts the PVC that its data was restored from, which is being deleted or is needed on another node.
     RestoreSource,
 }
 
@@ -61,6 +61,8 @@ pub enum Blocker {
     Restoring,
     /// The restore cannot succeed until the request or the backup store is changed, for this reason.
     RestoreRefused(String),
+    /// The member's Pod waits for Kubernetes, for example to attach its volume. Neither its data nor the spec is at fault.
+    Infrastructure,
     /// An administrator has to act, and the message names the commands.
     Manual,
     /// The member is the successor of this member, whose removal would free the node or quota that it lacks.

@@ -1,5 +1,7 @@
 //! A member as the platform observes it.
 
+use std::collections::BTreeSet;
+
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +71,11 @@ pub struct Incarnation {
     /// Why clients are not routed to the member although etcd may be healthy, for example because a sidecar
     /// is not ready.
     pub closed: Option<String>,
+    /// Whether the member's Pod has yet to get its readiness gate opened.
+    pub awaits_service: bool,
+    /// The peers to which etcd reports a connection. `None` unless the [decision needs them](crate::links::due), and empty
+    /// if etcd did not respond.
+    pub active_peers: Option<BTreeSet<MemberId>>,
     /// How far the clock of the member's machine is ahead of the reconciler's clock. `None` on the same
     /// machine, or if the time was not reported.
     pub clock_offset: Option<SignedDuration>,
@@ -90,6 +97,8 @@ pub struct Incarnation {
     pub replace_requested: bool,
     /// The node or host that the member runs on. Empty in local mode.
     pub node: String,
+    /// Whether a cloud provider runs the node, so that another node can be added.
+    pub on_cloud_node: bool,
     /// The status that the member reported, if it responded in this pass.
     pub report: Option<Report>,
 }
@@ -245,6 +254,9 @@ impl Incarnation {
             misplaced: None,
             shrinks_to: None,
             keeps_address: false,
+            awaits_service: false,
+            active_peers: None,
+            on_cloud_node: false,
             lost_since: None,
             draining: None,
             returned: None,

@@ -31,7 +31,7 @@ pub use self::{
     incarnation::{Admission, ClusterState, Draining, Incarnation, MemberTemplate, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
-    resources::{Eviction, Resources, Shortage},
+    resources::{Eviction, Resources, Shortage, Space},
     time::{CLOCKS_DIFFER, elapsed},
 };
 use super::{
@@ -103,6 +103,8 @@ pub struct World {
     pub findings: Findings,
     /// The members that were given up in a row since the spec last changed.
     pub attempts: Option<Attempts>,
+    /// Why the switch to a new CA has just failed. Until the next attempt, other changes take their turn.
+    pub failed_switch: Sides<Option<String>>,
     /// The timeouts and thresholds.
     pub policy: Policy,
 }

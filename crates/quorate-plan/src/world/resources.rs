@@ -1,11 +1,11 @@
-//! What a platform observes about a member's CPU and memory.
+//! What a platform observes about a member's CPU, memory and disk space.
 
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The state of a member's CPU and memory.
+/// The state of a member's CPU, memory and disk space.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Resources {
     /// The lasting shortages that the member's guard measures.
@@ -16,6 +16,17 @@ pub struct Resources {
     pub eviction: Option<Eviction>,
     /// Why the running containers do not have the CPU and memory of the spec yet.
     pub pending_resize: Option<String>,
+    /// The file system that holds the member's data, if it was measured.
+    pub space: Option<Space>,
+}
+
+/// The capacity of a file system, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Space {
+    /// The size.
+    pub total: u64,
+    /// What etcd can still use.
+    pub available: u64,
 }
 
 /// A resource of which a running member has too little.

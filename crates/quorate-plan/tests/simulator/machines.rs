@@ -76,14 +76,20 @@ impl Model {
     /// Returns the machines as the platform reports them.
     pub fn hosts(&self) -> Vec<Host> {
         let Machines { all, nodes, .. } = &self.machines;
-        let command = if *nodes { "kubectl delete node" } else { "quorate host forget" };
+        let command = |name: &str| {
+            if *nodes {
+                quorate_plan::hosts::out_of_service(name)
+            } else {
+                format!("quorate host forget {name}")
+            }
+        };
         let host = |machine: &Machine| {
             let Machine { name, zone, declared_lost: abandoned, .. } = machine;
             let occupied = self.members.iter().any(|member| member.node == *name);
             let problem = self
                 .machines
                 .noticed(machine, self.now)
-                .then(|| format!("{name} is silent; run `{command} {name}`"));
+                .then(|| format!("{name} is silent; run `{}`", command(name)));
             let host = Host {
                 name: name.clone(),
                 zone: (*zone).into(),

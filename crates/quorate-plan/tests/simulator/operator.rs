@@ -177,6 +177,7 @@ impl Model {
             missing_role: None,
             rejected_logins: [].into(),
             attempts: self.attempts.clone(),
+            failed_switch: Default::default(),
             membership,
             certificates: self.observed_certificates(),
             divergence: self.comparisons.known.clone(),

@@ -102,7 +102,7 @@ fn follow(model: &mut Model, reason: &str) -> Result<bool, Violation> {
     let command = reason.split('`').nth(1).unwrap_or_default();
     model.trace_event(|| format!("administrator: {command}"));
     match command.split(' ').collect::<Vec<_>>().as_slice() {
-        ["kubectl", "delete", "node", names @ ..] | ["quorate", "host", "forget", names @ ..] => {
+        ["kubectl", "taint", "node", names @ .., _] | ["quorate", "host", "forget", names @ ..] => {
             model.coverage.hit("administrator: machine given up");
             for machine in model.machines.all.iter_mut().filter(|machine| names.contains(&&*machine.name)) {
                 require(machine.silence.is_some(), WAITS_TERMINATE, || {

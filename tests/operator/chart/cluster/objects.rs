@@ -143,9 +143,12 @@ fn the_notes_name_the_credentials_and_the_risks() {
         output.split_once("NOTES:").unwrap().1.to_owned()
     };
     let safe = notes(full());
-    for text in
-        ["prod etcd/orders", "https://orders.prod.svc:2384", "Secret cilium-etcd-secrets", "keeps its PVCs"]
-    {
+    for text in [
+        "prod etcdcluster/orders",
+        "https://orders.prod.svc:2384",
+        "Secret cilium-etcd-secrets",
+        "keeps its PVCs",
+    ] {
         assert!(safe.contains(text), "{text}: {safe}");
     }
     assert!(!safe.contains("Warning") && !safe.contains("No backups"), "{safe}");

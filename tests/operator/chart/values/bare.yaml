@@ -6,4 +6,4 @@ podDisruptionBudget: {enabled: false}
 metrics: {service: {enabled: false}}
 tests: {enabled: false}
 resources: {limits: null, requests: null}
-podSecurityContext: {runAsUser: null, runAsGroup: null}
+podSecurityContext: {runAsUser: 1000, seccompProfile: null}

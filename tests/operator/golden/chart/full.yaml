@@ -170,6 +170,10 @@ rules:
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [get]
+# Finds out why a member's volume is not attached or mounted.
+- apiGroups: [""]
+  resources: [events]
+  verbs: [list]
 # For the TLS mode CertManager.
 - apiGroups: [cert-manager.io]
   resources: [certificates]
@@ -355,9 +359,7 @@ spec:
         - name: registry
       priorityClassName: system-cluster-critical
       securityContext:
-        runAsGroup: 65532
         runAsNonRoot: true
-        runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
       affinity:
@@ -521,9 +523,7 @@ spec:
   imagePullSecrets:
     - name: registry
   securityContext:
-    runAsGroup: 65532
     runAsNonRoot: true
-    runAsUser: 65532
     seccompProfile:
       type: RuntimeDefault
   nodeSelector:

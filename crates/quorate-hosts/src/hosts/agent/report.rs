@@ -37,6 +37,7 @@ impl Agent {
             network: Some(Network::default()),
             rotates_password: true,
             oom_killed: None,
+            space: None,
             failures: self.failures.all(),
             data_fault: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
@@ -73,6 +74,7 @@ impl Agent {
             }
         };
         report.oom_killed = self.members.oom_killed(&name);
+        report.space = quorate_member::space(&self.dir.member(&name).data());
         report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
         report.data_fault = DataFault::of(data.contents);
         report

@@ -13,7 +13,9 @@ mod kinds;
 mod members;
 mod pods;
 mod reads;
+mod store_disk;
 mod users;
+mod warnings;
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -28,6 +30,7 @@ use serde_json::{Value, json};
 
 pub use self::kinds::{CachedKind, MemberObject};
 use self::kinds::{Response, entry};
+pub(crate) use self::warnings::{FAILED_MOUNT, USUAL_START};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
     cache::{store::Identity, watch::Stores},

@@ -33,6 +33,8 @@ impl ApiWriter {
     where
         K: Resource<DynamicType = ()> + DeserializeOwned,
     {
+        let placed = Box::pin(self.with_store_placement(pod)).await;
+        let pod = placed.as_deref().unwrap_or(pod);
         let mut refusal = match self.post(pod, dry_run).await {
             Err(refusal) => refusal,
             created => return created,

@@ -11,7 +11,7 @@ use kube::ResourceExt;
 use quorate_backup::{pod::RECORDER_TIMEOUT, recorder_state::RecorderReport};
 use quorate_plan::{backlog::Backlog, backups::Recording, elapsed};
 
-use super::progress::{PodProgress, container, exit_message, progress};
+use super::progress::{PodProgress, container, exit_message, is_marked_unready, progress};
 use crate::cache::partial_types::Pod;
 
 /// How long a confirmation lasts, and how long a recorder may be silent. This covers the switch to another member.
@@ -95,14 +95,6 @@ pub fn silent(pod: &Pod) -> String {
 
 fn is_ready(pod: &Pod) -> bool {
     container(pod).is_some_and(|status| status.ready)
-}
-
-/// Returns whether Kubernetes has overruled the last report of a silent kubelet, which changes only `Ready`.
-fn is_marked_unready(pod: &Pod) -> bool {
-    let condition = |kind: &str| pod.status.conditions.iter().find(|condition| condition.kind == kind);
-    condition("ContainersReady").is_some_and(|ready| ready.status == "True")
-        && condition("Ready")
-            .is_some_and(|ready| ready.status != "True" && ready.reason != "ReadinessGatesNotReady")
 }
 
 /// Returns what the Pod status shows of a recorder that is not known to record.

@@ -10,6 +10,7 @@ use tracing::info;
 
 use super::{
     caches::{Caches, is_managed, is_owned_by, published_id},
+    progress::progress,
     status::{
         Reason, Stage, annotated_result, of_pod, result_annotation, start_timed_out, status,
         terminal_condition, with_health,
@@ -93,7 +94,7 @@ async fn advance(
     let pod = writer.pod(&backup.namespace().unwrap_or_default(), &name).await?;
     let stage = match &pod {
         None => create_pod(backup, caches).await?,
-        Some(pod) if is_owned_by(pod, backup) => of_pod(pod),
+        Some(pod) if is_owned_by(pod, backup) => of_pod(writer.explained_progress(pod).await),
         // The Pod is left from an earlier EtcdBackup with this name, or was restored without its owner.
         Some(pod) if is_managed(pod) && pod.labels().contains_key(labels::BACKUP_OF) => {
             if pod.metadata.deletion_timestamp.is_none() {
@@ -145,7 +146,7 @@ async fn create_pod(backup: &EtcdBackup, caches: &Caches<'_>) -> Result<Stage, C
     match shared.writer.create_backup_pod(&pod, backup.spec.pod_template.as_ref()).await {
         Ok(pod) => {
             info!(backup = backup.name_any(), namespace, "created backup Pod");
-            Ok(of_pod(&pod))
+            Ok(of_pod(progress(&pod)))
         }
         // For example, a ResourceQuota is exhausted or requires limits.
         Err(error) if error.refused() => Ok(Stage::Waiting(format!(

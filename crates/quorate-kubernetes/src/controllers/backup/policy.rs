@@ -24,7 +24,6 @@ use super::{
     caches::{Caches, is_managed, is_owned_by, published_id},
     check::{Causes, Checks, Subject, same_location},
     credentials,
-    progress::progress,
     recorder::{self, Recorders},
     schedule::{expired, next, next_extra, superseded},
     status::{is_scheduled, last_finished, newest, of_backups, verified},
@@ -228,7 +227,11 @@ impl<'p> Policies<'p> {
             return Some(checks);
         }
         let pod = checks.pod().and_then(|name| self.caches.workers.get(&key.namespace, name));
-        checks.follow(pod.map(|view| progress(&view.pod)), now);
+        let progress = match pod {
+            Some(view) => Some(self.caches.shared.writer.explained_progress(&view.pod).await),
+            None => None,
+        };
+        checks.follow(progress, now);
         checks.observe(subject, causes, known.newest.as_ref(), now);
         if let Some(expected) = checks.needs_pod(now) {
             match self.create_check_pod(cluster, policy, cluster_id, expected.as_deref()).await {

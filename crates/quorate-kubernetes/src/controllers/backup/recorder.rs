@@ -1,6 +1,6 @@
 //! Runs the Pod that records a cluster's change log.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, Pod, PreferredSchedulingTerm};
@@ -9,15 +9,16 @@ use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
 use quorate_backup::{pod::RECIPIENTS, recorder_state};
 use quorate_etcd::http::Http;
-use quorate_plan::{Scheme, backlog::Backlog, backups::Recording, status::ConditionType};
+use quorate_plan::{Scheme, backlog::Backlog, backups::Recording, elapsed, status::ConditionType};
 use tracing::{info, warn};
 
 use super::{
     caches::{Caches, WorkerView, is_owned_by, published_id},
     liveness::{Liveness, silent},
-    progress::has_terminated,
+    progress::{PodProgress, has_terminated},
 };
 use crate::{
+    api_server::writes::USUAL_START,
     cache::store::Key,
     error::CallError,
     labels::FINGERPRINT,
@@ -78,7 +79,16 @@ impl Recorders {
             }
             _ => liveness.is_lost(pod),
         };
-        let recording = (!is_lost).then(|| liveness.recording(pod, now));
+        let recording = match (!is_lost).then(|| liveness.recording(pod, now)) {
+            Some(Recording::Fails(_))
+                if pod.status.phase == "Pending"
+                    && let PodProgress::Starts(reason) =
+                        caches.shared.writer.explained_progress(pod).await =>
+            {
+                Some(Recording::Fails(reason))
+            }
+            recording => recording,
+        };
         let failed_node = match recording {
             None => pod.spec.node_name.clone(),
             Some(Recording::Works) => None,
@@ -103,6 +113,26 @@ fn avoid(pod: &mut Pod, node: String) {
     terms.push(PreferredSchedulingTerm { preference, weight: 100 });
 }
 
+/// Returns the member that cannot load a backup as long as one of `recorders` keeps the store's disk on its node.
+async fn blocked_restore(
+    caches: &Caches<'_>,
+    key: &Key,
+    cluster: &EtcdCluster,
+    recorders: &[Arc<WorkerView>],
+) -> Option<String> {
+    let (writer, claim) = (&caches.shared.writer, cluster.spec.backup.as_ref()?.store.claim_name.as_ref()?);
+    let members = writer.stores.members_of(&key.namespace, &key.name);
+    let member = members.iter().find(|member| render::succeeds(&member.object, cluster))?;
+    let needs_store = member.object.spec.restores.as_ref()?.store.claim_name.as_ref() == Some(claim);
+    let pod = writer.stores.pods.get(&key.namespace, &member.identity.name)?;
+    let is_late = pod.phase == "Pending" && elapsed(pod.created?, Timestamp::now()) >= USUAL_START;
+    let is_elsewhere =
+        |view: &Arc<WorkerView>| view.pod.spec.node_name.is_some() && view.pod.spec.node_name != pod.node;
+    let is_blocked = needs_store && is_late && (pod.node.is_none() || recorders.iter().any(is_elsewhere));
+    (is_blocked && writer.is_single_node(&key.namespace, claim).await.ok()?)
+        .then(|| member.identity.name.clone())
+}
+
 /// Ensures that a cluster has exactly one recorder Pod that matches the spec, or none if the spec asks for none or
 /// the cluster is asleep, and returns the recorder's state. Changes nothing while the cluster is paused, and
 /// creates nothing while it is unavailable.
@@ -122,8 +152,18 @@ pub(super) async fn reconcile(
     let leaks = |view: &WorkerView| {
         recipients.is_some() && view.pod.annotations().get(RECIPIENTS) != recipients.as_ref()
     };
-    for view in pods.extract_if(.., |view| !cluster.spec.paused && leaks(view)).collect::<Vec<_>>() {
+    // A recorder that has been stopped continues from its last revision, on the node of the restored member.
+    let restoring =
+        if cluster.spec.paused { None } else { blocked_restore(caches, key, cluster, &pods).await };
+    let stops =
+        |view: &WorkerView| !cluster.spec.paused && (policy.is_none() || restoring.is_some() || leaks(view));
+    for view in pods.extract_if(.., |view| stops(view)).collect::<Vec<_>>() {
         caches.delete_pod(store, &view).await?;
+    }
+    if let Some(member) = restoring {
+        let reason =
+            format!("the recorder is stopped, because {member} needs the disk of the store for a restore");
+        return Ok(policy.map(|_| Recording::Fails(reason)));
     }
     let holds = |kind| cluster.status.as_ref().is_some_and(|status| status.holds(kind));
     let members = caches.voters(cluster);

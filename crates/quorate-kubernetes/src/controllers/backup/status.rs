@@ -12,8 +12,8 @@ use quorate_plan::{
     status::{Condition, amount},
 };
 
-use super::progress::{PodProgress, progress};
-use crate::{cache::partial_types::Pod, labels};
+use super::progress::PodProgress;
+use crate::labels;
 
 /// A scheduled backup that has not started within this time is reported in the cluster's status.
 const START_WARNING: Duration = Duration::from_secs(60);
@@ -68,8 +68,8 @@ impl Reason {
 }
 
 /// Returns the stage that a backup Pod has reached.
-pub fn of_pod(pod: &Pod) -> Stage {
-    match progress(pod) {
+pub fn of_pod(progress: PodProgress) -> Stage {
+    match progress {
         PodProgress::Starts(reason) => Stage::Starting(reason),
         PodProgress::Runs => Stage::Running,
         PodProgress::Exited { message, .. } => {
@@ -244,10 +244,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::cache::{partial_types::Pod, pod_progress::progress};
 
     fn reported(pod: Value) -> (String, bool, bool, String) {
         let pod: Pod = serde_json::from_value(json!({ "metadata": {}, "status": pod })).unwrap();
-        let status = status(&of_pod(&pod), &EtcdBackupStatus::default(), Timestamp::UNIX_EPOCH);
+        let status = status(&of_pod(progress(&pod)), &EtcdBackupStatus::default(), Timestamp::UNIX_EPOCH);
         let reported = &status.conditions[0];
         (reported.reason.clone(), status.is("Complete"), status.is("Failed"), reported.message.clone())
     }
@@ -329,7 +330,7 @@ mod tests {
     fn a_backup_on_a_lost_node_fails() {
         let status = json!({ "containerStatuses": [{ "name": "backup", "state": { "running": {} } }] });
         let pod = json!({ "metadata": { "deletionTimestamp": at(0) }, "status": status });
-        assert!(matches!(of_pod(&serde_json::from_value(pod).unwrap()), Stage::Finished(Err(_))));
+        assert!(matches!(of_pod(progress(&serde_json::from_value(pod).unwrap())), Stage::Finished(Err(_))));
     }
 
     #[test]

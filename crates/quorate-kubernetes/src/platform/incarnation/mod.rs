@@ -19,7 +19,10 @@ use self::{
     process::process,
 };
 use crate::{
-    cache::cached::{MemberView, PodView, PvcView},
+    cache::{
+        cached::{MemberView, PodView, PvcView},
+        pod_wait::PodWait,
+    },
     labels, render,
 };
 
@@ -50,6 +53,8 @@ pub struct Facts<'a> {
     pub peers_placed: bool,
     /// Why the volume is permanently unreachable, if that is certain.
     pub volume_gone: Option<&'a str>,
+    /// What the Pod is waiting for.
+    pub pod_wait: Option<PodWait>,
     /// The last error that prevented the member's objects from being created.
     pub setback: Option<&'a str>,
     /// When a restart of all members was last requested.
@@ -94,6 +99,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         drift: facts.drift.clone().or_else(|| outdated_guard(facts, &data)),
         ephemeral: ephemeral(facts),
         closed: closed(facts),
+        awaits_service: pod.is_some_and(|pod| !pod.identity.deleting && pod.in_service != Some(true)),
         unready_since: pod.filter(|pod| !pod.ready.is).and_then(|pod| pod.ready.since.or(pod.created)),
         clock_offset: facts.clock_offset,
         // A member that never started has no data to lose, but it needs a new volume all the same.

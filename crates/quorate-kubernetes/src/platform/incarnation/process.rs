@@ -8,7 +8,7 @@ use quorate_member::guard::protocol::{ExitReport, GuardState, Phase};
 use quorate_plan::{Admission, Blocker, Process, elapsed};
 
 use super::{
-    Facts,
+    Facts, PodWait,
     clients::to_operator_clock,
     container::{BACK_OFF, is_creating, is_lost},
     data::{ephemeral, is_given_up, started},
@@ -21,6 +21,8 @@ use crate::{
 
 /// How long the stages of a start may take before they are reported as a problem.
 const START_PERIOD: Duration = Duration::from_secs(30);
+/// The exit code after SIGKILL.
+const KILLED: i32 = 137;
 
 /// Returns the state of the etcd process. If etcd cannot start, the state says why and since when.
 pub fn process(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
@@ -100,33 +102,52 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
         {
             blocked(format!("its Pod has not started: {reason}"))
         }
-        _ if is_lost(&pod.container) => unmounted(facts, pod, "again since its node restarted"),
-        _ if is_stuck_on_node(facts, pod) => {
-            unmounted(facts, pod, &format!("on node {}", pod.node.as_deref().unwrap_or_default()))
-        }
-        _ => (from_pod_status(pod), None),
+        _ => waiting(facts, pod).unwrap_or_else(|| (from_pod_status(pod), None)),
     }
 }
 
-/// Describes a Pod whose volume may have been lost with its node's disk. The kubelet reports a failed mount only in
-/// Events, and the disk may merely be detached, so an administrator has to decide.
-fn unmounted(facts: &Facts<'_>, pod: &PodView, circumstance: &str) -> (Process, Option<Blocker>) {
+/// Describes a Pod that waits for a node, a volume or its network.
+fn waiting(facts: &Facts<'_>, pod: &PodView) -> Option<(Process, Option<Blocker>)> {
     let (namespace, name) = (&facts.member.identity.namespace, &facts.member.identity.name);
-    let (volume, without_quorum) = match facts.pvc.and_then(|pvc| pvc.volume.as_ref()) {
-        Some(volume) => (
-            format!("its volume {volume}"),
-            format!(
-                "`kubectl delete pvc -n {namespace} {name} --wait=false` if there is no quorum, and otherwise "
-            ),
-        ),
-        None => ("its volume".to_owned(), String::new()),
+    let not_started = match is_lost(&pod.container) {
+        true => "its Pod has not started again since its node restarted".to_owned(),
+        false => format!("its Pod has not started{}", on_node(pod)),
     };
-    let reason = format!(
-        "its Pod has not started {circumstance}; check with `kubectl describe pod -n {namespace} {name}` whether \
-         {volume} can be mounted. If the data is permanently lost, run {without_quorum}`quorate replace {name}`"
-    );
-    let at = pod.created.unwrap_or(Timestamp::UNIX_EPOCH);
-    (Process::Blocked { why: reason, at }, Some(Blocker::Manual))
+    let retries = "Kubernetes keeps trying, and waiting is usually enough";
+    let (why, blocker) = match (&facts.pod_wait, &pod.unschedulable) {
+        (Some(PodWait::Zone(zone)), Some(_)) => (
+            format!("its disk is in zone {zone}, which has no node in service; add a node there"),
+            Some(Blocker::Infrastructure),
+        ),
+        (Some(PodWait::Store(holder)), Some(reason)) => {
+            (format!("its Pod cannot be scheduled: {reason}; {holder}"), None)
+        }
+        _ if !is_being_created(pod) && !is_lost(&pod.container) => return None,
+        (Some(PodWait::Infrastructure(event)), _) => {
+            (format!("{not_started}: {event}; {retries}"), Some(Blocker::Infrastructure))
+        }
+        // The disk may merely be unmounted, so an administrator has to decide.
+        (Some(PodWait::LocalVolume(event)), _) if started(facts.member, facts.formed, None) => (
+            format!(
+                "{not_started}: {event}; check whether its volume {} can be mounted. If the data is permanently lost, run \
+                 `kubectl delete pvc -n {namespace} {name} --wait=false` if there is no quorum, and otherwise \
+                 `quorate replace {name}`",
+                facts.pvc?.volume.as_ref()?
+            ),
+            Some(Blocker::Manual),
+        ),
+        (Some(PodWait::LocalVolume(event) | PodWait::OtherVolume(event)), _) => {
+            (format!("{not_started}: {event}"), None)
+        }
+        _ if is_lost(&pod.container) || is_stuck_on_node(facts, pod) => (
+            format!(
+                "{not_started}, probably because its volume is being attached or its image pulled; {retries}"
+            ),
+            Some(Blocker::Infrastructure),
+        ),
+        _ => return None,
+    };
+    Some((Process::Blocked { why, at: pod.created.unwrap_or(Timestamp::UNIX_EPOCH) }, blocker))
 }
 
 /// Returns whether the kubelet has had the new Pod of a member with data for some time, without starting it.
@@ -182,10 +203,16 @@ fn from_pod_status(pod: &PodView) -> Process {
         termination.as_ref().filter(|_| waiting.as_ref().is_none_or(|(reason, _)| reason == BACK_OFF))
     {
         let killed = if finished.reason == "OOMKilled" { "out of memory: killed\n" } else { "" };
+        // With cgroup v2, containerd may report a kill for lack of memory as a plain error.
+        let unexplained = if finished.code == KILLED && killed.is_empty() {
+            "\nkilled by SIGKILL (exit code 137), which usually means a lack of memory"
+        } else {
+            ""
+        };
         return Process::Exited {
             at: finished.at.unwrap_or(at),
             failures: (*restarts).max(1),
-            last_words: format!("{killed}{}", ExitReport::split(&finished.message).1),
+            last_words: format!("{killed}{}{unexplained}", ExitReport::split(&finished.message).1),
         };
     }
     if let Some(reason) = &pod.unschedulable {

@@ -5,7 +5,7 @@ use quorate_api::{EtcdMember, EtcdMemberSpec};
 use quorate_member::guard::protocol::{GuardState, Phase};
 use quorate_plan::{Blocker, Contents, Data, Incarnation, PeerDomain, Process, Scheme};
 
-use super::{Facts, incarnation};
+use super::{Facts, PodWait, incarnation};
 use crate::cache::{
     cached::{ContainerView, MemberView, PodView, PvcView, Readiness, Termination},
     store::Identity,
@@ -27,6 +27,7 @@ struct Fixture {
     node_failed: bool,
     setback: Option<&'static str>,
     volume_gone: Option<String>,
+    pod_wait: Option<PodWait>,
     seen: Option<Timestamp>,
 }
 
@@ -64,6 +65,7 @@ fn fixture() -> Fixture {
         node_failed: false,
         setback: None,
         volume_gone: None,
+        pod_wait: None,
         seen: None,
     }
 }
@@ -82,6 +84,7 @@ fn observed(change: impl FnOnce(&mut Fixture)) -> Incarnation {
         formed: true,
         peers_placed: true,
         volume_gone: fixture.volume_gone.as_deref(),
+        pod_wait: fixture.pod_wait.clone(),
         setback: fixture.setback,
         guard_contents: fixture.contents.clone(),
         node_failed: fixture.node_failed,
@@ -191,12 +194,13 @@ fn an_earlier_exit_does_not_hide_what_a_container_is_waiting_for() {
         })
     };
     for reason in ["Unknown", "ContainerStatusUnknown"] {
-        assert!(
-            blocked(&after(reason, "PodInitializing")).contains("permanently lost, run `quorate replace")
-        );
+        assert!(blocked(&after(reason, "PodInitializing")).contains("since its node restarted"));
     }
     assert_eq!(blocked(&after("Error", "ImagePullBackOff")), "ImagePullBackOff");
-    assert!(matches!(after("Error", "CrashLoopBackOff").process, Process::Exited { .. }));
+    let Process::Exited { last_words: log, .. } = after("Error", "CrashLoopBackOff").process else {
+        panic!()
+    };
+    assert!(log.ends_with("usually means a lack of memory"), "{log}");
 }
 
 #[test]
@@ -325,21 +329,38 @@ fn a_waiting_guard_counts_as_not_started_once_its_peers_are_scheduled() {
 }
 
 #[test]
-fn a_pod_that_stays_in_creation_names_its_volume_and_the_way_out() {
-    let since = |time: &str, is_deleted| {
+fn only_a_local_volume_that_cannot_be_mounted_may_be_lost() {
+    let since = |time: &str, wait: Option<PodWait>, is_deleted| {
         observed(|fixture| {
             let (pod, pvc) = (fixture.pod.as_mut().unwrap(), fixture.pvc.as_mut().unwrap());
             (pod.created, pod.ready.since) = (Some(at(time)), Some(at(time)));
-            (pod.container, fixture.guard) = Default::default();
+            (pod.container, fixture.guard, fixture.pod_wait) = (ContainerView::default(), None, wait);
             (pvc.volume, pvc.identity.deleting) = (Some("pv-7".into()), is_deleted);
         })
     };
-    assert_eq!(since("2026-01-01T00:00:55Z", false).blocker, Some(Blocker::Starting));
-    let stuck = since("2026-01-01T00:00:10Z", false);
-    assert!(blocked(&stuck).contains("volume pv-7") && blocked(&stuck).contains("`kubectl delete pvc"));
-    assert_eq!((stuck.data, stuck.blocker), (INTACT, Some(Blocker::Manual)));
+    assert_eq!(since("2026-01-01T00:00:55Z", None, false).blocker, Some(Blocker::Starting));
+    for (wait, blocker, expected) in [
+        (None, Some(Blocker::Infrastructure), "waiting is usually enough"),
+        (
+            Some(PodWait::Infrastructure("q8zt".into())),
+            Some(Blocker::Infrastructure),
+            "q8zt; Kubernetes keeps trying",
+        ),
+        (Some(PodWait::OtherVolume("q8zt".into())), None, "q8zt"),
+        (
+            Some(PodWait::LocalVolume("q8zt".into())),
+            Some(Blocker::Manual),
+            "q8zt; check whether its volume pv-7",
+        ),
+    ] {
+        let stuck = since("2026-01-01T00:00:10Z", wait, false);
+        let message = blocked(&stuck);
+        assert!(message.contains(expected), "{message}");
+        assert_eq!(message.contains("`kubectl delete pvc"), blocker == Some(Blocker::Manual), "{message}");
+        assert_eq!((stuck.data, stuck.blocker), (INTACT, blocker));
+    }
     assert_eq!(
-        since("2026-01-01T00:00:55Z", true).data_loss_evidence().unwrap(),
+        since("2026-01-01T00:00:55Z", None, true).data_loss_evidence().unwrap(),
         "its PVC demo-a is being deleted"
     );
 }

@@ -47,17 +47,23 @@ pub struct VolumeLocation {
 
 /// Cached lookups by object name: the time of the lookup, and its result.
 #[derive(Debug, Default)]
-struct LookupCache<T>(Mutex<BTreeMap<String, (Instant, T)>>);
+pub(super) struct LookupCache<T>(Mutex<BTreeMap<String, (Instant, T)>>);
 
 impl<T: Clone> LookupCache<T> {
     /// Returns the cached result, or awaits the lookup if that has expired. Errors are not cached.
-    async fn get(&self, name: &str, lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    pub(super) async fn get(
+        &self,
+        name: &str,
+        lookup: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
         let known = self.0.lock().get(name).cloned();
         if let Some((_, response)) = known.filter(|(at, _)| at.elapsed() < CACHE_TTL) {
             return Ok(response);
         }
         let response = lookup.await?;
-        self.0.lock().insert(name.to_owned(), (Instant::now(), response.clone()));
+        let mut all = self.0.lock();
+        all.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
+        all.insert(name.to_owned(), (Instant::now(), response.clone()));
         Ok(response)
     }
 }
@@ -135,6 +141,12 @@ pub(super) async fn is_local(writer: &ApiWriter, pvc: &PvcView) -> Result<bool, 
         Err(error) if error.passes() => Err(error),
         Err(_) => Ok(false),
     }
+}
+
+/// Returns the zone of a volume, if no node there is in service. The disk is not lost, because the zone can get new nodes.
+pub(super) async fn zone_without_nodes(writer: &ApiWriter, volume: &str) -> Option<String> {
+    let (label, zone) = nodes::zone_label(&writer.volume(volume).await.ok()??)?;
+    writer.nodes(&label, &zone).await.ok()?.iter().all(nodes::is_out_of_service).then_some(zone)
 }
 
 impl Volumes {

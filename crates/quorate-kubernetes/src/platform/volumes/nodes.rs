@@ -30,15 +30,28 @@ fn of_term(term: &NodeSelectorTerm) -> Option<Vec<NodeLabel>> {
     Some(named.values.iter().map(|value| (named.key.clone(), value.clone())).collect())
 }
 
+/// Returns the zone label of a volume that can be attached in one zone only.
+pub(super) fn zone_label(volume: &PersistentVolume) -> Option<NodeLabel> {
+    let [term] = &volume.spec.node_affinity.required.node_selector_terms[..] else { return None };
+    let rule =
+        term.match_expressions.iter().find(|rule| rule.key.ends_with("/zone") && rule.operator == "In")?;
+    let [zone] = &rule.values[..] else { return None };
+    Some((rule.key.clone(), zone.clone()))
+}
+
+pub(super) fn is_out_of_service(node: &Node) -> bool {
+    node.spec.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE)
+}
+
 /// Returns why a node-local volume is lost, given the nodes that match each of its labels. Returns `None` if
 /// any of these nodes exists and is not marked as out of service.
 pub(super) fn lost_reason(nodes: &BTreeMap<NodeLabel, Vec<Node>>) -> Option<String> {
-    let lost = nodes.iter().map(|((label, value), nodes)| {
-        let out = |node: &Node| node.spec.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE);
-        match nodes.is_empty() {
-            true => Some(format!("{value}, which no longer exists (no node has the label {label}={value})")),
-            false => nodes.iter().all(out).then(|| format!("{value}, which has the taint {OUT_OF_SERVICE}")),
-        }
+    let lost = nodes.iter().map(|((label, value), nodes)| match nodes.is_empty() {
+        true => Some(format!("{value}, which no longer exists (no node has the label {label}={value})")),
+        false => nodes
+            .iter()
+            .all(is_out_of_service)
+            .then(|| format!("{value}, which has the taint {OUT_OF_SERVICE}")),
     });
     let lost = lost.collect::<Option<Vec<_>>>()?;
     (!lost.is_empty()).then(|| lost.join("; "))

@@ -1,0 +1,58 @@
+//! Finds out why a Pod does not start. Kubernetes reports a problem with a volume or with the network only in Events.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use kube::{ResourceExt, api::ListParams};
+use quorate_plan::elapsed;
+
+use super::ApiWriter;
+use crate::{
+    cache::{
+        partial_types::{Event, Pod},
+        pod_progress::{PodProgress, progress},
+        store::Identity,
+    },
+    labels,
+};
+
+/// How long a Pod may take to start before the cause is looked up.
+pub(crate) const USUAL_START: Duration = Duration::from_secs(10);
+/// The reason of the kubelet's Event for a volume that it cannot mount.
+pub(crate) const FAILED_MOUNT: &str = "FailedMount";
+const REASONS: [&str; 3] = ["FailedAttachVolume", FAILED_MOUNT, "FailedCreatePodSandBox"];
+
+impl ApiWriter {
+    /// Returns the latest Event that tells why a scheduled Pod has not started. An error only leaves the wait unexplained.
+    pub(crate) async fn start_warning(&self, pod: &Identity) -> Option<Event> {
+        let selector = ListParams::default().fields(&format!("involvedObject.uid={},type=Warning", pod.uid));
+        let events = self.api::<Event>(&pod.namespace).list(&selector).await.ok()?.items;
+        events
+            .into_iter()
+            .filter(|event| REASONS.contains(&&*event.reason))
+            .max_by_key(|event| event.last_timestamp)
+    }
+
+    /// Returns the progress of a Pod that works with backups, with what keeps the Pod from starting.
+    pub(crate) async fn explained_progress(&self, pod: &Pod) -> PodProgress {
+        let is_late =
+            pod.creation_timestamp().is_some_and(|at| elapsed(at.0, Timestamp::now()) >= USUAL_START);
+        let reason = match progress(pod) {
+            PodProgress::Starts(reason) if is_late => reason,
+            other => return other,
+        };
+        let identity = Identity::of(&pod.metadata);
+        let explained = match (&pod.spec.node_name, pod.labels().get(labels::STORE)) {
+            (Some(_), _) => self
+                .start_warning(&identity)
+                .await
+                .map(|event| format!("{}: {}", event.reason, event.message)),
+            (None, Some(label)) => self
+                .store_holder(&identity.namespace, label)
+                .await
+                .map(|holder| format!("{reason}; {holder}")),
+            (None, None) => None,
+        };
+        PodProgress::Starts(explained.unwrap_or(reason))
+    }
+}

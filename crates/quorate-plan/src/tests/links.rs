@@ -1,0 +1,58 @@
+//! Followers that reach the leader, but not each other.
+
+use super::builder::*;
+use crate::{MemberId, Process, World, links};
+
+fn reaching(world: World, serial: u64, peers: &[u64]) -> World {
+    world.change(serial, |member| member.active_peers = Some(peers.iter().copied().map(MemberId).collect()))
+}
+
+fn started(world: World, serial: u64, seconds: i64) -> World {
+    let world = world.change(serial, |member| member.process = Process::Running { since: ago(seconds) });
+    reaching(world, serial, &[1])
+}
+
+/// Two followers have new Pods and reach only the leader. The second Pod is not in service yet.
+pub fn recreated(world: World, first: u64, second: u64) -> World {
+    started(started(world, first, 20), second, 10).change(second, |member| member.awaits_service = true)
+}
+
+fn restarting_leader(world: World) -> World {
+    world.change(1, |member| member.restart_requested = Some(ago(1)))
+}
+
+#[test]
+fn the_leader_stays_until_a_follower_reaches_all_others() {
+    let leaving = |size| restarting_leader(cluster(size, size.cast_signed())).drained(1);
+    let apart = || reaching(reaching(leaving(3), 2, &[1]), 3, &[1]);
+    apart().waits_for(&format!("{} has no connection to {}", name(2), name(3)));
+    let peers: [&[u64]; 4] = [&[1, 3, 4], &[1, 2, 4, 5], &[1, 2, 3], &[1, 3]];
+    let five = (2..).zip(peers).fold(leaving(5), |world, (serial, peers)| reaching(world, serial, peers));
+    check([
+        ("one direction is enough", reaching(apart(), 3, &[1, 2]), "MoveLeader 2"),
+        ("only one follower reaches all others", five, "MoveLeader 3"),
+    ]);
+    assert_eq!(links::due(&leaving(3), second(NOW)), [name(2), name(3)]);
+    assert_eq!(links::due(&cluster(3, 3).drained(2), second(NOW)), []);
+}
+
+#[test]
+fn a_new_pod_enters_service_once_it_reaches_the_serving_voters() {
+    let new = || recreated(cluster(3, 3), 2, 3);
+    for (case, world, is_withheld) in [
+        ("both addresses may be cached", new(), true),
+        ("it is not serving yet", new().change(3, unready), true),
+        ("they are connected", reaching(new(), 2, &[1, 3]), false),
+        ("the other follower is down", new().dead(2), false),
+        ("the other address is old", started(new(), 2, 60), false),
+        ("every cache has expired", started(new(), 3, 60), false),
+        ("it is in service already", new().change(3, |member| member.awaits_service = false), false),
+        ("it leads", new().led_by(3), false),
+    ] {
+        let expected = Vec::from_iter(is_withheld.then(|| name(3)));
+        assert_eq!(links::withheld(&world, second(NOW)), expected, "{case}");
+    }
+    new().waits_for("has no connection to");
+    assert_eq!((new().status().ready_members, new().condition("Degraded").status), (2, "False".into()));
+    restarting_leader(new()).waits_for("waiting before taking down");
+}
