@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: 360
     env:
       # Hosts with systemd are built from the machine's Debian mirror, which Ubuntu does not have.
-      QUORATE_TEST_ALLOWED_SKIPS: kubernetes nodes coredns kube-apiserver systemd
+      QUORATE_TEST_ALLOWED_SKIPS: kubernetes nodes cloud oldest-kubernetes coredns kube-apiserver systemd
     steps:
       - uses: actions/checkout@v4
         # The upgrade tests build earlier commits.

@@ -2,7 +2,7 @@
 //! startup, write gaps, a busy node, requests, memory limits and many users.
 //! The cluster's node must be this machine. Install the image from `make
 //! image`, because the image from `make e2e` is not optimized. The section `nodes` needs the added nodes that
-//! CONTRIBUTING.md describes, with the image loaded.
+//! CONTRIBUTING.md describes, with the image loaded, and the section `drain` needs `QUORATE_NETWORK`.
 //!
 //! ```text
 //! cargo bench --bench kubernetes                  # every section

@@ -10,6 +10,10 @@ use std::{
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::{WatchStreamExt, watcher};
+use quorate_test::kubernetes::{
+    disruption::{Disruption, disrupt},
+    machines::network,
+};
 use quorate_test::{
     HANG_TIMEOUT, SECONDS,
     bench::report::{Report, ms, quantile},
@@ -175,13 +179,19 @@ pub fn deleted_pods(report: &mut Report) {
     report.table(&["a deleted Pod", "Quorate", "StatefulSet", "ratio of medians"], &rows);
 }
 
-/// Measures the longest gap between acknowledged writes while every Pod is evicted, as by `kubectl drain`.
+/// Measures the longest gap between acknowledged writes while every Pod is evicted or restarted, with a short and a long
+/// DNS cache.
 pub fn drain(report: &mut Report) {
-    let namespace = TestNamespace::with_cluster("quorate-drain", 3);
-    let load = namespace.load(200);
-    for name in namespace.pods() {
-        quorate_test::etcd::wait_until("the eviction is granted", || namespace.evict(&name).ok);
-    }
-    namespace.wait_ready("demo", 3);
-    report.paragraph(&format!("Evicting every Pod: {}.", load.finish()));
+    let gap = |how, cache: &str| {
+        network(&["dns", cache]);
+        let namespace = TestNamespace::with_cluster("quorate-drain", 3);
+        let load = namespace.load(200);
+        disrupt(&namespace, how).into_iter().for_each(|pinned| pinned.abandon());
+        load.finish().longest_gap()
+    };
+    let rows = [Disruption::Evictions, Disruption::RollingRestart].map(|how| {
+        let (short, long): (Vec<_>, Vec<_>) = (0..RUNS).map(|_| (gap(how, "5"), gap(how, "30"))).unzip();
+        row(&format!("{how:?}"), &long, &short)
+    });
+    report.table(&["write gap", "DNS cache of 30 s", "of 5 s", "ratio of medians"], &rows);
 }

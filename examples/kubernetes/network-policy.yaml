@@ -26,3 +26,34 @@ spec:
     # Prometheus.
     - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
       ports: [{ port: 2381 }]
+---
+# Lets the operator ask the change log recorder for its state.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: demo-recorder
+  namespace: etcd-demo
+spec:
+  podSelector: { matchLabels: { quorate.dev/records: demo } }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: quorate-system } }
+          podSelector: { matchLabels: { app.kubernetes.io/name: quorate } }
+      ports: [{ port: 9182 }]
+---
+# The outgoing connections of the members and the backup Pods. None of them uses the API server.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: demo-egress
+  namespace: etcd-demo
+spec:
+  podSelector: { matchLabels: { app.kubernetes.io/instance: demo, app.kubernetes.io/managed-by: quorate } }
+  policyTypes: [Egress]
+  egress:
+    # DNS, wherever it runs.
+    - ports: [{ port: 53, protocol: UDP }, { port: 53, protocol: TCP }]
+    - to: [{ podSelector: { matchLabels: { quorate.dev/cluster: demo } } }]
+    # An object store, which a member reads for a restore. Narrow this rule to your store, or remove it.
+    - ports: [{ port: 443 }]

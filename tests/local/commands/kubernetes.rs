@@ -126,7 +126,7 @@ fn a_timeout_leaves_the_request_to_the_operator() {
     let error = assert_exit_code(&server.run("restore --store s3://a --yes --timeout 1s"), 5);
     assert_contains_all(
         &error,
-        &["the operation continues", "`kubectl annotate -n prod etcd demo quorate.dev/replace-data-`"],
+        &["the operation continues", "`kubectl annotate -n prod etcdcluster demo quorate.dev/replace-data-`"],
     );
     assert_eq!(server.writes.lock().len(), 2);
 }

@@ -1,4 +1,4 @@
-//! Additional nodes that can lose power or be cut off. CONTRIBUTING.md describes the command in `QUORATE_NODES`.
+//! Additional nodes that can lose power or be cut off. CONTRIBUTING.md describes the commands that control them.
 
 use std::process::Command;
 
@@ -15,8 +15,21 @@ pub const LOCAL: &str = "storage: {volumeClaimTemplate: {spec: {storageClassName
 
 /// Runs the command that controls the nodes.
 pub fn nodes(args: &[&str]) {
-    let binary =
-        std::env::var("QUORATE_NODES").expect("QUORATE_NODES names the command that controls the nodes");
+    control("QUORATE_NODES", args);
+}
+
+/// Runs the command that controls the attachable disks.
+pub fn disks(args: &[&str]) {
+    control("QUORATE_DISKS", args);
+}
+
+/// Runs the command that controls the DNS cache and the enforcement of NetworkPolicies.
+pub fn network(args: &[&str]) {
+    control("QUORATE_NETWORK", args);
+}
+
+fn control(variable: &str, args: &[&str]) {
+    let binary = std::env::var(variable).unwrap_or_else(|_| panic!("{variable} must name a command"));
     let output = Command::new(binary).args(args).output().unwrap();
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
@@ -35,6 +48,8 @@ pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
         namespace
             .kubectl
             .must(&["wait", "node", node, "--for=create", "--for=condition=Ready", "--timeout=120s"], "");
+        // This fails if the node has no such taint.
+        namespace.kubectl.run(&["taint", "node", node, "node.kubernetes.io/out-of-service-"], "");
         namespace.kubectl.must(&[if open.contains(&node) { "uncordon" } else { "cordon" }, node], "");
     }
     // The taints of a failed node are removed a moment after it is ready.

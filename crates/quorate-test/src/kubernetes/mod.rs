@@ -1,6 +1,7 @@
 //! Clusters, clients and nodes on a real Kubernetes.
 
 pub mod clients;
+pub mod disruption;
 pub mod machines;
 pub mod namespace;
 pub mod operator;

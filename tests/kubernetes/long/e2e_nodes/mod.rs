@@ -58,10 +58,12 @@ fn wait_until_not_ready(namespace: &TestNamespace, node: &str) {
 }
 
 #[test]
-fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_deleted() {
+fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_service() {
     let namespace = cluster("quorate-dead", 3, LOCAL);
     let node = leading_node(&namespace);
     let (lost, before) = (member_on(&namespace, &node), namespace.pod_uids());
+    let pod = namespace.wait_for(namespace.api::<Pod>().get(&lost)).unwrap();
+    assert_eq!(pod.metadata.annotations.unwrap()["karpenter.sh/do-not-disrupt"], "true");
     let load = namespace.load(RATE);
     nodes(&["off", &node]);
     wait_until_not_ready(&namespace, &node);

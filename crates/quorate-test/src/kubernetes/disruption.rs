@@ -1,0 +1,47 @@
+//! Takes down each member of the cluster `demo` as soon as that is permitted, the leader last. Every Pod gets a new
+//! address, which a DNS cache hides from its peers.
+
+use std::{path::PathBuf, sync::Arc};
+
+use super::namespace::TestNamespace;
+use crate::{
+    etcd::wait_until,
+    load::{Load, RATE},
+};
+
+/// Who takes the members down.
+#[derive(Debug, Clone, Copy)]
+pub enum Disruption {
+    /// `kubectl drain`, which only the PodDisruptionBudget holds up.
+    Evictions,
+    /// The operator.
+    RollingRestart,
+}
+
+/// Runs the disruption on a cluster without TLS. Returns a load for each follower's new Pod, which has written only to
+/// that Pod while the leader went down.
+pub fn disrupt(namespace: &TestNamespace, how: Disruption) -> Vec<Load> {
+    let leader = namespace.leader();
+    let followers = Vec::from_iter(namespace.names().into_iter().filter(|name| *name != leader));
+    let (old_followers, old_leader) = (namespace.pod_uids(), namespace.pod_uid(&leader));
+    let evict = |name: &str| _ = wait_until("the eviction is granted", || namespace.evict(name).ok);
+    match how {
+        Disruption::Evictions => followers.iter().for_each(|name| evict(name)),
+        Disruption::RollingRestart => _ = namespace.quorate(&["restart", "--all"]),
+    }
+    let pin = |name: &String| {
+        let is_new = || namespace.pod_uid(name).is_some_and(|uid| !old_followers.contains(&Some(uid)));
+        wait_until("the follower is back", || is_new() && namespace.pod_ready(name));
+        let url = format!("http://{}:2379", namespace.address(name));
+        Load::secured(Arc::new(move || vec![url.clone()]), PathBuf::new(), RATE)
+    };
+    let pinned = followers.iter().map(pin).collect();
+    if let Disruption::Evictions = how {
+        evict(&leader);
+    }
+    wait_until("the leader has a new Pod", || {
+        namespace.pod_uid(&leader).is_some_and(|uid| Some(uid) != old_leader) && namespace.pod_ready(&leader)
+    });
+    namespace.wait_ready("demo", 3);
+    pinned
+}

@@ -1,0 +1,84 @@
+//! What the status says about disks that wait, fail or fill up.
+
+use quorate_test::{
+    SECONDS,
+    kubernetes::{
+        machines::{NODES, ON_ADDED_NODES, disks, member_on},
+        namespace::TestNamespace,
+        pressure::write_values,
+    },
+};
+
+use super::site;
+use crate::long::e2e_nodes::reported;
+
+/// Waits for a message about a member whose data is intact, and returns it.
+fn progress(namespace: &TestNamespace, expected: &str) -> String {
+    let message = || namespace.status("demo").condition("Progressing").unwrap().message.clone();
+    namespace.wait("demo", expected, SECONDS(60), |status| {
+        let all = format!("{:?}", status.conditions);
+        assert!(!all.contains("delete pvc") && !all.contains("revert"), "{all}");
+        status.condition("Progressing").is_some_and(|condition| condition.message.contains(expected))
+    });
+    println!("{}", message());
+    message()
+}
+
+#[test]
+fn a_disk_that_is_intact_is_never_given_up() {
+    let site = site("quorate-disks", &NODES[..3]);
+    site.apply(&[]);
+    let (namespace, kubectl) = (&site.namespace, &site.namespace.kubectl);
+    let (names, member) = (namespace.names(), member_on(namespace, "node3"));
+
+    // node3 and node6 are the nodes of zone b.
+    for node in ["node3", "node6"] {
+        kubectl
+            .must(&["taint", "node", node, "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"], "");
+    }
+    assert!(!progress(namespace, "its disk is in zone b, which has no node in service").contains("replace"));
+
+    disks(&["fail", "attach"]);
+    kubectl.must(&["taint", "node", "node6", "node.kubernetes.io/out-of-service-"], "");
+    kubectl.must(&["uncordon", "node6"], "");
+    let message = progress(namespace, "FailedAttachVolume");
+    assert!(message.contains("waiting is usually enough") && !message.contains("replace"), "{message}");
+    disks(&["mend"]);
+    namespace.wait_ready("demo", 3);
+
+    disks(&["break", &kubectl.must(&["get", "pvc", &member, "--output=jsonpath={.spec.volumeName}"], "")]);
+    write_values(namespace, 1, 1);
+    let message = progress(namespace, "kubectl delete pod");
+    let command = Vec::from_iter(message.split('`').nth(1).unwrap().split(' ').skip(1));
+    kubectl.must(&command, "");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(namespace.names(), names);
+}
+
+#[test]
+fn small_volumes_are_reported_before_and_after_they_are_full() {
+    let site = site("quorate-small", &NODES[..3]);
+    let namespace = &site.namespace;
+    let apply = |size: &str| {
+        let claim = format!("{{storageClassName: disk, resources: {{requests: {{storage: {size}}}}}}}");
+        let storage = format!("storage: {{volumeClaimTemplate: {{spec: {claim}}}}}");
+        namespace.apply("demo", &format!("size: 3\n{storage}\npodTemplate: {{spec: {{{ON_ADDED_NODES}}}}}"));
+    };
+    apply("400Mi");
+    namespace.wait_ready("demo", 3);
+    reported(namespace, "SpecApplied", "True Applied", "the volumes of 400Mi are too small");
+    assert_eq!(namespace.status("demo").condition("AtRisk"), None);
+
+    assert_eq!(write_values(namespace, 62, 1_000_000), 62);
+    reported(namespace, "AtRisk", "True FillingUp", "expand the volumes");
+    assert!(namespace.status("demo").is("Ready"));
+
+    assert!(write_values(namespace, 400, 1_000_000) < 400);
+    assert!(!reported(namespace, "QuorumLost", "True MajorityDown", "expand the volumes").contains("revert"));
+    let names = namespace.names();
+    apply("3Gi");
+    namespace.wait("demo", "the volumes have grown", SECONDS(90), |status| {
+        status.is("Ready") && status.condition("AtRisk").is_none()
+    });
+    assert_eq!(namespace.names(), names);
+}

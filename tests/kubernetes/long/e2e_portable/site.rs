@@ -1,0 +1,166 @@
+//! A cluster with TLS and authentication that the tests reach only through the API server.
+
+use std::{
+    cell::RefCell,
+    fmt::Debug,
+    io::{BufRead, BufReader},
+    process::{Child, Command, Stdio},
+};
+
+use quorate_plan::status::MemberStatus;
+use quorate_test::{
+    SECONDS,
+    kubectl::kubectl_path,
+    kubernetes::{namespace::TestNamespace, pressure::metric},
+    scenario::{
+        Platform,
+        client::{Endpoint, Files, Login},
+    },
+};
+
+use crate::{adoption::until, timelines::RARELY};
+
+pub const SECURE: [&str; 2] = ["tls: {}", "auth: {mode: Enabled}"];
+
+/// A namespace for the cluster `demo` and its backup store.
+pub struct Site {
+    pub namespace: TestNamespace,
+    /// The fields of a Pod spec that place the members and the backup Pods.
+    placement: &'static str,
+    /// The spec of every PVC.
+    claim: String,
+    forwards: RefCell<Vec<Child>>,
+}
+
+impl Site {
+    /// Uses the default StorageClass if `class` is `None`.
+    pub fn new(namespace: TestNamespace, class: Option<&str>, placement: &'static str) -> Self {
+        let class = class.map(|class| format!("storageClassName: '{class}', ")).unwrap_or_default();
+        let claim =
+            format!("{{{class}accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 4Gi}}}}}}");
+        Self { namespace, placement, claim, forwards: RefCell::default() }
+    }
+
+    /// Applies the cluster with further `fields`, and waits until it is ready.
+    pub fn apply(&self, fields: &[&str]) {
+        let Self { namespace, placement, claim, .. } = self;
+        let store = format!(
+            "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: backups}}, spec: {claim}}}"
+        );
+        namespace.kubectl.must(&["apply", "--filename", "-"], &format!("---\n{store}"));
+        let own = format!(
+            "size: 3\nstorage: {{volumeClaimTemplate: {{spec: {claim}}}}}\npodTemplate: {{spec: {{{placement}}}}}"
+        );
+        namespace.apply("demo", &[&[own.as_str()], fields].concat().join("\n"));
+        namespace.wait_applied();
+    }
+
+    /// Applies the cluster with a change log.
+    pub fn apply_recorded(&self) {
+        let backup = format!("backup: {{store: {{claimName: backups}}, {RARELY}, continuous: true}}");
+        self.apply(&[SECURE[0], SECURE[1], &backup]);
+        self.wait_for_backups();
+    }
+
+    pub fn wait_for_backups(&self) {
+        self.namespace.wait("demo", "backups and the change log work", SECONDS(90), |status| {
+            status.is("Ready") && status.is("Recording") && status.is("BackedUp")
+        });
+    }
+
+    /// Writes a key as the administrator.
+    pub fn put(&self, key: &str, value: &str) {
+        self.as_admin(|login, endpoint| login.put(endpoint, key, value));
+    }
+
+    pub fn get(&self, key: &str) -> Option<String> {
+        self.as_admin(|login, endpoint| login.get(endpoint, key)).remove(key)
+    }
+
+    /// Returns the current revision, which the status shows only with a delay.
+    pub fn revision(&self) -> i64 {
+        metric(&self.namespace, &self.namespace.leader(), "etcd_debugging_mvcc_current_revision") as i64
+    }
+
+    fn as_admin<T: Debug>(&self, request: impl Fn(&Login, &Endpoint) -> Result<T, String>) -> T {
+        let attempt = || {
+            let status = self.namespace.status("demo");
+            let is_ready = |member: &&MemberStatus| member.ready && self.namespace.pod_ready(&member.name);
+            let member = status.members.iter().find(is_ready).ok_or("no member is ready")?;
+            request(&Login::certificate(&self.admin_files())?, &self.endpoint(member))
+        };
+        until("the request succeeded", attempt, Result::is_ok).unwrap()
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for mut forward in self.forwards.take() {
+            // The process may have exited with its Pod.
+            let _ = (forward.kill(), forward.wait());
+        }
+    }
+}
+
+impl Platform for Site {
+    fn create(&mut self, fields: &[&str]) {
+        self.apply(fields);
+    }
+
+    /// Forwards a new port each time, because kubectl exits when a member resets a connection.
+    fn endpoint(&self, member: &MemberStatus) -> Endpoint {
+        let namespace = self.namespace.kubectl.name();
+        let mut command = Command::new(kubectl_path());
+        command.args([
+            "port-forward",
+            "--namespace",
+            namespace,
+            "--address=127.0.0.1",
+            &member.name,
+            ":2384",
+        ]);
+        let mut forward = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(forward.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        self.forwards.borrow_mut().push(forward);
+        let address =
+            line.split(' ').nth(2).unwrap_or_else(|| panic!("cannot forward a port to {}", member.name));
+        Endpoint { url: format!("https://{address}"), server_name: Some(format!("demo.{namespace}.svc")) }
+    }
+
+    fn add_user(&mut self, fields: &[&str], manifest: &str) {
+        self.namespace.add_user(fields, manifest);
+    }
+
+    fn flags(&self, command: &str) -> Vec<String> {
+        self.namespace.flags(command)
+    }
+
+    fn admin_files(&self) -> Files {
+        self.namespace.admin_files()
+    }
+
+    fn user_files(&self) -> Files {
+        self.namespace.user_files()
+    }
+
+    fn process(&self, member: &MemberStatus) -> String {
+        self.namespace.process(member)
+    }
+
+    fn has_storage(&self, member: &MemberStatus) -> bool {
+        self.namespace.has_storage(member)
+    }
+
+    fn lose(&mut self, members: &[&MemberStatus]) {
+        self.namespace.lose(members);
+    }
+
+    fn after_recovery(&mut self, survivor: &MemberStatus, output: &str) {
+        self.namespace.after_recovery(survivor, output);
+    }
+
+    fn diagnostics(&self) -> String {
+        self.namespace.diagnostics()
+    }
+}
