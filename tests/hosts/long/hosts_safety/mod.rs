@@ -4,6 +4,7 @@ mod adoption;
 pub(super) mod certificates;
 mod clones;
 mod files;
+mod peers;
 
 use quorate_test::hosts::Hosts;
 

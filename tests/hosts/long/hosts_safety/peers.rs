@@ -1,0 +1,29 @@
+//! Followers that reach the leader but not each other, as while a DNS cache has their previous addresses.
+
+use quorate_test::hosts::Hosts;
+
+use super::processes;
+
+#[test]
+fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
+    let hosts = Hosts::start(3);
+    let leader = hosts.leader();
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    for (host, peer) in [(followers[0], followers[1]), (followers[1], followers[0])] {
+        let chain = "add table ip peers; add chain ip peers out { type filter hook output priority 0; }";
+        let rule = format!(
+            "add rule ip peers out ip daddr {} tcp dport 2380 reject with tcp reset",
+            hosts.address(peer)
+        );
+        hosts.sh(host, &format!("nft '{chain}; {rule}'"));
+    }
+    let before = processes(&hosts);
+    hosts.succeed(&["restart", &hosts.member_on(leader).name]);
+    hosts.wait_for_message("has no connection to");
+    hosts.etcdctl(&["put", "key", "written"]);
+    assert_eq!(processes(&hosts), before);
+
+    hosts.sh(followers[0], "nft delete table ip peers");
+    hosts.wait_on(leader, &format!("new=$(pgrep -ox etcd) && [ $new != {} ]", before[leader - 1].trim()));
+    hosts.wait_healthy();
+}
