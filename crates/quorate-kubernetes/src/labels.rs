@@ -88,6 +88,8 @@ pub const VOLUME_SIZE: &str = "quorate.dev/volume-size";
 pub const BACKUP_OF: &str = "quorate.dev/backup-of";
 /// Label on every Pod that mounts a backup store: a hash of the PVC's name, which may be too long for a label.
 pub(crate) const STORE: &str = "quorate.dev/store";
+/// Annotation on a Pod that requires the node of the other Pods with its [`STORE`] label.
+pub(crate) const FOLLOWS_STORE: &str = "quorate.dev/follows-store";
 /// Label on a change log recorder Pod: the name of the EtcdCluster.
 pub const RECORDS: &str = "quorate.dev/records";
 /// Label on an EtcdBackup that its cluster's schedule created.

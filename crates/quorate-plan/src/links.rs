@@ -17,13 +17,15 @@ use crate::{
     decision::{Decision, WaitingOn},
     name::MemberName,
     view::{ListedMember, View, view_of},
-    world::{Incarnation, Process, World, waited},
+    world::{Process, World, waited},
 };
 
 /// How long a member's previous address may be cached: twice the 30 s of AKS and kube-dns, because caches are layered.
 const CACHE_LIMIT: Duration = Duration::from_secs(60);
+/// How long etcd may report a connection to a process that has exited: its read timeout of 5 s, and one failed dial.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Returns the members whose [`Incarnation::active_peers`] the next decision needs.
+/// Returns the members whose [`crate::Incarnation::active_peers`] the next decision needs.
 pub fn due(world: &World, now: Timestamp) -> Vec<MemberName> {
     let Some(view) = view_of(world, now) else { return Vec::new() };
     let matters = |entry: &ListedMember<'_>| {
@@ -65,7 +67,7 @@ pub(crate) fn obstacle_to_transfer(view: &View<'_>) -> Option<String> {
 /// Names the followers to which a voter has no connection, if there are any.
 pub(crate) fn missing(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     let is_cut_off =
-        |other: &&ListedMember<'_>| other.listed.id != entry.listed.id && !are_linked(entry, other);
+        |other: &&ListedMember<'_>| other.listed.id != entry.listed.id && !are_linked(view, entry, other);
     let names: Vec<_> = followers(view).filter(is_cut_off).map(ListedMember::label).collect();
     (!names.is_empty() && !is_leader(view, entry)).then(|| {
         format!(
@@ -77,11 +79,20 @@ pub(crate) fn missing(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Strin
     })
 }
 
-fn are_linked(one: &ListedMember<'_>, other: &ListedMember<'_>) -> bool {
+fn are_linked(view: &View<'_>, one: &ListedMember<'_>, other: &ListedMember<'_>) -> bool {
     let reaches = |from: &ListedMember<'_>, to: &ListedMember<'_>| {
-        Some(from.incarnation?.active_peers.as_ref()?.contains(&to.listed.id))
+        let peers = from.incarnation?.active_peers.as_ref()?;
+        let may_be_stale =
+            age(view, to).is_some_and(|young| young < DISCONNECT_TIMEOUT && Some(young) < age(view, from));
+        Some(peers.contains(&to.listed.id) && !may_be_stale)
     };
     matches!((reaches(one, other), reaches(other, one)), (Some(true), _) | (_, Some(true)) | (None, None))
+}
+
+/// Returns how long a member's process has been running.
+fn age(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Duration> {
+    let Process::Running { since } = entry.incarnation?.process else { return None };
+    Some(waited(since, view.now))
 }
 
 fn is_leader(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
@@ -94,13 +105,8 @@ fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMembe
 
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.
 fn is_returning(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    let is_new = |member: &Incarnation| match member.process {
-        Process::Running { since } => waited(since, view.now) < CACHE_LIMIT,
-        Process::NotStarted | Process::Exited { .. } | Process::Blocked { .. } => true,
-    };
-    let mut others = view.voters.iter().filter(|other| other.listed.id != entry.listed.id);
-    entry
-        .incarnation
-        .is_some_and(|member| member.awaits_service && member.draining.is_none() && is_new(member))
-        && others.any(|other| other.incarnation.is_some_and(is_new))
+    let is_new = |entry: &ListedMember<'_>| age(view, entry).is_none_or(|age| age < CACHE_LIMIT);
+    entry.incarnation.is_some_and(|member| member.awaits_service && member.draining.is_none())
+        && is_new(entry)
+        && view.voters.iter().any(|other| other.listed.id != entry.listed.id && is_new(other))
 }

@@ -35,6 +35,24 @@ use crate::{
     resources::adopt::{AdoptedVolume, adopt},
 };
 
+impl KubernetesPlatform {
+    async fn set_gates(&self, open: &[MemberName], closed: &[MemberName]) -> Result<(), KubernetesError> {
+        let gates = open.iter().map(|name| (name, true)).chain(closed.iter().map(|name| (name, false)));
+        for (name, open) in gates {
+            let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) else { continue };
+            if pod.in_service.unwrap_or(false) != open {
+                let reason = if open { "Voter" } else { "Leaving" };
+                match self.objects.writer.set_in_service(&pod.identity, open, reason).await {
+                    // The Pod was deleted or replaced in the meantime.
+                    Err(error) if error.not_found() || error.conflict() => {}
+                    result => result?,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Platform for KubernetesPlatform {
     type Error = KubernetesError;
 
@@ -297,19 +315,10 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn serve(&self, open: &[MemberName], closed: &[MemberName]) -> Result<(), KubernetesError> {
-        let gates = open.iter().map(|name| (name, true)).chain(closed.iter().map(|name| (name, false)));
-        for (name, open) in gates {
-            let Some(pod) = self.objects.pod(&name.0).filter(|pod| !pod.identity.deleting) else { continue };
-            if pod.in_service.unwrap_or(false) != open {
-                let reason = if open { "Voter" } else { "Leaving" };
-                match self.objects.writer.set_in_service(&pod.identity, open, reason).await {
-                    // The Pod was deleted or replaced in the meantime.
-                    Err(error) if error.not_found() || error.conflict() => {}
-                    result => result?,
-                }
-            }
-        }
-        Ok(())
+        // The planner has not decided about a Pod that was created since the observation.
+        let is_observed =
+            |name: &&MemberName| self.objects.pod(&name.0).is_some_and(|pod| self.was_observed(&pod));
+        self.set_gates(&Vec::from_iter(open.iter().filter(is_observed).cloned()), closed).await
     }
 
     /// Opens only readiness gates that were never set, so a drain in progress is not undone.
@@ -322,7 +331,7 @@ impl Platform for KubernetesPlatform {
             stays && pod.in_service.is_none() && pod.owner.as_ref() == Some(&member.identity.uid)
         };
         let recreated: Vec<_> = voters.iter().filter(is_recreated).cloned().collect();
-        self.serve(&recreated, &[]).await
+        self.set_gates(&recreated, &[]).await
     }
 
     /// Passes the auth state to the user controller, which issues credentials outside the reconcile pass.

@@ -282,6 +282,11 @@ impl KubernetesPlatform {
         }));
     }
 
+    /// Returns whether a Pod existed when this pass began its observation. True if the caller has made no observation.
+    pub(super) fn was_observed(&self, pod: &PodView) -> bool {
+        self.observed.lock().is_none() || self.seen.lock().keys().any(|(uid, _)| *uid == pod.identity.uid)
+    }
+
     fn seen(&self, pod: &PodView) -> Option<Timestamp> {
         let seen = self.seen.lock();
         seen.get(&(pod.identity.uid.clone(), pod.ready.is)).copied()

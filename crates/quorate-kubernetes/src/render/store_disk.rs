@@ -35,8 +35,14 @@ pub(crate) fn sharing_store(pod: &Pod, claim: &str, on_one_node: bool) -> Pod {
         };
         let affinity = pod.spec.get_or_insert_default().affinity.get_or_insert_default();
         // One other Pod must match all terms at once, so a template's own terms cannot be combined with this term.
-        let required = affinity.pod_affinity.get_or_insert_default();
-        required.required_during_scheduling_ignored_during_execution.get_or_insert(vec![term]);
+        let required = &mut affinity
+            .pod_affinity
+            .get_or_insert_default()
+            .required_during_scheduling_ignored_during_execution;
+        if required.is_none() {
+            *required = Some(vec![term]);
+            pod.annotations_mut().insert(labels::FOLLOWS_STORE.to_owned(), "true".to_owned());
+        }
     }
     pod
 }

@@ -204,3 +204,12 @@ async fn the_status_reports_how_a_request_ended() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_pod_that_was_created_after_the_observation_does_not_enter_service() {
+    let (api, platform) = Api::start(None, &[]).await;
+    platform.observe().await.unwrap();
+    api.stores.pods.learn(recreated());
+    platform.serve(&[MemberName("demo-a".into())], &[]).await.unwrap();
+    assert_eq!(api.take_writes("pods"), [""; 0]);
+}

@@ -43,6 +43,11 @@ fn a_new_pod_enters_service_once_it_reaches_the_serving_voters() {
         ("both addresses may be cached", new(), true),
         ("it is not serving yet", new().change(3, unready), true),
         ("they are connected", reaching(new(), 2, &[1, 3]), false),
+        (
+            "that may be a connection to its previous process",
+            reaching(started(new(), 3, 2), 2, &[1, 3]),
+            true,
+        ),
         ("the other follower is down", new().dead(2), false),
         ("the other address is old", started(new(), 2, 60), false),
         ("every cache has expired", started(new(), 3, 60), false),

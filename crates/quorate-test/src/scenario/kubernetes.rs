@@ -64,7 +64,8 @@ impl Platform for TestNamespace {
         self.delete_all_with_data(&names);
         self.wait("demo", "the loss of data is reported", SECONDS(30), |status| {
             let lost = status.condition("QuorumLost");
-            !status.is("Available") && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")
+            // The deleted members keep their quorum until the kubelet has stopped them.
+            status.leader.is_none() && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")
         });
     }
 

@@ -24,6 +24,6 @@ fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
     assert_eq!(processes(&hosts), before);
 
     hosts.sh(followers[0], "nft delete table ip peers");
-    hosts.wait_on(leader, &format!("new=$(pgrep -ox etcd) && [ $new != {} ]", before[leader - 1].trim()));
-    hosts.wait_healthy();
+    hosts.wait("the restart is done", |status| status.is("Ready") && status.operation.is_none());
+    assert_ne!(processes(&hosts)[leader - 1], before[leader - 1]);
 }

@@ -8,6 +8,7 @@ use quorate_test::{
         pressure::write_values,
     },
 };
+use serde_json::Value;
 
 use super::site;
 use crate::long::e2e_nodes::reported;
@@ -64,12 +65,24 @@ fn small_volumes_are_reported_before_and_after_they_are_full() {
         let storage = format!("storage: {{volumeClaimTemplate: {{spec: {claim}}}}}");
         namespace.apply("demo", &format!("size: 3\n{storage}\npodTemplate: {{spec: {{{ON_ADDED_NODES}}}}}"));
     };
-    apply("400Mi");
+    apply("700Mi");
     namespace.wait_ready("demo", 3);
-    reported(namespace, "SpecApplied", "True Applied", "the volumes of 400Mi are too small");
+    reported(namespace, "SpecApplied", "True Applied", "the volumes of 700Mi are too small");
     assert_eq!(namespace.status("demo").condition("AtRisk"), None);
 
-    assert_eq!(write_values(namespace, 62, 1_000_000), 62);
+    let state = format!(
+        "/api/v1/namespaces/{}/pods/{}:2382/proxy/state",
+        namespace.kubectl.name(),
+        namespace.leader()
+    );
+    let has_room = || {
+        let state: Value =
+            serde_json::from_str(&namespace.kubectl.must(&["get", "--raw", &state], "")).unwrap();
+        state["space"]["available"].as_u64().unwrap() > state["space"]["total"].as_u64().unwrap() / 5
+    };
+    while has_room() {
+        assert_eq!(write_values(namespace, 10, 1_000_000), 10);
+    }
     reported(namespace, "AtRisk", "True FillingUp", "expand the volumes");
     assert!(namespace.status("demo").is("Ready"));
 

@@ -8,6 +8,7 @@ use crate::{
     cache::{
         partial_types::Pod,
         pod_progress::{has_terminated, is_marked_unready},
+        store::Identity,
     },
     error::failed,
     labels, render,
@@ -34,6 +35,25 @@ impl ApiWriter {
         let (pod, node) =
             users.iter().find_map(|pod| Some((pod.name_any(), pod.spec.node_name.as_ref()?)))?;
         Some(format!("Pod {pod} holds the disk of the backup store on node {node}"))
+    }
+
+    /// Deletes a Pod that was not scheduled because of a user of the store that has since gone, so that the Pod is created
+    /// again. The scheduler would retry only after five minutes.
+    pub(crate) async fn reschedule(&self, pod: &Pod) -> Result<()> {
+        let was_refused = pod.annotations().contains_key(labels::FOLLOWS_STORE)
+            && pod.spec.node_name.is_none()
+            && pod
+                .status
+                .conditions
+                .iter()
+                .any(|condition| condition.message.contains("match pod affinity rules"));
+        if was_refused
+            && let Some((namespace, label)) = pod.namespace().zip(pod.labels().get(labels::STORE))
+            && self.store_users(&namespace, label).await?.iter().all(|user| user.spec.node_name.is_none())
+        {
+            return self.delete_unused::<Pod>(&Identity::of(&pod.metadata)).await;
+        }
+        Ok(())
     }
 
     /// Returns the Pod as it has to be created if it mounts a store. A failed read only leaves the choice to the scheduler.

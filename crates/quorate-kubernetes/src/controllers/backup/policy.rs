@@ -268,14 +268,20 @@ impl<'p> Policies<'p> {
             .map_err(|error| error.to_string()))
     }
 
-    /// Deletes the Pod of a `finished` check, abandoned Pods, and Pods that were restored without their owner.
+    /// Deletes the Pod of a `finished` check, abandoned Pods, Pods that were restored without their owner, and Pods that
+    /// have to be scheduled again.
     async fn delete_unused_pods(
         &self,
         key: &Key,
         cluster: &EtcdCluster,
         finished: Option<String>,
     ) -> Result<(), CallError> {
-        let (Caches { recorders, workers, .. }, now) = (self.caches, Timestamp::now());
+        let (Caches { recorders, workers, shared, .. }, now) = (self.caches, Timestamp::now());
+        for view in
+            [recorders, workers].into_iter().flat_map(|pods| pods.of_cluster(&key.namespace, &key.name))
+        {
+            shared.writer.reschedule(&view.pod).await?;
+        }
         for (store, short_lived) in [(recorders, false), (workers, true)] {
             for view in
                 store.of_cluster(&key.namespace, &key.name).iter().filter(|view| !view.identity.deleting)

@@ -161,6 +161,9 @@ pub(super) async fn reconcile(
         caches.delete_pod(store, &view).await?;
     }
     if let Some(member) = restoring {
+        if let Some(pod) = caches.shared.writer.pod(&key.namespace, &member).await? {
+            caches.shared.writer.reschedule(&pod).await?;
+        }
         let reason =
             format!("the recorder is stopped, because {member} needs the disk of the store for a restore");
         return Ok(policy.map(|_| Recording::Fails(reason)));
