@@ -1,21 +1,21 @@
 //! The connections between followers. A follower serves as soon as it reaches the leader, so its health says nothing about
 //! what happens when that leader goes down.
 //!
-//! Two followers need a connection in only one direction. They have none if both got a new address while a DNS cache
-//! still returns the old ones, or if the network separates them. Until they connect:
+//! Two followers have no connection if both got a new address while a DNS cache still returns the old ones, or if the
+//! network separates them. Until they connect:
 //!
 //! * the leader is not taken down, and leadership goes only to a voter that reaches all others;
 //! * a new Pod does not become ready, so the PodDisruptionBudget permits no further eviction.
 //!
 //! A member that is in service is never taken out, and only peers that are serving count.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use jiff::Timestamp;
 
 use crate::{
     decision::{Decision, WaitingOn},
-    name::MemberName,
+    name::{MemberId, MemberName},
     view::{ListedMember, View, view_of},
     world::{Process, World, waited},
 };
@@ -79,14 +79,28 @@ pub(crate) fn missing(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Strin
     })
 }
 
+/// One direction is enough for a new member, which its peers cannot dial yet. Between older members it means a fault in the
+/// network, where etcd may keep writing to a connection that no longer delivers.
 fn are_linked(view: &View<'_>, one: &ListedMember<'_>, other: &ListedMember<'_>) -> bool {
-    let reaches = |from: &ListedMember<'_>, to: &ListedMember<'_>| {
-        let peers = from.incarnation?.active_peers.as_ref()?;
+    let proves = |from: &ListedMember<'_>, to: &ListedMember<'_>| {
         let may_be_stale =
             age(view, to).is_some_and(|young| young < DISCONNECT_TIMEOUT && Some(young) < age(view, from));
-        Some(peers.contains(&to.listed.id) && !may_be_stale)
+        let is_contradicted =
+            peers(to).is_some_and(|peers| !peers.is_empty() && !peers.contains(&from.listed.id));
+        peers(from).is_some_and(|peers| peers.contains(&to.listed.id))
+            && !may_be_stale
+            && (!is_contradicted || is_new(view, from))
     };
-    matches!((reaches(one, other), reaches(other, one)), (Some(true), _) | (_, Some(true)) | (None, None))
+    proves(one, other) || proves(other, one) || peers(one).or(peers(other)).is_none()
+}
+
+fn peers<'a>(entry: &ListedMember<'a>) -> Option<&'a BTreeSet<MemberId>> {
+    entry.incarnation?.active_peers.as_ref()
+}
+
+/// Returns whether a member's previous address may still be cached.
+fn is_new(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+    age(view, entry).is_none_or(|age| age < CACHE_LIMIT)
 }
 
 /// Returns how long a member's process has been running.
@@ -105,8 +119,7 @@ fn followers<'v, 'a>(view: &'v View<'a>) -> impl Iterator<Item = &'v ListedMembe
 
 /// Returns whether a voter is about to enter service while both its address and that of another voter may be new.
 fn is_returning(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
-    let is_new = |entry: &ListedMember<'_>| age(view, entry).is_none_or(|age| age < CACHE_LIMIT);
     entry.incarnation.is_some_and(|member| member.awaits_service && member.draining.is_none())
-        && is_new(entry)
-        && view.voters.iter().any(|other| other.listed.id != entry.listed.id && is_new(other))
+        && is_new(view, entry)
+        && view.voters.iter().any(|other| other.listed.id != entry.listed.id && is_new(view, other))
 }

@@ -29,7 +29,10 @@ fn the_leader_stays_until_a_follower_reaches_all_others() {
     let peers: [&[u64]; 4] = [&[1, 3, 4], &[1, 2, 4, 5], &[1, 2, 3], &[1, 3]];
     let five = (2..).zip(peers).fold(leaving(5), |world, (serial, peers)| reaching(world, serial, peers));
     check([
-        ("one direction is enough", reaching(apart(), 3, &[1, 2]), "MoveLeader 2"),
+        ("one direction is a fault", reaching(apart(), 3, &[1, 2]), "wait"),
+        ("unless it is from a new address", reaching(started(apart(), 3, 10), 3, &[1, 2]), "MoveLeader 2"),
+        ("one follower does not respond", reaching(reaching(apart(), 2, &[]), 3, &[1, 2]), "MoveLeader 2"),
+        ("neither responds", reaching(reaching(apart(), 2, &[]), 3, &[]), "wait"),
         ("only one follower reaches all others", five, "MoveLeader 3"),
     ]);
     assert_eq!(links::due(&leaving(3), second(NOW)), [name(2), name(3)]);
