@@ -157,7 +157,7 @@ impl Machine {
     /// Moves a member's data to a disk of its own.
     pub fn give_own_disk(&self, member: &str) {
         let script =
-            "mkdir own; mount -t tmpfs -o size=130m disk own; mv $m/data own; ln -s $PWD/own/data $m/data";
+            "mkdir own; mount -t tmpfs -o size=200m disk own; mv $m/data own; ln -s $PWD/own/data $m/data";
         self.while_stopped(member, script);
     }
 

@@ -229,7 +229,11 @@ impl Subject for Local {
                 return Ok(());
             }
             scale @ (Operation::ScaleOut | Operation::ScaleIn) => format!("scale {}", scale.size()),
-            Operation::CertificateChange => "rotate-certificates".into(),
+            Operation::CertificateChange => {
+                // A CA that was created in the same second would satisfy the request.
+                std::thread::sleep(quorate_test::SECONDS(1));
+                "rotate-certificates".into()
+            }
             Operation::Move => format!("replace {}", self.before.leader.as_ref().unwrap()),
             Operation::Restore => "restore --from $PWD/store --yes --timeout 180".into(),
             Operation::Uninstall => "down --wipe".into(),
