@@ -190,7 +190,7 @@ pub fn drain(report: &mut Report) {
         load.finish().longest_gap()
     };
     let rows = [Disruption::Evictions, Disruption::RollingRestart].map(|how| {
-        let (short, long): (Vec<_>, Vec<_>) = (0..RUNS).map(|_| (gap(how, "5"), gap(how, "30"))).unzip();
+        let (short, long): (Vec<_>, Vec<_>) = (0..3).map(|_| (gap(how, "5"), gap(how, "30"))).unzip();
         row(&format!("{how:?}"), &long, &short)
     });
     report.table(&["write gap", "DNS cache of 30 s", "of 5 s", "ratio of medians"], &rows);

@@ -14,7 +14,10 @@ use quorate_test::{
 
 use super::{
     e2e_nodes::{follow, reported},
-    e2e_portable::{restore_after_loss, site::Site},
+    e2e_portable::{
+        restore_after_loss,
+        site::{SECURE, Site},
+    },
 };
 
 const DENY_ALL: &str = "
@@ -22,13 +25,6 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: deny-all}
 spec: {podSelector: {}, policyTypes: [Ingress, Egress]}
-";
-/// The tests read the members' metrics through the API server.
-const ALLOW_METRICS: &str = "
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: metrics}
-spec: {podSelector: {}, ingress: [{ports: [{port: 2381}]}]}
 ";
 
 /// Returns a site on the added nodes, with attachable disks that have no fault.
@@ -51,13 +47,13 @@ fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     let kubectl = &site.namespace.kubectl;
     let example = include_str!("../../../../examples/kubernetes/network-policy.yaml")
         .replace("etcd-demo", kubectl.name());
-    for policy in [DENY_ALL, ALLOW_METRICS, &example] {
+    for policy in [DENY_ALL, &example] {
         kubectl.must(&["apply", "--filename", "-"], policy);
     }
     disks(&["delay", "3"]);
     run(&mut site, Setup { tls: true, auth: true });
 
-    // The recorder and the leader keep their disks, and move within their zones.
+    // The Pods on the drained node keep their disks, and move within their zone.
     site.apply_recorded();
     let (namespace, names) = (&site.namespace, site.namespace.names());
     let drained = recorder_node(&site);
@@ -95,6 +91,6 @@ fn the_store_follows_a_restore_that_cannot_run_beside_the_recorder() {
     let kubectl = &site.namespace.kubectl;
     kubectl.must(&["uncordon", &holder], "");
     kubectl.must(&["cordon", &used], "");
-    site.apply(&super::e2e_portable::site::SECURE);
+    site.apply(&SECURE);
     assert!(site.namespace.quorate(&["backup", "demo", "--claim=backups"]).contains("verified  yes"));
 }

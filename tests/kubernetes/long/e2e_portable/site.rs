@@ -3,7 +3,8 @@
 use std::{
     cell::RefCell,
     fmt::Debug,
-    io::{BufRead, BufReader},
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
     process::{Child, Command, Stdio},
 };
 
@@ -11,7 +12,7 @@ use quorate_plan::status::MemberStatus;
 use quorate_test::{
     SECONDS,
     kubectl::kubectl_path,
-    kubernetes::{namespace::TestNamespace, pressure::metric},
+    kubernetes::namespace::TestNamespace,
     scenario::{
         Platform,
         client::{Endpoint, Files, Login},
@@ -79,7 +80,35 @@ impl Site {
 
     /// Returns the current revision, which the status shows only with a delay.
     pub fn revision(&self) -> i64 {
-        metric(&self.namespace, &self.namespace.leader(), "etcd_debugging_mvcc_current_revision") as i64
+        let mut stream = TcpStream::connect(self.forward(&self.namespace.leader(), 2381).unwrap()).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+        let value = lines
+            .find_map(|line| line.strip_prefix("etcd_debugging_mvcc_current_revision ")?.parse::<f64>().ok());
+        value.unwrap() as i64
+    }
+
+    /// Returns a local address for a port of a Pod. Each call needs a new kubectl, which exits when a connection is reset.
+    fn forward(&self, pod: &str, port: u16) -> Result<String, String> {
+        let mut command = Command::new(kubectl_path());
+        command.args([
+            "port-forward",
+            "--namespace",
+            self.namespace.kubectl.name(),
+            "--address=127.0.0.1",
+            pod,
+        ]);
+        let mut forward =
+            command.arg(format!(":{port}")).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let mut line = String::new();
+        BufReader::new(forward.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        self.forwards.borrow_mut().push(forward);
+        line.split(' ').nth(2).map(str::to_owned).ok_or_else(|| format!("cannot forward a port to {pod}"))
+    }
+
+    fn client_endpoint(&self, member: &str) -> Result<Endpoint, String> {
+        let server_name = Some(format!("demo.{}.svc", self.namespace.kubectl.name()));
+        Ok(Endpoint { url: format!("https://{}", self.forward(member, 2384)?), server_name })
     }
 
     fn as_admin<T: Debug>(&self, request: impl Fn(&Login, &Endpoint) -> Result<T, String>) -> T {
@@ -87,7 +116,7 @@ impl Site {
             let status = self.namespace.status("demo");
             let is_ready = |member: &&MemberStatus| member.ready && self.namespace.pod_ready(&member.name);
             let member = status.members.iter().find(is_ready).ok_or("no member is ready")?;
-            request(&Login::certificate(&self.admin_files())?, &self.endpoint(member))
+            request(&Login::certificate(&self.admin_files())?, &self.client_endpoint(&member.name)?)
         };
         until("the request succeeded", attempt, Result::is_ok).unwrap()
     }
@@ -107,25 +136,8 @@ impl Platform for Site {
         self.apply(fields);
     }
 
-    /// Forwards a new port each time, because kubectl exits when a member resets a connection.
     fn endpoint(&self, member: &MemberStatus) -> Endpoint {
-        let namespace = self.namespace.kubectl.name();
-        let mut command = Command::new(kubectl_path());
-        command.args([
-            "port-forward",
-            "--namespace",
-            namespace,
-            "--address=127.0.0.1",
-            &member.name,
-            ":2384",
-        ]);
-        let mut forward = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(forward.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-        self.forwards.borrow_mut().push(forward);
-        let address =
-            line.split(' ').nth(2).unwrap_or_else(|| panic!("cannot forward a port to {}", member.name));
-        Endpoint { url: format!("https://{address}"), server_name: Some(format!("demo.{namespace}.svc")) }
+        self.client_endpoint(&member.name).unwrap()
     }
 
     fn add_user(&mut self, fields: &[&str], manifest: &str) {
