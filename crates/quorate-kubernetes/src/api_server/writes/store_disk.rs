@@ -23,7 +23,7 @@ impl ApiWriter {
 
     /// Lists the Pods that have this value of [`labels::STORE`], and have not terminated.
     pub(crate) async fn store_users(&self, namespace: &str, label: &str) -> Result<Vec<Pod>> {
-        let selector = ListParams::default().labels(&format!("{}={label}", labels::STORE)).match_any();
+        let selector = ListParams::default().labels(&format!("{}={label}", labels::STORE));
         let found = self.api::<Pod>(namespace).list(&selector).await;
         let found = found.map_err(|source| failed::<Pod>("list", "that use the backup store", source))?;
         Ok(found.items.into_iter().filter(|pod| !has_terminated(pod)).collect())
@@ -37,7 +37,7 @@ impl ApiWriter {
         Some(format!("Pod {pod} holds the disk of the backup store on node {node}"))
     }
 
-    /// Deletes a Pod that was not scheduled because of a user of the store that has since gone, so that the Pod is created
+    /// Deletes a Pod that was not scheduled because of a user of the store that has since gone or failed, so that the Pod is created
     /// again. The scheduler would retry only after five minutes.
     pub(crate) async fn reschedule(&self, pod: &Pod) -> Result<()> {
         let was_refused = pod.annotations().contains_key(labels::FOLLOWS_STORE)
@@ -49,7 +49,7 @@ impl ApiWriter {
                 .any(|condition| condition.message.contains("match pod affinity rules"));
         if was_refused
             && let Some((namespace, label)) = pod.namespace().zip(pod.labels().get(labels::STORE))
-            && self.store_users(&namespace, label).await?.iter().all(|user| user.spec.node_name.is_none())
+            && !has_holder(&self.store_users(&namespace, label).await?)
         {
             return self.delete_unused::<Pod>(&Identity::of(&pod.metadata)).await;
         }
@@ -71,9 +71,18 @@ impl ApiWriter {
 /// Returns whether a Pod may depend on the node of `users`. A Pod stays on a failed node until that node is removed, and
 /// many ReadWriteOnce volumes, such as those on NFS, can be mounted elsewhere in the meantime.
 fn can_join(users: &[Pod]) -> bool {
-    let placed = Vec::from_iter(users.iter().filter(|pod| pod.spec.node_name.is_some()));
-    let stays = |pod: &&Pod| pod.metadata.deletion_timestamp.is_none() && !is_marked_unready(pod);
-    placed.is_empty() || placed.iter().any(stays)
+    users.iter().all(|pod| pod.spec.node_name.is_none()) || has_holder(users)
+}
+
+/// Returns whether a Pod can be expected to keep the store on its node. A Pod that has not started may have followed
+/// another to a failed node.
+fn has_holder(users: &[Pod]) -> bool {
+    let leaves = |pod: &Pod| pod.metadata.deletion_timestamp.is_some() || is_marked_unready(pod);
+    let is_in_doubt = |pod: &Pod| {
+        pod.status.phase == "Pending"
+            && users.iter().any(|other| leaves(other) && other.spec.node_name == pod.spec.node_name)
+    };
+    users.iter().any(|pod| pod.spec.node_name.is_some() && !leaves(pod) && !is_in_doubt(pod))
 }
 
 #[cfg(test)]
@@ -94,6 +103,9 @@ mod tests {
         let (running, lost, leaving) =
             (pod(None, "True"), pod(None, "False"), pod(Some("2026-01-01T00:00:00Z"), "True"));
         assert!(can_join(&[]) && can_join(&[leaving.clone(), running]));
+        let mut starting = pod(None, "True");
+        starting.status.phase = "Pending".into();
+        assert!(can_join(&[starting.clone()]) && !can_join(&[leaving.clone(), starting]));
         assert!(!can_join(&[lost]) && !can_join(&[leaving, Pod::default()]));
     }
 }
