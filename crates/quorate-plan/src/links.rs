@@ -8,6 +8,10 @@
 //! * a new Pod does not become ready, so the PodDisruptionBudget permits no further eviction.
 //!
 //! A member that is in service is never taken out, and only peers that are serving count.
+//!
+//! Both waits end once no DNS cache can be the cause, because etcd's report only proves a connection, not its absence: a vote
+//! that times out on a previous address after the connection was made clears the report until one of the members restarts.
+//! If the followers really are apart, one of them stops serving after the transfer, and the quorum check keeps the former leader.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -91,7 +95,14 @@ fn are_linked(view: &View<'_>, one: &ListedMember<'_>, other: &ListedMember<'_>)
             && !may_be_stale
             && (!is_contradicted || is_new(view, from))
     };
-    proves(one, other) || proves(other, one) || peers(one).or(peers(other)).is_none()
+    let has_waited = !is_new(view, one) && !is_new(view, other) && has_leader_waited(view);
+    proves(one, other) || proves(other, one) || peers(one).or(peers(other)).is_none() || has_waited
+}
+
+fn has_leader_waited(view: &View<'_>) -> bool {
+    let leader = view.voters.iter().find(|entry| is_leader(view, entry));
+    let draining = leader.and_then(|entry| entry.incarnation?.draining);
+    draining.is_some_and(|draining| waited(draining.since, view.now) >= CACHE_LIMIT)
 }
 
 fn peers<'a>(entry: &ListedMember<'a>) -> Option<&'a BTreeSet<MemberId>> {

@@ -1,7 +1,7 @@
 //! Followers that reach the leader, but not each other.
 
 use super::builder::*;
-use crate::{MemberId, Process, World, links};
+use crate::{Draining, MemberId, Process, World, links};
 
 fn reaching(world: World, serial: u64, peers: &[u64]) -> World {
     world.change(serial, |member| member.active_peers = Some(peers.iter().copied().map(MemberId).collect()))
@@ -37,6 +37,21 @@ fn the_leader_stays_until_a_follower_reaches_all_others() {
     ]);
     assert_eq!(links::due(&leaving(3), second(NOW)), [name(2), name(3)]);
     assert_eq!(links::due(&cluster(3, 3).drained(2), second(NOW)), []);
+}
+
+#[test]
+fn a_report_that_no_dns_cache_explains_does_not_keep_the_leader_forever() {
+    let waited = |seconds| {
+        reaching(reaching(restarting_leader(cluster(3, 3)), 2, &[1]), 3, &[1])
+            .change(1, |member| member.draining = Some(Draining::seen(ago(seconds))))
+    };
+    check([
+        ("a cache may still expire", waited(59), "wait"),
+        ("every cache has expired", waited(60), "MoveLeader 2"),
+        ("a follower has restarted since", started(waited(60), 3, 30), "wait"),
+    ]);
+    let apart = waited(70).led_by(2).change(3, unready).decision_summary();
+    assert!(!apart.contains("Restart"), "the former leader is needed for the quorum: {apart}");
 }
 
 #[test]
