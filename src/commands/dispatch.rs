@@ -25,7 +25,9 @@ use super::{
     inspect,
     keys::{self, KeyCommand, access::Direct},
     kubernetes::{self, KubernetesKeys, KubernetesRestorer},
-    manifest, manual, operator, report, requests, scratch, status,
+    manifest, manual, operator,
+    progress::WaitNotice,
+    report, requests, scratch, status,
     target::Location::{Hosts, Kubernetes, Local},
     up, version,
 };
@@ -54,6 +56,14 @@ pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
         Command::Diff(args) => scratch::clear(&args.which.target),
         _ => {}
     }
+    // The other commands that contact a cluster show their own progress.
+    let _notice = match &cli.command {
+        Command::Status { which, .. }
+        | Command::Member(MemberCommand::List { which, .. })
+        | Command::Explain { which, .. }
+        | Command::Export { which, .. } => Some(WaitNotice::start(&which.target.location())),
+        _ => None,
+    };
     match cli.command {
         Command::Up(args) => Box::pin(up(args, cli.log_format)).await,
         Command::Host(command) => Box::pin(hosts::run(command, cli.log_format)).await,

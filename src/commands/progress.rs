@@ -2,6 +2,7 @@
 
 use std::{
     io::{IsTerminal, stderr},
+    sync::mpsc,
     time::Duration,
 };
 
@@ -12,8 +13,12 @@ use quorate_util::shutdown::{AbortSignals, StopSignals};
 
 use super::{
     exit::{self, CommandError},
+    target::Location,
     timeout::Deadline,
 };
+
+/// How long a command waits without saying so. etcdctl gives up after this time.
+const SILENT_WAIT: Duration = Duration::from_secs(5);
 
 /// The error of a command that a signal ended before it changed anything.
 pub(super) const UNCHANGED: &str = "interrupted; the cluster's data was not changed";
@@ -56,6 +61,30 @@ impl Drop for Progress {
         if let Some(line) = &self.line {
             line.finish_and_clear();
         }
+    }
+}
+
+/// Tells the user what a command waits for, unless it is dropped within [`SILENT_WAIT`].
+pub(super) struct WaitNotice {
+    _cancel: mpsc::Sender<()>,
+}
+
+impl WaitNotice {
+    /// Starts the timer for a command on the cluster at `location`. It has a thread, because a hung disk blocks the command's.
+    pub(super) fn start(location: &Location) -> Self {
+        let subject = match location {
+            Location::Local(dir) => format!("the members or the disk that holds {}", dir.root().display()),
+            Location::Hosts(_) => "the hosts to respond".to_owned(),
+            Location::Kubernetes => "the API server to respond".to_owned(),
+        };
+        let (cancel, canceled) = mpsc::channel();
+        // Without a thread, the command only waits silently.
+        let _ = std::thread::Builder::new().spawn(move || {
+            if canceled.recv_timeout(SILENT_WAIT) == Err(mpsc::RecvTimeoutError::Timeout) {
+                exit::note(&format!("waiting for {subject}"));
+            }
+        });
+        Self { _cancel: cancel }
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     client::{Client, Receipt, Request, wait},
     exit::{self, CommandError},
     kubernetes::KubernetesClient,
+    progress::WaitNotice,
     target::Location,
 };
 
@@ -29,12 +30,14 @@ pub(super) async fn run(
     request: Request,
     args: &WaitArgs,
 ) -> Result<(), CommandError> {
+    let notice = WaitNotice::start(&target.location());
     let mut client = target.client(cluster).await?;
     let request = client.resolve(request).await?;
     let Some(Accepted { warnings, rotated }) = check(client.as_mut(), &request, args.wait).await? else {
         return exit::print("nothing to do: the migration has already ended as requested\n");
     };
     let receipt = Receipt { rotated, ..client.submit(&request, args).await? };
+    drop(notice);
     exit::print(&format!("{}\n", confirmation(&request, &receipt, args.wait)))?;
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
     for line in receipt.note.clone().into_iter().chain(warnings) {

@@ -3,10 +3,14 @@
 use std::io::stdout;
 
 use indicatif::HumanBytes;
-use quorate_hosts::process::{cluster_dir::ClusterDir, lock::Lock};
+use jiff::Timestamp;
+use quorate_hosts::process::{cluster_dir::ClusterDir, heartbeat, lock::Lock};
 use quorate_plan::{
     backups::Restorable,
-    status::{ClusterStatus, Condition, ConditionType, MemberStatus, Reason, Role, SideStatus},
+    status::{
+        ClusterStatus, Condition, ConditionType, MAX_AGE, MemberStatus, Reason, Role, SideStatus, unobserved,
+        with_age,
+    },
 };
 use quorate_util::{files, yaml};
 use serde::Serialize;
@@ -46,15 +50,28 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
     })
 }
 
+/// Like [`read`], but shows the status as unobserved if a running `quorate up` has stopped confirming it.
+pub(super) fn current(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
+    let status = read(dir)?;
+    let Some(age) = heartbeat::age(dir).filter(|age| *age > MAX_AGE && Lock::is_held(dir)) else {
+        return Ok(status);
+    };
+    let cause = heartbeat::obstacle(dir).unwrap_or("`quorate up` makes no progress; check its log".into());
+    Ok(unobserved(Some(&status), &with_age(&cause, age), Timestamp::now()))
+}
+
 /// Reads the status that `quorate up` last wrote.
 pub(super) fn read(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
     let status = files::read_yaml(&dir.status())?;
     status.ok_or_else(|| {
         let root = dir.root().display();
         if Lock::is_held(dir) {
-            return CommandError::failed(format!(
-                "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"
-            ));
+            return CommandError::failed(match heartbeat::obstacle(dir) {
+                Some(obstacle) => format!("there is no status, because {obstacle}"),
+                None => format!(
+                    "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"
+                ),
+            });
         }
         CommandError::new(
             ExitCode::NotFound,

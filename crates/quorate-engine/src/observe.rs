@@ -1,15 +1,19 @@
 //! Queries the members and merges their reports with the platform's observation.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures::future::join_all;
-use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http};
+use quorate_etcd::{Class, Credentials, Endpoint, Failure, MemberClient, Observer, http::Http, patient};
 use quorate_pki::Password;
 use quorate_plan::{
     ClusterId, EtcdVersion, Incarnation, Listed, MemberId, MemberName, Membership, MissingRole, Policy,
     ProbeError, Report, Scheme, World,
     auth::ADMIN,
     divergence::{Divergence, Outcome},
+    hosts::Host,
     join::Join,
     maintenance::Findings,
     version,
@@ -28,6 +32,8 @@ pub struct Clients {
     by_name: BTreeMap<MemberName, (Endpoint, MemberClient)>,
     /// The clients of the source members of a migration, in the order of [`World::old`].
     old: Vec<MemberClient>,
+    /// The members that were serving in the last observation, if there was one.
+    serving: Option<BTreeSet<MemberName>>,
 }
 
 impl Clients {
@@ -39,7 +45,18 @@ impl Clients {
             cluster_id: None,
             by_name: BTreeMap::new(),
             old: Vec::new(),
+            serving: None,
         }
+    }
+
+    /// Returns the client that probes a running member. A member gets more time before it is first reported as unhealthy,
+    /// so that a lost packet is no fault, and less afterwards, so that it does not hold up the others.
+    fn for_probe(&self, member: &Incarnation, hosts: &[Host]) -> Option<MemberClient> {
+        let client = self.get(&member.name).filter(|_| member.running())?.clone();
+        let should_respond = self.cluster_id.is_some()
+            && self.serving.as_ref().is_none_or(|serving| serving.contains(&member.name))
+            && hosts.iter().all(|host| host.name != member.node || host.trouble.is_none());
+        Some(if should_respond { patient(client) } else { client })
     }
 
     /// Returns whether the clients belong to a cluster that has been replaced by the cluster `cluster_id`.
@@ -161,7 +178,8 @@ pub async fn observe_world(
         .iter()
         .chain(successor.iter().filter_map(|successor| successor.member.as_ref()))
         .map(|member| {
-            report(clients, member, desired, observed.ready_by_kubelet.contains(&member.name), formed)
+            let client = clients.for_probe(member, &observed.hosts);
+            report(client, member, desired, observed.ready_by_kubelet.contains(&member.name), formed)
         });
     let starting = !formed && bootstrap::is_starting(&incarnations, jiff::Timestamp::now());
     let responses = if starting { Vec::new() } else { join_all(queries).await };
@@ -175,6 +193,9 @@ pub async fn observe_world(
         }
     }
     fill_in_leader(&mut incarnations);
+    let serving =
+        incarnations.iter().filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
+    clients.serving = Some(serving.map(|member| member.name.clone()).collect());
     let learner = incarnations
         .iter()
         .find_map(|member| member.report.as_ref().filter(|report| report.learner).map(|report| report.id));
@@ -241,13 +262,13 @@ fn fill_in_leader(incarnations: &mut [Incarnation]) {
 
 /// Returns a member's report or the reason why there is none. Returns `None` if the member is not running.
 async fn report(
-    clients: &Clients,
+    client: Option<MemberClient>,
     member: &Incarnation,
     desired: EtcdVersion,
     ready_by_kubelet: bool,
     formed: bool,
 ) -> Option<Result<Report, ProbeError>> {
-    let client = clients.get(&member.name).filter(|_| member.running())?;
+    let client = client?;
     let response = if ready_by_kubelet { client.report_of_ready().await } else { client.report().await };
     match response {
         Ok(mut report) => {
@@ -282,7 +303,8 @@ async fn membership(
     });
     let mut reason = unresponsive.unwrap_or_else(|| "no member responds".to_owned());
     for member in voters_to_query(incarnations) {
-        let Some(client) = clients.get(&member.name) else { continue };
+        let Some(client) = clients.get(&member.name).cloned() else { continue };
+        let client = if is_ready(member, expected) { patient(client) } else { client };
         match client.members().await {
             Ok((cluster_id, list)) if cluster_id == expected => return Membership::Known(list),
             Ok((cluster_id, _)) => {

@@ -1,8 +1,8 @@
 //! The reconcile loop of `quorate up`, the leading agent and the operator.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::{ops::ControlFlow, pin::pin, sync::Arc, time::Duration};
 
-use quorate_plan::status::ClusterStatus;
+use quorate_plan::status::{ClusterStatus, MAX_AGE};
 use quorate_telemetry::last_error::LastError;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, error};
@@ -101,6 +101,16 @@ impl<P: Platform> Engine<P> {
         ControlFlow::Continue(())
     }
 
+    /// Runs one pass. If that takes so long that the commands show the status as outdated, the metrics do so too.
+    pub(super) async fn pass_with_expiry(&mut self) -> Result<Pass, P::Error> {
+        let (metrics, mut pass) = (Arc::clone(&self.metrics), pin!(self.pass()));
+        if let Ok(result) = timeout(MAX_AGE, &mut pass).await {
+            return result;
+        }
+        quorate_telemetry::metrics::expire(&metrics);
+        pass.await
+    }
+
     /// Runs one pass and reports its result. Returns how long to wait before the next pass.
     async fn run_pass<D: Driver<P>>(
         &mut self,
@@ -109,7 +119,7 @@ impl<P: Platform> Engine<P> {
         Retries { failures, last_error }: &mut Retries,
     ) -> ControlFlow<(), Duration> {
         let result = match turn {
-            Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass()).await {
+            Turn::Run(_guard) => match timeout(D::PASS_TIMEOUT, self.pass_with_expiry()).await {
                 Ok(result) => result.map_err(PassError::Platform),
                 Err(_) => Err(PassError::TimedOut(D::PASS_TIMEOUT)),
             },

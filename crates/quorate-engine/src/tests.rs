@@ -13,9 +13,11 @@ use quorate_plan::{
 
 use super::*;
 
-/// A platform that has no members and ignores every operation. It counts its observations.
+/// A platform that has no members and ignores every operation. It counts its observations, and hangs at [`HANGS`].
 #[derive(Default)]
 struct EmptyPlatform(AtomicUsize);
+
+const HANGS: usize = 1000;
 
 macro_rules! does_nothing {
     ($($method:ident($($of:ty),*);)+) => {
@@ -35,7 +37,9 @@ impl Platform for EmptyPlatform {
     }
 
     async fn observe(&self) -> Result<Observed, Infallible> {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        if self.0.fetch_add(1, Ordering::Relaxed) == HANGS {
+            return std::future::pending().await;
+        }
         Ok(Observed {
             platform: PlatformKind::Local,
             user_cas: Default::default(),
@@ -151,4 +155,18 @@ async fn a_new_decision_is_rate_limited_but_new_losses_are_not() {
     engine.publish(status.clone()).await.unwrap();
     assert_eq!(engine.published, Some(status));
     assert_eq!(engine.pass_failed("no response").added.losses, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_metrics_expire_during_a_pass_that_hangs() {
+    let metrics = Metrics::default().of_cluster("", "demo");
+    let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::clone(&metrics), None);
+    let is_observed = || metrics.render().unwrap().contains("quorate_cluster_has_leader{");
+    engine.pass().await.unwrap();
+    engine.platform().0.store(HANGS, Ordering::Relaxed);
+    let mut pass = std::pin::pin!(engine.pass_with_expiry());
+    for (wait, expected) in [(plan::status::MAX_AGE / 2, true), (plan::status::MAX_AGE, false)] {
+        assert!(tokio::time::timeout(wait, &mut pass).await.is_err());
+        assert_eq!(is_observed(), expected);
+    }
 }

@@ -2,6 +2,10 @@
 
 use std::{fmt, time::Duration};
 
+/// How long to wait for a peer that is expected to respond. TCP needs 3 s to replace two lost SYN packets, and the handshakes
+/// and the request take three round trips, or 0.9 s between continents.
+pub const PATIENCE: Duration = Duration::from_secs(4);
+
 /// A call to one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Call {
@@ -112,7 +116,8 @@ impl Call {
     /// Returns how long the call may wait for a response.
     ///
     /// Every call has a deadline, because several never return without a quorum, and MoveLeader never returns
-    /// if the target is stopped.
+    /// if the target is stopped. The short ones bound how long a member that is known to be down delays a reconcile pass, or fit
+    /// three attempts into an agent's lease. A [`patient`](crate::patient) client extends them.
     pub fn deadline(self) -> Duration {
         Duration::from_millis(self.properties().deadline)
     }

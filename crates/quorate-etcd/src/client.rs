@@ -10,7 +10,7 @@ use etcd_client::{AlarmAction, AlarmOptions, AlarmType, DowngradeOptions, Member
 use quorate_plan::{ClusterId, Listed, MemberId, Report, version::Minor};
 use tokio::sync::OnceCell;
 
-use super::{Call, Class, Failure, connection::Connection, http::Http};
+use super::{Call, Class, Failure, PATIENCE, connection::Connection, http::Http};
 
 /// The URLs of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -40,6 +40,14 @@ pub type Observer = Arc<dyn Fn(Call, Duration, Option<&Class>) + Send + Sync>;
 #[derive(Clone)]
 pub struct MemberClient {
     pub(super) inner: Arc<Inner>,
+    /// The shortest deadline of any call.
+    patience: Duration,
+}
+
+/// Returns a client on the same connection that waits at least [`PATIENCE`] for each response. It is for commands, and for
+/// members that have responded so far.
+pub fn patient(client: MemberClient) -> MemberClient {
+    MemberClient { patience: PATIENCE, ..client }
 }
 
 pub(super) struct Inner {
@@ -60,7 +68,12 @@ impl fmt::Debug for MemberClient {
 impl MemberClient {
     /// Creates a client of the member at `endpoint`, without connecting.
     pub fn new(endpoint: Endpoint, http: Http, observer: Option<Observer>) -> Self {
-        Self { inner: Arc::new(Inner { endpoint, http, observer, connection: OnceCell::new() }) }
+        let inner = Arc::new(Inner { endpoint, http, observer, connection: OnceCell::new() });
+        Self { inner, patience: Duration::ZERO }
+    }
+
+    pub(super) fn deadline(&self, call: Call) -> Duration {
+        call.deadline().max(self.patience)
     }
 
     /// Returns the URLs of the member.
@@ -302,10 +315,11 @@ impl MemberClient {
             let connection = connected.map_err(|error| Failure::bad_url(call, member, &error))?;
             let (mut again, mut work) = (credentials.login.is_some().then(|| work.clone()), work);
             loop {
-                let failure = match tokio::time::timeout(call.deadline(), work(connection.clone())).await {
+                let failure = match tokio::time::timeout(self.deadline(call), work(connection.clone())).await
+                {
                     Ok(Ok(response)) => return Ok(response),
                     Ok(Err(error)) => Failure::of_client(call, member, &error),
-                    Err(_) => Failure::timed_out(call, member),
+                    Err(_) => Failure::unanswered(call, member, self.deadline(call)),
                 };
                 match again.take().filter(|_| failure.needs_login()) {
                     Some(same) if connection.log_in().await => work = same,

@@ -25,13 +25,14 @@ use super::{
     login::Login,
 };
 
-/// The TCP connect timeout. It is shorter than every call deadline, so that a call to a host that is down
-/// fails as "not sent" rather than as "no response".
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The TCP connect timeout. It outlasts two lost SYN packets, and is shorter than [`crate::PATIENCE`] and the deadline of a
+/// membership change, so that such a call to a host that is down fails as "not sent" rather than as "no response".
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// How long sent data may stay unacknowledged before the connection is closed. Without this limit, a
 /// connection to a vanished host would last 15 minutes, even if the member is already running elsewhere.
-const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(3);
+/// It exceeds [`crate::PATIENCE`], so that no call is cut short.
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of bytes that [`Connection::coalescing`] gathers.
 const COALESCED: usize = 64 * 1024;
@@ -131,7 +132,7 @@ pub fn connector() -> HttpConnector {
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     #[cfg(target_os = "linux")]
     connector.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT));
-    connector.set_keepalive(Some(UNACKNOWLEDGED_TIMEOUT * 5));
+    connector.set_keepalive(Some(UNACKNOWLEDGED_TIMEOUT * 3));
     connector
 }
 

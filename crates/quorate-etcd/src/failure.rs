@@ -50,7 +50,12 @@ impl Failure {
 
     /// Creates the failure for a call that exceeded its deadline.
     pub(super) fn timed_out(call: Call, member: &str) -> Self {
-        let message = format!("no response within {} s", call.deadline().as_secs_f64());
+        Self::unanswered(call, member, call.deadline())
+    }
+
+    /// Like [`Self::timed_out`], for a call that waited for `deadline`.
+    pub(super) fn unanswered(call: Call, member: &str, deadline: std::time::Duration) -> Self {
+        let message = format!("no response within {} s", deadline.as_secs_f64());
         Self::new(call, member, RawError::NoAnswer, message)
     }
 
@@ -63,7 +68,7 @@ impl Failure {
     pub(super) fn of_http(call: Call, url: &str, error: &HttpError) -> Self {
         let response = match error {
             HttpError::NotSent(_) => RawError::NotSent,
-            HttpError::NoAnswer(_) => return Self::timed_out(call, url),
+            HttpError::NoAnswer(deadline) => return Self::unanswered(call, url, *deadline),
             HttpError::TooLarge | HttpError::Url(_) => RawError::Nonsense,
             HttpError::Lost(_) => RawError::Lost,
         };

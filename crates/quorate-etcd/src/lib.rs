@@ -34,10 +34,10 @@ mod ranges;
 mod replay;
 pub mod snapshot;
 
-pub use call::Call;
+pub use call::{Call, PATIENCE};
 pub use causes::chain;
 pub use class::{Class, RawError, classify};
-pub use client::{Endpoint, MemberClient, Observer};
+pub use client::{Endpoint, MemberClient, Observer, patient};
 pub use connection::{connector, secured};
 pub use credentials::{Credentials, CredentialsError, config as tls_config};
 pub use credentials::{builder as tls_builder, speaking_h2};

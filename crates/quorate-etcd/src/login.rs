@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use quorate_pki::Password;
 use quorate_plan::auth::ADMIN;
 
-const TIMEOUT: Duration = Duration::from_secs(3);
 /// The back-off after etcd rejects the password.
 const BACKOFF: Duration = Duration::from_secs(3);
 
@@ -92,7 +91,7 @@ impl Login {
         }
         for password in std::iter::once(self.password()).chain(&self.0.former) {
             let request = auth.authenticate(self.user().to_owned(), password.reveal().to_owned());
-            match tokio::time::timeout(TIMEOUT, request).await {
+            match tokio::time::timeout(crate::PATIENCE, request).await {
                 Ok(Ok(response)) => {
                     let mut token = HeaderValue::from_str(response.token()).ok();
                     token.iter_mut().for_each(|token| token.set_sensitive(true));

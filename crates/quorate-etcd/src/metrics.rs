@@ -20,7 +20,7 @@ impl MemberClient {
         let base_url = endpoint.metrics_url.as_ref().unwrap_or(&endpoint.client_url);
         let url = format!("{}/metrics", base_url.trim_end_matches('/'));
         self.observed(call, async {
-            let result = self.inner.http.get_as(Side::Client, &url, call.deadline()).await;
+            let result = self.inner.http.get_as(Side::Client, &url, self.deadline(call)).await;
             let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
             Ok(read(Metrics::read(&reply.body)))
         })

@@ -230,7 +230,7 @@ impl MemberClient {
     ) -> Result<T> {
         let url = format!("{}/{path}", base_url.trim_end_matches('/'));
         self.observed(call, async {
-            let result = self.inner.http.get_as(side, &url, call.deadline()).await;
+            let result = self.inner.http.get_as(side, &url, self.deadline(call)).await;
             let reply = result.map_err(|error| Failure::of_http(call, &url, &error))?;
             read(&reply).map_err(|error| Failure::unexpected_response(call, &url, error))
         })

@@ -27,6 +27,7 @@ use crate::{
     process::{
         ProcessError, ProcessPlatform,
         cluster_dir::ClusterDir,
+        heartbeat,
         lock::{Lock, LockError},
         state::RecordFile,
     },
@@ -99,6 +100,7 @@ pub async fn run(
 
 async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
     files::remove(&engine.platform().dir().down_request())?;
+    files::remove(&engine.platform().dir().heartbeat())?;
     let (world, generation) = engine.observe().await?;
     let stopped = Decision::Wait {
         on: WaitingOn::Administrator,
@@ -163,6 +165,7 @@ impl Driver<ProcessPlatform> for LocalDriver<'_> {
             let has_changed = std::mem::replace(&mut self.stops_backups, stops_backups) != stops_backups;
             self.serves.send_if_modified(|generation| has_changed && generation.is_some());
         }
+        heartbeat::beat(platform.dir());
         (self.show)(Update::Status(result.map_or_else(|status| status, |pass| &pass.status.released)));
         if matches!(files::exists(&platform.dir().down_request()), Ok(true)) {
             ControlFlow::Break(())

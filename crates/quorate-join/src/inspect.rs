@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http};
+use quorate_etcd::{Credentials, Endpoint, MemberClient, http::Http, patient};
 use quorate_plan::{
     ClusterId, EtcdVersion, Listed, MemberId, Report, Scheme, Side, Sides,
     auth::AuthStore,
@@ -133,7 +133,7 @@ impl Inspection {
 }
 
 async fn query_status(url: &str, http: &Http) -> Result<(MemberClient, Report), JoinError> {
-    let client = MemberClient::new(Endpoint::at(url), http.clone(), None);
+    let client = patient(MemberClient::new(Endpoint::at(url), http.clone(), None));
     let report = client.report_of_ready().await;
     Ok((
         client,
@@ -212,7 +212,7 @@ async fn check_connectivity(
         Endpoint { peer_url: listed.peer_urls.first()?.clone(), ..response.as_ref()?.0.endpoint().clone() };
     // A missing CA is reported once for the cluster, not again for each member.
     let peers = Scheme::of(&endpoint.peer_url) == Scheme::Http || signed.credentials().peer.is_some();
-    let client = MemberClient::new(endpoint, signed.clone(), None);
+    let client = patient(MemberClient::new(endpoint, signed.clone(), None));
     let (as_peer, as_client) = tokio::join!(client.unconfirmed_members(), client.cluster_version());
     let failure = as_peer
         .err()

@@ -200,7 +200,7 @@ async fn a_pass_that_times_out_is_counted_and_reported_as_failed() {
     };
     let ready = &patch["status"]["conditions"][0];
     assert_eq!((&ready["type"], &ready["reason"]), (&json!("Ready"), &json!("NotObserved")), "{patch}");
-    assert!(ready["message"].as_str().unwrap().contains("timed out after 45 s"), "{patch}");
+    assert!(ready["message"].as_str().unwrap().contains("timed out after 120 s"), "{patch}");
     let text = metrics.render().unwrap();
     assert!(text.contains(r#"controller="clusters",result="failed"} 1"#), "{text}");
     assert!(!text.contains(r#"controller="clusters",result="done"} 1"#), "{text}");

@@ -15,7 +15,8 @@ use quorate_plan::Side;
 
 use super::EtcdReadiness;
 
-/// How long the client port may be unresponsive after the member has caught up.
+/// How long the client port may be unresponsive after the member has caught up. On a very slow disk this restarts a learner
+/// without need, which affects neither the quorum nor any client.
 const CLIENT_PORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns whether a joining member needs a restart, because it has caught up but does not respond at

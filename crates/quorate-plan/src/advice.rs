@@ -7,7 +7,7 @@ use crate::{
     decision::{Decision, WaitingOn},
     evidence, space,
     view::View,
-    world::{Blocker, Contents, Incarnation, PlatformKind, Process, World, elapsed},
+    world::{Blocker, Contents, Incarnation, PlatformKind, Process, Stall, World, elapsed},
 };
 
 /// How long a member may take to start before replacing it is suggested.
@@ -32,6 +32,8 @@ pub fn add(world: &World, view: Option<&View<'_>>, decision: &mut Decision) {
     let advice = match remedy(world, view) {
         Some(Remedy::Machine(message)) => Some(message.to_owned()),
         Some(Remedy::Replace(_)) if *on == WaitingOn::Backoff => None,
+        // A new member would need DNS too.
+        Some(Remedy::Replace(member)) if member.resources.stall == Some(Stall::Dns) => None,
         Some(Remedy::Replace(member)) if space::is_full(member) => {
             Some(space::remedy(world, member).to_owned())
         }

@@ -84,7 +84,7 @@ pub use version::EtcdVersion;
 pub use world::{
     Admission, Attempts, Blocker, CLOCKS_DIFFER, ClusterState, Contents, Data, Desired, Draining, Drift,
     DriftCause, Eviction, FailedMember, Failure, Incarnation, Listed, MemberTemplate, Membership, OldMember,
-    Peer, PlatformKind, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Space,
+    Peer, PlatformKind, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Space, Stall,
     Successor, Unprepared, World, elapsed,
 };
 

@@ -116,6 +116,11 @@ impl Cluster {
         self.facts.lock().get_or_insert_default().backlog = backlog;
     }
 
+    /// Returns the last recorded status.
+    pub(super) fn status(&self) -> Option<ClusterStatus> {
+        Some(self.facts.lock().as_ref()?.status.clone())
+    }
+
     /// Records the status of a failed reconcile pass.
     pub(super) fn unobserved(&self, status: &ClusterStatus) {
         self.facts.lock().get_or_insert_default().set_status(status, Timestamp::now());

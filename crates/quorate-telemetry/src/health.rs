@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// A reconcile pass that takes this long is stuck. Even if every member hangs, a pass takes only seconds.
-const PASS_TIMEOUT: Duration = Duration::from_secs(60);
+/// A reconcile pass that takes this long is stuck. The operator cancels a pass before then.
+const PASS_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Tracks the tasks and reconcile passes of a process.
 #[derive(Debug, Default)]
@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(health.healthy(), Ok(()));
         let fresh = health.pass("default/other");
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(health.healthy(), Err("reconciliation of default/demo has been stuck for 61 s".into()));
+        assert_eq!(health.healthy(), Err("reconciliation of default/demo has been stuck for 151 s".into()));
         drop(hanging);
         assert_eq!(health.healthy(), Ok(()));
         drop(fresh);

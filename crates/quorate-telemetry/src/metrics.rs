@@ -18,7 +18,7 @@ use quorate_etcd::{Call, Observer};
 use quorate_plan::{
     Desired,
     backlog::Backlog,
-    status::{ClusterStatus, Role},
+    status::{ClusterStatus, Role, unobserved},
 };
 
 use super::{
@@ -246,6 +246,17 @@ impl Metrics {
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)
+    }
+}
+
+/// Reports the cluster as unobserved until its next reconcile pass ends.
+pub fn expire(metrics: &Metrics) {
+    if let Some(status) = metrics.cluster.as_ref().and_then(|cluster| cluster.status()) {
+        metrics.unobserved(&unobserved(
+            Some(&status),
+            "the last observation is too old",
+            jiff::Timestamp::now(),
+        ));
     }
 }
 

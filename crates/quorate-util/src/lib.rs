@@ -18,5 +18,6 @@ pub mod cgroup;
 pub mod files;
 pub mod shutdown;
 pub mod subprocess;
+pub mod threads;
 pub mod time;
 pub mod yaml;

@@ -7,11 +7,11 @@ use async_trait::async_trait;
 use jiff::Timestamp;
 use quorate_api::manifest;
 use quorate_hosts::process::{
-    cluster_dir::ClusterDir, lock::Lock, manifest::follow, requests, state::RecordFile,
+    cluster_dir::ClusterDir, heartbeat, lock::Lock, manifest::follow, requests, state::RecordFile,
 };
 use quorate_plan::{
     MemberName, Policy,
-    status::{ClusterStatus, ConditionType, unobserved},
+    status::{ClusterStatus, ConditionType, unobserved, with_age},
 };
 use quorate_util::files;
 
@@ -38,7 +38,7 @@ impl Client for ClusterDir {
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        let status = status::read(self)?;
+        let status = status::current(self)?;
         if !Lock::is_held(self) {
             let root = self.root().display();
             exit::note(&format!(
@@ -46,14 +46,16 @@ impl Client for ClusterDir {
             ));
             // A process that was killed leaves a healthy status behind.
             if status.holds(ConditionType::Available) || status.holds(ConditionType::Recording) {
-                return Ok(unobserved(Some(&status), "`quorate up` is not running", Timestamp::now()));
+                let cause = "`quorate up` is not running";
+                let reason = heartbeat::age(self).map_or(cause.into(), |age| with_age(cause, age));
+                return Ok(unobserved(Some(&status), &reason, Timestamp::now()));
             }
         }
         Ok(status)
     }
 
     async fn situation(&mut self, _: &Request) -> Result<Situation, CommandError> {
-        let status = status::read(self)?;
+        let status = status::current(self)?;
         let record = files::read_yaml::<RecordFile>(&self.record())?;
         Ok(Situation::new(record.ok_or_else(|| CommandError::no_cluster(self))?.spec, status))
     }
@@ -95,7 +97,7 @@ impl Client for ClusterDir {
             !matches!(files::is_dir(self.member(name).root()), Ok(false))
                 && !requests::restarted_since(self, name, receipt.requested_at)
         });
-        let status = status::read(self)?;
+        let status = status::current(self)?;
         // The status reports an unreadable cluster record.
         let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
         let current = record.is_some_and(|record| status.observed_generation >= Some(record.generation));

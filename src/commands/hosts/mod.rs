@@ -110,7 +110,10 @@ pub struct HostArgs {
 
 pub(super) async fn run(command: HostCommand, format: LogFormat) -> Result<(), CommandError> {
     match command {
-        HostCommand::List(args) => list::run(&open(&args.dir)?, args.output).await,
+        HostCommand::List(args) => {
+            let _notice = super::progress::WaitNotice::start(&args.dir.location());
+            list::run(&open(&args.dir)?, args.output).await
+        }
         HostCommand::Add(args) => Box::pin(add::run(&open_for_request(&args.dir).await?, &args)).await,
         HostCommand::Drain(args) => drain::drain(&open_for_request(&args.dir).await?, &args).await,
         HostCommand::Undrain(args) => drain::undrain(&open(&args.dir)?, &args).await,

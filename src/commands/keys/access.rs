@@ -11,7 +11,7 @@ use std::{
 use quorate_api::BackupPolicy;
 use quorate_backup::EtcdBinaries;
 use quorate_engine::{Clients, observe_world};
-use quorate_etcd::{MemberClient, http::Http};
+use quorate_etcd::{MemberClient, http::Http, patient};
 use quorate_hosts::{
     hosts::access::ClusterAccess,
     process::{binaries::Binaries, work_dir::WorkDir},
@@ -110,7 +110,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
             policy: record.spec.backup,
             quota: quota(&world.desired.options),
             clients: endpoints
-                .map(|endpoint| MemberClient::new(endpoint.clone(), http.clone(), None))
+                .map(|endpoint| patient(MemberClient::new(endpoint.clone(), http.clone(), None)))
                 .collect(),
             restore_command: vec!["quorate".into(), "restore".into(), "--dir".into(), dir],
         })

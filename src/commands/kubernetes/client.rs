@@ -9,7 +9,7 @@ use quorate_kubernetes::{
 };
 use quorate_plan::{
     MemberName,
-    status::{ClusterStatus, ConditionType, Reason},
+    status::{ClusterStatus, ConditionType, Reason, unobserved},
 };
 use serde_json::Value;
 
@@ -46,8 +46,9 @@ impl Client for KubernetesClient {
     }
 
     async fn watch_actor(&mut self, status: &ClusterStatus) -> Result<(), CommandError> {
-        let is_picked_up =
-            status.reason(ConditionType::Progressing).is_some_and(|reason| reason != Reason::Settled);
+        let is_picked_up = status
+            .reason(ConditionType::Progressing)
+            .is_some_and(|reason| !matches!(reason, Reason::Settled | Reason::NotObserved));
         self.operator.while_waiting(&self.server, is_picked_up || status.operation.is_some()).await
     }
 
@@ -111,7 +112,10 @@ impl Client for KubernetesClient {
         };
         let pending = member_remains || self.restarts.are_pending(&self.server).await?;
         let cluster = self.cluster().await?;
-        let status = cluster.status.unwrap_or_default().released;
+        let mut status = cluster.status.unwrap_or_default().released;
+        if let Some(reason) = &self.operator.outage {
+            status = unobserved(Some(&status), reason, jiff::Timestamp::now());
+        }
         Ok(Poll { current: status.observed_generation >= cluster.metadata.generation, status, pending })
     }
 }

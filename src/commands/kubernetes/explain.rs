@@ -23,7 +23,11 @@ pub(in crate::commands) async fn explain(
 ) -> Result<(), CommandError> {
     let server = target.server().await?;
     let cluster = server.cluster(name).await?;
-    server.operator().await.warning().iter().for_each(|warning| exit::warn(warning));
+    quorate_kubernetes::admin::OperatorHealth::of(&server)
+        .await
+        .warning()
+        .iter()
+        .for_each(|warning| exit::warn(warning));
     exit::print(&explained(&server, &cluster).await?.text(output))
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_kubernetes::admin::{OperatorState, Server};
+use quorate_kubernetes::admin::{OperatorHealth, OperatorState, Server};
 use tokio::time::Instant;
 
 use crate::commands::exit::{self, CommandError, ExitCode};
@@ -19,19 +19,22 @@ pub(super) struct OperatorWatch {
     trusted: Instant,
     is_picked_up: bool,
     has_warned: bool,
+    /// Why the status is outdated, as of the last check.
+    pub outage: Option<String>,
 }
 
 impl OperatorWatch {
     pub fn new() -> Self {
-        Self { checked: None, trusted: Instant::now(), is_picked_up: false, has_warned: false }
+        Self { checked: None, trusted: Instant::now(), is_picked_up: false, has_warned: false, outage: None }
     }
 
     /// Warns if no operator is running. A command that `waits` fails if the operator cannot start by itself, so that
     /// no request is left behind to take effect at an unexpected time.
     pub async fn before_request(&mut self, server: &Server, waits: bool) -> Result<(), CommandError> {
-        let state = server.operator().await;
-        let Some(problem) = state.warning() else { return Ok(()) };
-        if waits && matches!(state, OperatorState::ScaledToZero(_)) {
+        let health = OperatorHealth::of(server).await;
+        self.outage = health.outage();
+        let Some(problem) = health.warning() else { return Ok(()) };
+        if waits && matches!(health.state, OperatorState::ScaledToZero(_)) {
             return Err(CommandError::new(ExitCode::NotFound, format!("{problem}\nnothing was changed")));
         }
         self.warn(&format!("{problem}\nthe request takes effect when an operator starts"));
@@ -49,13 +52,14 @@ impl OperatorWatch {
             return Ok(());
         }
         self.checked = Some(Instant::now());
-        self.judge(&server.operator().await)
+        self.judge(&OperatorHealth::of(server).await)
     }
 
-    fn judge(&mut self, state: &OperatorState) -> Result<(), CommandError> {
+    fn judge(&mut self, health: &OperatorHealth) -> Result<(), CommandError> {
+        self.outage = health.outage();
         let is_overdue = self.trusted.elapsed() >= GRACE_PERIOD;
         // An operator that picks up a request without a Deployment runs outside Kubernetes.
-        match if self.is_picked_up { state.outage() } else { state.warning() } {
+        match if self.is_picked_up { health.outage() } else { health.warning() } {
             Some(problem) if is_overdue => {
                 let message = format!("{problem}\nstopped waiting; the request takes effect when an operator starts");
                 return Err(CommandError::new(ExitCode::NotFound, message));
@@ -95,7 +99,10 @@ mod tests {
             let (mut watch, mut failure) = (OperatorWatch { is_picked_up, ..OperatorWatch::new() }, None);
             for state in &states {
                 tokio::time::sleep(GRACE_PERIOD / 2).await;
-                failure = failure.or(watch.judge(state).err().map(|error| error.code));
+                failure = failure.or(watch
+                    .judge(&OperatorHealth { state: state.clone(), lease_age: None })
+                    .err()
+                    .map(|error| error.code));
             }
             assert_eq!(
                 (failure, watch.has_warned),

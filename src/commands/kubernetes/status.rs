@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_kubernetes::admin::{Cluster, Server};
+use quorate_kubernetes::admin::{Cluster, OperatorHealth, Server};
 use quorate_plan::status::{ClusterStatus, ConditionType, unobserved};
 use quorate_util::yaml;
 use serde_json::{Value, json};
@@ -52,9 +52,9 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
     Ok(status)
 }
 
-/// Marks statuses as unobserved if the operator is down, because the stored status may still be healthy.
+/// Marks statuses as unobserved if no operator is running or leading, because the stored status may still be healthy.
 pub(super) async fn with_operator(server: &Server, statuses: impl IntoIterator<Item = &mut ClusterStatus>) {
-    let operator = server.operator().await;
+    let operator = OperatorHealth::of(server).await;
     match operator.outage() {
         Some(reason) => statuses
             .into_iter()

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::commands::{ExplainOutput, exit::CommandError, explain::Explanation};
 
-/// How long one part may take. A host that is down takes 10 s: 5 s for its agent, and then 5 s for SSH.
+/// How long one part may take. A host that is down takes up to 14 s: 9 s for its agent, and then 5 s for SSH.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// The content of a file before redaction.

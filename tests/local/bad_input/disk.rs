@@ -55,10 +55,7 @@ fn a_full_disk_is_reported_and_survived() {
     std::thread::sleep(Duration::from_secs(5));
     let output = up.command(&["status"]);
     if !output.status.success() {
-        assert_contains_all(
-            &assert_exit_code(&output, 1),
-            &["has not written a status yet", "check its log"],
-        );
+        assert_contains_all(&assert_exit_code(&output, 1), &["is full; free some space"]);
     }
     // Members may serve again with space that others released, and the status may report that. If there is
     // no space to write a new status, the old one must not keep reporting the cluster as available.

@@ -16,6 +16,8 @@ use tower::{BoxError, service_fn};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     Good,
+    /// A write takes this long, and is not applied if the client gives up before.
+    Slow(Duration),
     /// A third of the requests fail.
     Flaky,
     /// Every request hangs without an error.
@@ -87,7 +89,8 @@ impl Server {
         sleep(pause).await;
         match link.mode() {
             Mode::Unreachable => return std::future::pending().await,
-            Mode::Good => {}
+            Mode::Slow(delay) if method != "GET" => sleep(delay).await,
+            Mode::Good | Mode::Slow(_) => {}
             Mode::Flaky => {
                 let (fault, late) = {
                     let mut rng = link.rng();

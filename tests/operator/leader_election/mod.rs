@@ -86,6 +86,27 @@ async fn a_released_lease_is_acquired_within_two_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_that_succeeds_within_the_deadline_keeps_the_lead() {
+    let (server, link, seconds) = (Server::default(), Link::new(1), Duration::from_secs);
+    let (mut leader, _) = elector(&server, &link, "a");
+    link.set(Mode::Slow(seconds(4)));
+    tokio::time::timeout(TERM, leader.acquire()).await.unwrap();
+    let work = async {
+        sleep(seconds(60)).await;
+        // One very slow write, and one request that is lost.
+        for fault in [Mode::Slow(seconds(7)), Mode::Unreachable] {
+            link.set(Mode::Good);
+            sleep(TERM).await;
+            link.set(fault);
+            sleep(seconds(2)).await;
+        }
+        link.set(Mode::Good);
+        sleep(TERM).await;
+    };
+    assert_eq!(leader.lead(work).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_cannot_renew_stops_before_another_starts() {
     let (server, leaders, link) = (Server::default(), Leaders::default(), Link::new(1));
     let (mut first, metrics) = elector(&server, &link, "a");

@@ -1,6 +1,9 @@
 //! The client for the agent protocol. Requests have a deadline, are not retried, and reuse connections.
+//!
+//! A host that has timed out delays a [broadcast](Request::is_broadcast) only briefly. Its request continues in the background,
+//! so that a host behind a slow link can still complete the handshakes and count as responsive again.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, error::Error, io, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use http_body_util::{BodyExt, Full, Limited};
@@ -11,10 +14,12 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use quorate_api::manifest::hosts::HostSpec;
 use quorate_etcd::{chain, secured};
 use quorate_pki::SecretKey;
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout};
 
 use super::{
     authority::{AgentAuthority, NAME},
@@ -25,7 +30,10 @@ use super::{
 
 /// How long an idle connection is kept. Shorter than the agent's own idle timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The deadline for up to [`BODY_LIMIT`] bytes of a snapshot, which needs a link of 300 kbit/s.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a broadcast waits for a host that has timed out before: one round trip on an open connection, with a margin.
+const BRIEF_WAIT: Duration = Duration::from_millis(800);
 
 /// A host's report and how far its clock is ahead of the local clock, or the reason why the request failed.
 pub(super) type ReportResult = std::result::Result<(Report, SignedDuration), CallError>;
@@ -55,6 +63,8 @@ impl From<CallError> for HostsError {
 pub(super) struct Agents {
     pub authority: AgentAuthority,
     http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    /// The error of each socket whose last request timed out.
+    silent: Arc<Mutex<BTreeMap<String, String>>>,
 }
 
 impl Agents {
@@ -63,7 +73,7 @@ impl Agents {
         let connector = secured(Arc::new(authority.client()?), NAME.try_into().ok().as_ref());
         let mut http = Client::builder(TokioExecutor::new());
         http.pool_max_idle_per_host(1).pool_idle_timeout(IDLE_TIMEOUT).pool_timer(TokioTimer::new());
-        Ok(Self { authority, http: http.build(connector) })
+        Ok(Self { authority, http: http.build(connector), silent: Arc::default() })
     }
 
     pub async fn request<T: DeserializeOwned>(&self, host: &HostSpec, request: &Request) -> Result<T> {
@@ -76,13 +86,29 @@ impl Agents {
         request: &Request,
     ) -> std::result::Result<T, CallError> {
         let body = serde_json::to_vec(request).map_err(HostsError::from)?;
-        let response = self.post(host, REQUESTS, body, request.deadline()).await?;
+        let (socket, post) = (socket(host), self.post(host, REQUESTS, body, request.deadline()));
+        let response = if request.is_broadcast() {
+            let wait = if self.is_silent(host) { BRIEF_WAIT } else { Duration::MAX };
+            match timeout(wait, tokio::spawn(post)).await {
+                Ok(Ok(response)) => response,
+                _ => Err(self.silent.lock().get(&socket).cloned().unwrap_or_else(|| no_response(BRIEF_WAIT))),
+            }
+        } else {
+            post.await
+        };
+        let response = response.map_err(|why| unreachable(host, why))?;
         Ok(serde_json::from_slice::<Result<T>>(&response).map_err(HostsError::from)??)
     }
 
     /// Uploads the part of a snapshot that starts at `offset`.
     pub async fn send(&self, host: &HostSpec, offset: u64, part: Vec<u8>) -> Result<()> {
-        serde_json::from_slice(&self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await?)?
+        let response = self.post(host, &format!("{PARTS}{offset}"), part, PART_TIMEOUT).await;
+        serde_json::from_slice(&response.map_err(|why| unreachable(host, why))?)?
+    }
+
+    /// Returns whether the last request to a host timed out.
+    pub fn is_silent(&self, host: &HostSpec) -> bool {
+        self.silent.lock().contains_key(&socket(host))
     }
 
     pub async fn order(&self, host: &HostEntry, replica: &Replica, order: Order) -> ReportResult {
@@ -100,15 +126,21 @@ impl Agents {
     }
 
     /// Returns the newest cluster state among `replica` and the copies on its hosts.
+    /// A takeover and the start of a member wait for this, so no host gets more than [`BRIEF_WAIT`].
     pub async fn newest(&self, replica: Replica) -> Replica {
-        let requests =
-            replica.register.hosts.iter().map(|host| self.request::<AgentView>(&host.spec, &Request::Known));
-        let responses = join_all(requests).await;
-        responses.into_iter().filter_map(|known| known.ok()?.replica).fold(replica, Replica::merged)
+        let requests = replica.register.hosts.iter().map(async |host| {
+            let response = timeout(BRIEF_WAIT, self.request::<AgentView>(&host.spec, &Request::Known)).await;
+            if response.is_err() {
+                self.silent.lock().entry(socket(&host.spec)).or_insert_with(|| no_response(BRIEF_WAIT));
+            }
+            response.ok()?.ok()?.replica
+        });
+        join_all(requests).await.into_iter().flatten().fold(replica, Replica::merged)
     }
 
     /// Sends a request whose response is a [`Report`], and checks the agent ID in the report.
     pub async fn request_report(&self, host: &HostEntry, request: &Request) -> ReportResult {
+        let sent = Timestamp::now();
         let report: Report = self.call(&host.spec, request).await?;
         if report.agent != host.agent {
             let (name, address) = (&host.spec.name, host.spec.host());
@@ -117,32 +149,61 @@ impl Agents {
                  `quorate host add {name}={address}`"
             ))));
         }
-        // A difference of less than a second may be response latency.
-        let ahead = report.now.duration_since(Timestamp::now());
+        // The report was made at some time during the request, and a difference of less than a second does not matter.
+        let ahead = report.now.duration_since(report.now.max(sent).min(Timestamp::now()));
         let ahead = if ahead.as_secs() == 0 { SignedDuration::ZERO } else { ahead };
         Ok((report, ahead))
     }
 
-    async fn post(
+    /// Returns a request that does not borrow the client, and that records whether the host is silent.
+    fn post(
         &self,
         host: &HostSpec,
         path: &str,
         body: Vec<u8>,
         deadline: Duration,
-    ) -> std::result::Result<Bytes, CallError> {
-        let socket = host.socket(agent_port(host.port));
-        let requested = async {
-            let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body))?;
-            let response = self.http.request(request).await?.into_body();
+    ) -> impl Future<Output = std::result::Result<Bytes, String>> + use<> {
+        let (socket, http, silent) = (socket(host), self.http.clone(), Arc::clone(&self.silent));
+        let request = hyper::Request::post(format!("https://{socket}{path}")).body(Full::from(body));
+        let requested = Box::pin(async move {
+            let response = http.request(request?).await?.into_body();
             Ok::<_, Box<dyn Error + Send + Sync>>(
                 Limited::new(response, BODY_LIMIT).collect().await?.to_bytes(),
             )
-        };
-        let reason = match tokio::time::timeout(deadline, Box::pin(requested)).await {
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(error)) => chain(&*error),
-            Err(_) => format!("timed out after {deadline:?}"),
-        };
-        Err(CallError::Unreachable { host: host.name.clone(), socket, why: reason })
+        });
+        async move {
+            let start = Instant::now();
+            let response = match timeout(deadline, requested).await {
+                Ok(response) => response.map_err(|error| explain(&*error)),
+                Err(_) => Err(no_response(deadline)),
+            };
+            match &response {
+                Err(why) if start.elapsed() >= BRIEF_WAIT => silent.lock().insert(socket, why.clone()),
+                _ => silent.lock().remove(&socket),
+            };
+            response
+        }
+    }
+}
+
+/// Returns the `HOST:PORT` of a host's agent.
+pub(super) fn socket(host: &HostSpec) -> String {
+    host.socket(agent_port(host.port))
+}
+
+fn unreachable(host: &HostSpec, why: String) -> CallError {
+    CallError::Unreachable { host: host.name.clone(), socket: socket(host), why }
+}
+
+fn no_response(deadline: Duration) -> String {
+    format!("timed out after {deadline:?}, as with a hung disk or a network that drops packets")
+}
+
+fn explain(error: &(dyn Error + 'static)) -> String {
+    let mut causes = std::iter::successors(Some(error), |error| (*error).source());
+    let is_timeout = |error: &io::Error| error.kind() == io::ErrorKind::TimedOut;
+    match causes.any(|cause| cause.downcast_ref().is_some_and(is_timeout)) {
+        true => "the connection timed out, so the host is down or a firewall blocks the port".into(),
+        false => chain(error),
     }
 }

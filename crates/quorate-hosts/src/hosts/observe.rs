@@ -293,6 +293,7 @@ fn incarnation(
     let resources = reported.and(response.as_ref().ok()).map(|(report, ahead)| Resources {
         oom_killed: report.oom_killed.map(|at| to_local_time(at, *ahead)),
         space: report.space,
+        stall: report.stall,
         ..Resources::default()
     });
     let mut peer_urls = site.urls(Side::Peer, template.transport.peer.listen).into_iter();

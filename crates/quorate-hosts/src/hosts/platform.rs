@@ -26,11 +26,11 @@ use quorate_plan::{
     hosts::{self, Host},
     join::Join,
     preparation::Change,
-    status::{OptionalPart, Status},
+    status::{MAX_AGE, OptionalPart, Status, unobserved, with_age},
     transport::AuthorityId,
     version::Minor,
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{
     change_request::ChangeRequest,
@@ -73,7 +73,9 @@ pub(super) struct HostsPlatform {
     /// The number of consecutive observations in which this agent was unreachable at its host's address.
     unreachable_count: Cell<u32>,
     requested: Notify,
-    pub status: RefCell<Option<Status>>,
+    status: RefCell<Option<Status>>,
+    /// When the last reconcile pass ended.
+    pub passed_at: Cell<Instant>,
     pub recording: Mutex<Option<Recording>>,
     pub check: Mutex<Option<StoreCheck>>,
     pub backlog: BacklogMeter,
@@ -101,6 +103,7 @@ impl HostsPlatform {
             unreachable_count: Cell::default(),
             requested: Notify::new(),
             status: RefCell::default(),
+            passed_at: Cell::new(Instant::now()),
             recording: Mutex::default(),
             check: Mutex::default(),
             backlog: BacklogMeter::default(),
@@ -109,6 +112,19 @@ impl HostsPlatform {
 
     pub fn replica(&self) -> Rc<Replica> {
         Rc::clone(&self.replica.borrow())
+    }
+
+    /// Returns the published status, as unobserved if it is too old.
+    pub fn status(&self) -> Option<Status> {
+        let (status, age) = (self.status.borrow().clone()?, self.passed_at.get().elapsed());
+        if age <= MAX_AGE {
+            return Some(status);
+        }
+        let reason = with_age("the leading agent is waiting for a step to finish; check its log", age);
+        Some(Status {
+            released: unobserved(Some(&status), &reason, Timestamp::now()),
+            added: status.added.unobserved(),
+        })
     }
 
     /// Returns whether this agent may still act as the leader.

@@ -4,6 +4,7 @@ use std::{ops::Deref, time::Duration};
 
 use jiff::Timestamp;
 use quorate_api::added;
+use quorate_etcd::PATIENCE;
 use quorate_plan::{
     Contents, EtcdVersion, MemberName, MemberTemplate, Process, Side, Sides, Snapshot,
     certificates::Leaf,
@@ -114,16 +115,22 @@ pub(super) struct SeedOrder {
 }
 
 impl Request {
+    /// Returns whether the request goes to all hosts and may arrive late or twice, so that the caller can go on without a
+    /// host that is down.
+    pub(super) fn is_broadcast(&self) -> bool {
+        matches!(self, Self::Report | Self::Known | Self::Order(.., Order::Follow | Order::Keep))
+    }
+
     pub(super) fn deadline(&self) -> Duration {
         match self {
-            // Every observation waits this long for a host that is down.
-            Self::Report | Self::Known | Self::Order(.., Order::Follow) => Duration::from_millis(800),
+            Self::Report | Self::Known | Self::Order(.., Order::Follow) => PATIENCE,
+            // These also wait for a disk, a process or another host.
             Self::Flags(_)
             | Self::EchoFields(_)
             | Self::Log(_)
             | Self::Listen(_)
             | Self::Dial(_)
-            | Self::Order(.., Order::Keep | Order::Try(_)) => Duration::from_secs(5),
+            | Self::Order(.., Order::Keep | Order::Try(_)) => PATIENCE + Duration::from_secs(5),
             // etcd has ten seconds to shut down.
             Self::Order(..)
             | Self::Wish(_)
@@ -165,6 +172,9 @@ pub(super) struct Report {
     /// The capacity of the disk that holds the member's data.
     #[serde(default)]
     pub space: Option<quorate_plan::Space>,
+    /// What the member's process is waiting for.
+    #[serde(default)]
+    pub stall: Option<quorate_plan::Stall>,
     /// The failures of the agent's optional parts.
     #[serde(default)]
     pub failures: Vec<(OptionalPart, String)>,

@@ -184,6 +184,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     rotates_password: false,
                     oom_killed: None,
                     space: None,
+                    stall: None,
                     failures: Vec::new(),
                     data_fault: None,
                     certificate_faults: Default::default(),

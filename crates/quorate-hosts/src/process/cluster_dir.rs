@@ -33,6 +33,11 @@ impl ClusterDir {
         self.root.join("status.yaml")
     }
 
+    /// Returns the path of the empty file that the running `up` rewrites after each reconcile pass.
+    pub(crate) fn heartbeat(&self) -> PathBuf {
+        self.root.join("heartbeat")
+    }
+
     /// Returns the path of the cluster record, which holds the facts that cannot be observed again.
     pub fn record(&self) -> PathBuf {
         self.root.join("record.yaml")

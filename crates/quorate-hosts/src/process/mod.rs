@@ -18,6 +18,7 @@ pub mod cluster_dir;
 mod error;
 mod failures;
 pub mod handover;
+pub mod heartbeat;
 mod launch;
 pub mod lock;
 pub mod logins;

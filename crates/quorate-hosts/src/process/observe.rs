@@ -10,9 +10,13 @@ use jiff::Timestamp;
 use quorate_etcd::Endpoint;
 use quorate_member::data::contents;
 use quorate_plan::{
-    Blocker, Contents, Data, Desired, Draining, Incarnation, MemberName, Process, Resources, Side, Transport,
+    Blocker, Contents, Data, Desired, Draining, Incarnation, MemberName, Process, Resources, Side, Stall,
+    Transport,
 };
-use quorate_util::files::{self, FileError};
+use quorate_util::{
+    files::{self, FileError},
+    threads,
+};
 
 use super::{
     Members, ProcessError,
@@ -88,7 +92,8 @@ impl Members {
             };
             let (process, data) = self.state(&mut file, now)?;
             let space = quorate_member::space(&member_dir.data());
-            let resources = Resources { oom_killed: self.oom_killed(&name), space, ..Resources::default() };
+            let (oom_killed, stall) = (self.oom_killed(&name), self.stall(&name));
+            let resources = Resources { oom_killed, space, stall, ..Resources::default() };
             endpoints.insert(name, file.ports.endpoint(&file.transport));
             incarnations.push(Incarnation { resources, ..incarnation(&member_dir, file, process, data) });
         }
@@ -130,6 +135,12 @@ impl Members {
     /// Returns when a member's process last exited, if the kernel killed it for lack of memory.
     pub(crate) fn oom_killed(&self, name: &MemberName) -> Option<Timestamp> {
         self.process_states.lock().get(name)?.oom_killed
+    }
+
+    /// Returns what a member's process is waiting for.
+    pub(crate) fn stall(&self, name: &MemberName) -> Option<Stall> {
+        let pid = self.process_states.lock().get(name)?.process.as_ref()?.pid;
+        threads::waits_for_disk(pid.cast_unsigned()).then_some(Stall::Disk)
     }
 
     /// Returns the start time of a member's running process, even if its directory is gone.

@@ -90,9 +90,15 @@ pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
     }
     tls::remove_users(dir, |_| true)?;
     // The record is deleted last, because it identifies the cluster of any remaining members.
-    for path in
-        [dir.status(), dir.backups(), dir.backup_attempts(), dir.logins(), dir.down_request(), dir.record()]
-    {
+    for path in [
+        dir.status(),
+        dir.heartbeat(),
+        dir.backups(),
+        dir.backup_attempts(),
+        dir.logins(),
+        dir.down_request(),
+        dir.record(),
+    ] {
         files::remove(&path)?;
     }
     Ok(())

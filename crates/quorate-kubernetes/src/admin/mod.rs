@@ -22,7 +22,7 @@ pub use self::{
     connect::Connection,
     error::AdminError,
     forward::Forwarder,
-    operator::OperatorState,
+    operator::{OperatorHealth, OperatorState},
     restart::Restarts,
     server::{Server, is_name},
     store_pod::{NOTE, StorePod, announce_restore, newest_backup},

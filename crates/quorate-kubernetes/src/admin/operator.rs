@@ -1,10 +1,17 @@
-//! Finds out whether the operator is running, from its Deployment.
+//! Finds out whether the operator is running, from its Deployment, and whether it leads, from its Lease.
 
+use std::time::Duration;
+
+use futures::future::join_all;
+use jiff::fmt::rfc2822;
+use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
     Api, ResourceExt,
     api::ListParams,
+    client::Body,
     core::{ApiResource, GroupVersionKind, Object},
 };
+use quorate_plan::status::{MAX_AGE, with_age};
 use serde_json::Value;
 
 use super::server::Server;
@@ -48,22 +55,90 @@ impl OperatorState {
     }
 }
 
+type Deployment = Object<Value, Value>;
+
+/// What a command can tell about the operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OperatorHealth {
+    /// The state of its Deployments.
+    pub state: OperatorState,
+    /// The time since any operator last renewed its Lease, if that is known. An idle operator writes nothing else, so this is
+    /// the age of every status.
+    pub lease_age: Option<Duration>,
+}
+
+impl OperatorHealth {
+    /// Reads the operator's Deployments and their Leases.
+    pub async fn of(server: &Server) -> Self {
+        let deployments = server.deployments().await;
+        let ages =
+            join_all(deployments.iter().flatten().map(|deployment| server.lease_age(deployment))).await;
+        // `None` sorts first: an operator whose Lease is unknown may be the one that works.
+        Self { state: state(deployments.as_deref()), lease_age: ages.into_iter().min().flatten() }
+    }
+
+    /// Returns the problem and what to do about it, if no operator is running or leading.
+    pub fn outage(&self) -> Option<String> {
+        let leaderless = "no operator has renewed its Lease; the API server or a webhook may be too slow, so check the \
+                          operator's log";
+        let is_expired = self.lease_age.is_some_and(|age| age > MAX_AGE);
+        let cause = self.state.outage().or_else(|| is_expired.then(|| leaderless.to_owned()))?;
+        Some(self.lease_age.map_or(cause.clone(), |age| with_age(&cause, age)))
+    }
+
+    /// Like [`Self::outage`], but also reports an operator that does not seem to be installed.
+    pub fn warning(&self) -> Option<String> {
+        self.outage().or_else(|| self.state.warning())
+    }
+}
+
 impl Server {
     /// Returns the state of the operator.
     pub async fn operator(&self) -> OperatorState {
+        state(self.deployments().await.as_deref())
+    }
+
+    async fn deployments(&self) -> Option<Vec<Deployment>> {
         let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", "Deployment"));
-        let api = Api::<Object<Value, Value>>::all_with(self.client.clone(), &kind);
+        let api = Api::<Deployment>::all_with(self.client.clone(), &kind);
         let selector = ListParams::default().labels(&format!("{}=quorate", labels::APP_NAME));
-        let Ok(found) = api.list(&selector).await else { return OperatorState::Unknown };
-        let ready = |one: &Object<Value, Value>| one.status.as_ref()?.get("readyReplicas")?.as_i64();
-        if found.iter().any(|item| ready(item).is_some_and(|ready| ready > 0)) {
-            return OperatorState::Running;
-        }
-        let desired = found.iter().find(|item| item.spec.get("replicas").and_then(Value::as_i64) != Some(0));
-        match (desired, found.items.first()) {
-            (Some(one), _) => OperatorState::NotReady(one.namespace().unwrap_or_default()),
-            (None, Some(one)) => OperatorState::ScaledToZero(one.namespace().unwrap_or_default()),
-            (None, None) => OperatorState::NotInstalled,
-        }
+        Some(api.list(&selector).await.ok()?.items)
+    }
+
+    /// Both times come from the API server, so the clocks of this machine and of the operator do not matter.
+    async fn lease_age(&self, deployment: &Deployment) -> Option<Duration> {
+        let (namespace, name) = (deployment.namespace()?, lease_name(deployment)?);
+        let path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
+        let response = self.client.send(hyper::Request::get(path).body(Body::empty()).ok()?).await.ok()?;
+        let now = rfc2822::parse(response.headers().get("date")?.to_str().ok()?).ok()?.timestamp();
+        let lease: Lease = serde_json::from_slice(&response.into_body().collect_bytes().await.ok()?).ok()?;
+        let written = lease.managed_fields().iter().filter_map(|entry| Some(entry.time.as_ref()?.0)).max()?;
+        Some(now.duration_since(written).try_into().unwrap_or_default())
+    }
+}
+
+/// Returns the name of the Lease, unless arguments may override the environment or disable the election.
+fn lease_name(deployment: &Deployment) -> Option<&str> {
+    let container = deployment.spec.pointer("/template/spec/containers/0")?;
+    let list = |field| container.get(field).and_then(Value::as_array).into_iter().flatten();
+    let overrides = |argument: &str| argument.starts_with("--lease-") || argument == "--no-leader-election";
+    if list("args").filter_map(Value::as_str).any(overrides) {
+        return None;
+    }
+    let is_name = |variable: &&Value| variable.get("name").is_some_and(|name| name == "QUORATE_LEASE_NAME");
+    list("env").find(is_name)?.get("value")?.as_str()
+}
+
+fn state(deployments: Option<&[Deployment]>) -> OperatorState {
+    let Some(found) = deployments else { return OperatorState::Unknown };
+    let ready = |one: &Deployment| one.status.as_ref()?.get("readyReplicas")?.as_i64();
+    if found.iter().any(|item| ready(item).is_some_and(|ready| ready > 0)) {
+        return OperatorState::Running;
+    }
+    let desired = found.iter().find(|item| item.spec.get("replicas").and_then(Value::as_i64) != Some(0));
+    match (desired, found.first()) {
+        (Some(one), _) => OperatorState::NotReady(one.namespace().unwrap_or_default()),
+        (None, Some(one)) => OperatorState::ScaledToZero(one.namespace().unwrap_or_default()),
+        (None, None) => OperatorState::NotInstalled,
     }
 }

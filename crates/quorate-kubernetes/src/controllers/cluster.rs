@@ -11,12 +11,16 @@ use quorate_telemetry::{
     metrics::Metrics,
 };
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::mpsc,
     task::{AbortHandle, JoinSet},
 };
 use tracing::{Instrument, error, info, info_span, warn};
 
-use super::{backoff::BackOff, queue::WorkQueue};
+use super::{
+    backoff::BackOff,
+    queue::WorkQueue,
+    slots::{Slot, Slots},
+};
 use crate::{
     cache::store::Key,
     error::KubernetesError,
@@ -56,7 +60,7 @@ pub(crate) async fn run(
     mut events: mpsc::UnboundedReceiver<Key>,
     workers: usize,
 ) {
-    let slots = Arc::new(Semaphore::new(workers.max(1)));
+    let slots = Slots::new(workers);
     let ClusterController { shared, queue, .. } = &controller;
     let connected = ConnectionLimit::new(MAX_CONNECTED_BUSY);
     let mut tasks: JoinSet<Key> = JoinSet::new();
@@ -98,7 +102,7 @@ pub(crate) async fn run(
         if let Some(uid) = uid {
             let task = Task {
                 controller: controller.clone(),
-                slots: Arc::clone(&slots),
+                slots: slots.clone(),
                 connected: connected.clone(),
                 metrics: controller.metrics.of_cluster(&key.namespace, &key.name),
                 key: key.clone(),
@@ -117,7 +121,7 @@ pub(crate) async fn run(
 /// The reconcile loop of one cluster.
 struct Task {
     controller: ClusterController,
-    slots: Arc<Semaphore>,
+    slots: Slots,
     connected: ConnectionLimit,
     metrics: Arc<Metrics>,
     key: Key,
@@ -161,11 +165,11 @@ struct TaskDriver {
 }
 
 impl Driver<KubernetesPlatform> for TaskDriver {
-    type Guard = (OwnedSemaphorePermit, PassGuard);
+    type Guard = (Slot, PassGuard);
 
-    /// Every request in a pass has a shorter deadline, so only a hung pass reaches this. It is shorter than
-    /// the time after which [`Health`] reports the whole operator as stuck.
-    const PASS_TIMEOUT: Duration = Duration::from_secs(45);
+    /// Enough for 24 writes at the slowest rate that keeps the Lease. It is shorter than the time after which [`Health`]
+    /// reports the whole operator as stuck.
+    const PASS_TIMEOUT: Duration = Duration::from_secs(120);
     /// The objects of a cluster change in bursts.
     const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -175,7 +179,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
             tokio::time::sleep(rest).await;
         }
         let _waiting = metrics.operator().waiting(NAME);
-        let Ok(slot) = Arc::clone(slots).acquire_owned().await else { return Turn::Stop };
+        let slot = slots.acquire().await;
         self.before = engine.status().cloned().map(Box::new);
         Turn::Run((slot, controller.health.pass(key.to_string())))
     }

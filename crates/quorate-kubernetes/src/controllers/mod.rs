@@ -7,4 +7,5 @@ pub mod member;
 pub mod queue;
 mod reconcile;
 pub mod run;
+mod slots;
 pub(crate) mod user;

@@ -26,7 +26,7 @@ use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 use tokio::sync::mpsc;
 use tracing::{Instrument, info_span, warn};
 
-use super::backoff::BackOff;
+use super::{backoff::BackOff, slots::Slots};
 use crate::{
     cache::store::{Identity, Key},
     error::KubernetesError,
@@ -34,6 +34,8 @@ use crate::{
 
 /// The retry delays after failed reconciliations.
 const BACKOFF: BackOff = BackOff { first: Duration::from_millis(400), longest: Duration::from_secs(15) };
+/// How many reconciliations may be in progress or waiting for each of the [`Slots`].
+const PER_SLOT: usize = 8;
 
 /// The result of a reconciliation: the delay after which to repeat it, or `None` to wait for a change.
 pub(super) type Requeue = Result<Option<Duration>, KubernetesError>;
@@ -78,6 +80,7 @@ impl<'c> Controller<'c> {
         writer.apply_watcher_event(&Event::InitDone);
         let (writer, waiting) = (&Mutex::new(writer), &Mutex::new(HashMap::new()));
         let failures = &Mutex::new(HashMap::<Key, (u32, LastError)>::new());
+        let slots = &Slots::new(self.workers);
         let requeue = move |key: &Key, delay: Duration| {
             writer.lock().apply_watcher_event(&Event::Apply(request(key)));
             Action::requeue(delay)
@@ -93,10 +96,11 @@ impl<'c> Controller<'c> {
         let start = move |object: Arc<Request>, _: Arc<()>| {
             let key = Identity::of(object.meta()).key();
             writer.lock().apply_watcher_event(&Event::Delete(request(&key)));
-            waiting.lock().remove(&key);
             // Without a parent, because the span of `applier` names the arbitrary kind.
             let span = info_span!(parent: None, "reconcile", controller = name);
             let work = async move {
+                let _slot = slots.acquire().await;
+                waiting.lock().remove(&key);
                 let result = reconcile(key.clone()).await;
                 if let Some(metrics) = metrics {
                     metrics.reconciled(name, if result.is_ok() { "done" } else { "failed" });
@@ -120,7 +124,8 @@ impl<'c> Controller<'c> {
             };
             work.instrument(span).boxed()
         };
-        let config = Config::default().concurrency(u16::try_from(self.workers.max(1)).unwrap_or(u16::MAX));
+        let concurrency = self.workers.max(1).saturating_mul(PER_SLOT);
+        let config = Config::default().concurrency(u16::try_from(concurrency).unwrap_or(u16::MAX));
         let mut results =
             applier(start, |_, never, _| match *never {}, Arc::new(()), scheduled, requests.boxed(), config)
                 .boxed();
@@ -166,15 +171,18 @@ mod tests {
         let (log, running) = (&Mutex::new(Vec::new()), &Mutex::new(Vec::new()));
         let workers = controller.workers;
         let due = stream::iter(requests.to_vec()).then(|(delay, name)| async move {
-            sleep(Duration::from_secs(delay)).await;
+            sleep(Duration::from_millis(100 * delay)).await;
             Key::new("ns", name)
         });
         let reconcile = |Key { name, .. }| {
             async move {
                 assert!(!running.lock().contains(&name) && running.lock().len() < workers, "{name}");
-                running.lock().push(name.clone());
                 log.lock().push(name.clone());
-                sleep(Duration::from_secs(10)).await;
+                if name == "hangs" {
+                    return std::future::pending().await;
+                }
+                running.lock().push(name.clone());
+                sleep(Duration::from_secs(1)).await;
                 running.lock().retain(|other| *other != name);
                 outcome(&name, log.lock().iter().filter(|other| **other == name).count())
             }
@@ -189,6 +197,12 @@ mod tests {
     async fn changes_during_a_reconciliation_cause_exactly_one_more() {
         let requests = [(0, "a"), (1, "a"), (1, "a"), (1, "b")];
         assert_eq!(started(Controller::new("test"), &requests, |_, _| Ok(None)).await, ["a", "b", "a"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hung_reconciliation_gives_up_its_worker() {
+        let (controller, requests) = (Controller::new("test").workers(1), [(0, "hangs"), (1, "a")]);
+        assert_eq!(started(controller, &requests, |_, _| Ok(None)).await, ["hangs", "a"]);
     }
 
     #[tokio::test(start_paused = true)]

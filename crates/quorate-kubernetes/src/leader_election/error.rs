@@ -1,6 +1,6 @@
 //! Leader election errors.
 
-use super::{DEADLINE, REQUEST_TIMEOUT};
+use super::DEADLINE;
 
 /// The reason that this replica is no longer the leader.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +36,7 @@ pub(super) enum CallError {
     #[error("the Lease was modified concurrently")]
     Conflict,
     /// The request timed out. A write may still be applied.
-    #[error("the API server did not respond within {} s", REQUEST_TIMEOUT.as_secs())]
+    #[error("the API server did not respond within {} s", DEADLINE.as_secs())]
     Timeout,
     /// The ServiceAccount lacks permission.
     #[error(

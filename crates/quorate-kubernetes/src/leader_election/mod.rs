@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
@@ -46,8 +47,8 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// The delay after a failed renewal, and the minimum delay between attempts to acquire the Lease. Including
 /// the jitter of [`Elector::pause`] and two requests, a released Lease is acquired within 2 s.
 const RETRY: Duration = Duration::from_secs(1);
-/// The timeout of one request. Three requests fit within [`DEADLINE`].
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The delay before an unanswered request is sent again. Three requests fit within [`DEADLINE`].
+const RESEND_AFTER: Duration = Duration::from_secs(3);
 /// The delay before reading the Lease again after a conflict or a failed release.
 const REREAD_DELAY: Duration = Duration::from_millis(100);
 /// The timeout for releasing the Lease. The whole shutdown must finish within 2 s.
@@ -128,7 +129,10 @@ impl Elector {
                 Ok(Err(lost)) => break lost,
                 Ok(Ok(())) if !late => {}
                 _ => {
-                    let reason = self.last_error.settle().unwrap_or_else(|| "no response".to_owned());
+                    let reason = self
+                        .last_error
+                        .settle()
+                        .unwrap_or_else(|| "the API server did not respond".to_owned());
                     break LeadershipLost::NotRenewed { lease: self.label(), why: reason };
                 }
             }
@@ -267,8 +271,8 @@ impl Elector {
             Some(version) => self.patch(&spec, &version).await?,
             None => {
                 let metadata = ObjectMeta { name: Some(self.name.clone()), ..ObjectMeta::default() };
-                let new = Lease { metadata, spec: Some(spec) };
-                call(self.api.create(&PostParams::default(), &new)).await?
+                let (new, params) = (Lease { metadata, spec: Some(spec) }, PostParams::default());
+                call(|| self.api.create(&params, &new)).await?
             }
         };
         self.observe(Some(lease));
@@ -279,7 +283,8 @@ impl Elector {
     /// Patches the Lease, provided that it still has this resourceVersion.
     async fn patch(&self, spec: &LeaseSpec, version: &str) -> Result<Lease, CallError> {
         let patch = Patch::Merge(json!({ "metadata": { "resourceVersion": version }, "spec": spec }));
-        match call(self.api.patch(&self.name, &PatchParams::default(), &patch)).await {
+        let params = PatchParams::default();
+        match call(|| self.api.patch(&self.name, &params, &patch)).await {
             // The Lease was deleted after it was read. The next read detects that.
             Err(CallError::NotFound(_)) => Err(CallError::Conflict),
             other => other,
@@ -287,7 +292,7 @@ impl Elector {
     }
 
     async fn read(&mut self) -> Result<(), CallError> {
-        let lease = call(self.api.get_opt(&self.name)).await?;
+        let lease = call(|| self.api.get_opt(&self.name)).await?;
         self.observe(lease);
         Ok(())
     }
@@ -336,9 +341,17 @@ impl Elector {
     }
 }
 
-async fn call<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T, CallError> {
-    match timeout(REQUEST_TIMEOUT, call).await {
-        Ok(result) => result.map_err(call_error),
-        Err(_) => Err(CallError::Timeout),
+/// Sends a request, and sends it again while there is no response. The earlier requests continue, because a slow API server
+/// cannot be told from a lost connection. At most one copy of a write is applied, because each is conditional.
+async fn call<T, F: Future<Output = kube::Result<T>>>(send: impl Fn() -> F) -> Result<T, CallError> {
+    let (mut pending, deadline) = (FuturesUnordered::new(), Instant::now() + DEADLINE);
+    while Instant::now() < deadline {
+        pending.push(send());
+        if let Ok(Some(result)) =
+            timeout_at(deadline.min(Instant::now() + RESEND_AFTER), pending.next()).await
+        {
+            return result.map_err(call_error);
+        }
     }
+    Err(CallError::Timeout)
 }

@@ -8,7 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
-use quorate_etcd::http::Http;
+use quorate_etcd::{PATIENCE, http::Http};
 use quorate_member::guard::protocol::{
     GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
 };
@@ -16,7 +16,8 @@ use quorate_plan::{Admission, Scheme};
 
 use crate::{cache::cached::PodView, error::GuardError};
 
-/// The timeout of a request to a guard. It is short because the guard only checks two files.
+/// The timeout of a query, for which every pass waits while a Pod is unreachable. It allows for two round trips between
+/// continents, and a guard that misses it is only unknown.
 const DEADLINE: Duration = Duration::from_millis(800);
 
 /// Formats `scheme://address:port`, with brackets around an IPv6 address.
@@ -140,7 +141,7 @@ impl Guards {
             pod.and_then(|pod| pod.address.as_ref()).ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
-            .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, DEADLINE)
+            .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, PATIENCE)
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
         match reply.status {

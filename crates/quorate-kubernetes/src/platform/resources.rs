@@ -50,6 +50,7 @@ impl KubernetesPlatform {
             eviction: eviction.and_then(|text| serde_json::from_str(text).ok()),
             pending_resize: pod.and_then(pending_resize),
             space,
+            stall: report.stall,
         }
     }
 }

@@ -89,6 +89,11 @@ pub async fn resolve(urls: impl Iterator<Item = &str>) {
     }
 }
 
+/// Returns whether one lookup finds `name`.
+pub(super) async fn resolves(name: &str) -> bool {
+    unresolved([Host { name: name.to_owned(), port: 0 }].into()).await.is_empty()
+}
+
 async fn unresolved(hosts: BTreeSet<Host>) -> BTreeSet<Host> {
     let lookups = join_all(hosts.into_iter().map(|host| async move {
         let found = tokio::time::timeout(LOOK_UP_TIMEOUT, host.addresses()).await;

@@ -247,6 +247,9 @@ pub struct ResourceReport {
     pub shortages: BTreeSet<Shortage>,
     /// Whether etcd has to restart to follow a changed memory limit.
     pub needs_restart: bool,
+    /// What etcd was waiting for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stall: Option<quorate_plan::Stall>,
 }
 
 /// The kind of reason why etcd is not running.

@@ -42,6 +42,11 @@ impl Readiness {
         self.open.store(true, Ordering::Relaxed);
     }
 
+    /// Returns whether a probe has succeeded.
+    pub(super) fn has_served(&self) -> bool {
+        self.served.load(Ordering::Relaxed)
+    }
+
     /// Queries etcd's readiness once, with the startup timeout.
     pub(super) async fn query(&self) -> EtcdReadiness {
         self.query_within(STARTING_TIMEOUT).await
@@ -54,12 +59,13 @@ impl Readiness {
     /// Returns whether etcd is serving clients. Until the first success, this waits for up to
     /// [`HOLD_TIMEOUT`], so that the kubelet learns of the readiness without waiting for its next probe.
     pub(super) async fn probe(&self) -> bool {
-        if self.served.load(Ordering::Relaxed) {
+        if self.has_served() {
             return self.query_within(SERVING_TIMEOUT).await == EtcdReadiness::Serves;
         }
         let (start, mut pause) = (Instant::now(), POLL_INTERVAL);
         while start.elapsed() < HOLD_TIMEOUT {
-            match self.query().await {
+            // The timeout grows, because a read through a distant leader always needs more than the first one.
+            match self.query_within(STARTING_TIMEOUT.max(start.elapsed())).await {
                 EtcdReadiness::Serves if self.open.load(Ordering::Relaxed) => {
                     self.served.store(true, Ordering::Relaxed);
                     return true;

@@ -65,7 +65,11 @@ impl Monitor {
             self.heap_is_full = false;
         }
         sample.heap_is_full = self.heap_is_full;
-        ResourceReport { shortages: self.pressure.update(sample), needs_restart: self.needs_restart }
+        ResourceReport {
+            shortages: self.pressure.update(sample),
+            needs_restart: self.needs_restart,
+            stall: None,
+        }
     }
 }
 

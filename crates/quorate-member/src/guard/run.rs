@@ -5,9 +5,13 @@
 use std::{io, net::SocketAddr, path::PathBuf, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use quorate_etcd::http::Http;
-use quorate_plan::{Admission, ClusterState};
-use quorate_util::shutdown::StopSignals;
-use tokio::{net::TcpListener, process::Child, time::MissedTickBehavior};
+use quorate_plan::{Admission, ClusterState, Stall};
+use quorate_util::{shutdown::StopSignals, threads};
+use tokio::{
+    net::TcpListener,
+    process::Child,
+    time::{Instant, MissedTickBehavior},
+};
 
 use super::{
     command, etcd, leadership,
@@ -16,7 +20,7 @@ use super::{
     names,
     peers::{self, PeerReport},
     pressure::SAMPLE_INTERVAL,
-    protocol::{Assignment, DataReport, ExitReport, Phase},
+    protocol::{Assignment, DataReport, ExitReport, Phase, ResourceReport},
     readiness::Readiness,
     resources::Monitor,
     server,
@@ -325,6 +329,15 @@ impl Guard {
         )
     }
 
+    /// Returns what etcd is waiting for. DNS matters only until etcd has found its peers, and new records take a moment.
+    async fn stall(&self, pid: u32, uptime: Duration) -> Option<Stall> {
+        let needs_dns = uptime >= SAMPLE_INTERVAL && !self.readiness.has_served();
+        if needs_dns && !names::resolves(&self.state.assignment.peers).await {
+            return Some(Stall::Dns);
+        }
+        threads::waits_for_disk(pid).then_some(Stall::Disk)
+    }
+
     /// Supervises etcd until it stops. Returns its exit status, or `None` if the guard stopped it.
     async fn until_exit(
         &self,
@@ -334,7 +347,7 @@ impl Guard {
         signals: &mut StopSignals,
         seen: &mut bool,
     ) -> io::Result<Option<ExitStatus>> {
-        let mut present = true;
+        let (mut present, started) = (true, Instant::now());
         let joins = |admission: Admission| admission.state == ClusterState::Existing;
         let mut joins = ready.first && self.state.admission().is_some_and(joins);
         let mut client_port_stalled = pin!(self.client_port_stalled());
@@ -362,7 +375,8 @@ impl Guard {
                 _ = samples.tick() => {
                     if let Some(pid) = child.id() {
                         let report = monitor.sample(pid, &command::metrics(&self.addresses)).await;
-                        *self.state.resources.lock() = report;
+                        let stall = self.stall(pid, started.elapsed()).await;
+                        *self.state.resources.lock() = ResourceReport { stall, ..report };
                     }
                 }
                 () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {

@@ -101,11 +101,23 @@ pub fn obstacle(member: &Incarnation) -> Option<String> {
 pub fn cause(member: &Incarnation) -> Option<String> {
     match &member.process {
         _ if member.data.is_unreadable() => member.data.risk(),
-        Process::Running { .. } | Process::NotStarted => None,
+        Process::Running { .. } => stall(member).map(|stall| format!("it {stall}")),
+        Process::NotStarted => None,
         Process::Exited { failures: 0, .. } => Some("etcd was stopped".into()),
         Process::Exited { failures, last_words: log_tail, .. } => Some(exited(member, *failures, log_tail)),
         Process::Blocked { why: reason, .. } => Some(format!("it {}", blocked(member, reason))),
     }
+}
+
+/// Describes what a running member that is not serving waits for, as the predicate of a sentence.
+pub fn stall(member: &Incarnation) -> Option<&'static str> {
+    let is_serving = member.report.as_ref().is_some_and(|report| report.ready);
+    member.resources.stall.filter(|_| member.running() && !is_serving).map(|stall| match stall {
+        crate::Stall::Disk => "is waiting for its disk, which is slow or hung",
+        crate::Stall::Dns => {
+            "cannot resolve the names of its peers; check the cluster's DNS, and that NetworkPolicies allow port 53"
+        }
+    })
 }
 
 fn blocked(member: &Incarnation, reason: &str) -> String {

@@ -111,7 +111,11 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
             format!("{known}, but none can confirm the member list yet: {reason}{details}")
         }
     };
-    outage + &rollback_advice
+    let stalls = voters
+        .intact
+        .iter()
+        .filter_map(|member| Some(format!("; {} {}", member.name, start::stall(member)?)));
+    outage + &String::from_iter(stalls) + &rollback_advice
 }
 
 /// Returns the member with the restored data, once no previous member is left.

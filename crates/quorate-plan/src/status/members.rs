@@ -115,6 +115,9 @@ pub(super) fn problem(world: &World, member: &Incarnation) -> Option<String> {
     {
         return Some(format!("{}: {reason}", member.name));
     }
+    if let Some(stall) = start::stall(member) {
+        return Some(format!("{} {stall}", member.name));
+    }
     match &member.process {
         Process::Running { .. } if member.report.is_none() => {
             Some(format!("{} is running but not responding yet", member.name))

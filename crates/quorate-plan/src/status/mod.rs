@@ -27,7 +27,7 @@ pub use self::{
     },
     optional::{OptionalPart, add_failures},
     typed::{ConditionType, Reason, Role},
-    unobserved::unobserved,
+    unobserved::{MAX_AGE, unobserved, with_age},
 };
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Side, World, backups::VerifiedBackup,

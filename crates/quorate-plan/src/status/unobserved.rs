@@ -1,8 +1,26 @@
 //! The status of a cluster that could not be observed.
 
-use jiff::Timestamp;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
 
 use super::{ClusterStatus, ConditionType::Recording, Reason, conditions, fact::Fact};
+
+/// How long a status is shown as current after the reconciler was last known to work. This is twice the time in which another
+/// operator or agent takes over.
+pub const MAX_AGE: Duration = Duration::from_secs(30);
+
+/// Adds the age of the last observation to the `cause` of an outdated status. The age is rounded down, so that a waiting
+/// command does not print a line for every second.
+pub fn with_age(cause: &str, age: Duration) -> String {
+    let step = match age.as_secs() {
+        0..10 => 1,
+        10..120 => 10,
+        _ => 60,
+    };
+    let age = SignedDuration::from_secs((age.as_secs() / step * step).cast_signed());
+    format!("{cause} (last observed {age:#} ago)")
+}
 
 /// Returns the status for a cluster that could not be observed: the previous status, with conditions that
 /// report the error `reason`. No member counts as ready, because none is known to be.

@@ -31,7 +31,7 @@ pub use self::{
     incarnation::{Admission, ClusterState, Draining, Incarnation, MemberTemplate, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
-    resources::{Eviction, Resources, Shortage, Space},
+    resources::{Eviction, Resources, Shortage, Space, Stall},
     time::{CLOCKS_DIFFER, elapsed},
 };
 use super::{

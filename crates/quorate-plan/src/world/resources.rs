@@ -18,6 +18,18 @@ pub struct Resources {
     pub pending_resize: Option<String>,
     /// The file system that holds the member's data, if it was measured.
     pub space: Option<Space>,
+    /// What the running process was last found waiting for. It only explains why a member is not serving.
+    pub stall: Option<Stall>,
+}
+
+/// Something outside etcd that keeps a running member from serving. Guards and agents send it, and an older reconciler
+/// would reject a new variant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stall {
+    /// A thread is blocked in a disk operation.
+    Disk,
+    /// The DNS name of the peers does not resolve.
+    Dns,
 }
 
 /// The capacity of a file system, in bytes.

@@ -5,7 +5,6 @@ use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
-    time::Duration,
 };
 
 use quorate_api::manifest::hosts::HostSpec;
@@ -17,7 +16,6 @@ use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 use super::configure::kernel_tables;
 use crate::hosts::error::{HostsError, Result};
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
@@ -78,7 +76,7 @@ pub(super) async fn server_names(host: &HostSpec, config: Arc<ClientConfig>) -> 
         });
         Some(names.collect())
     };
-    timeout(HANDSHAKE_TIMEOUT, read).await.ok().flatten().ok_or_else(|| {
+    timeout(quorate_etcd::PATIENCE, read).await.ok().flatten().ok_or_else(|| {
         HostsError::Failed(format!("cannot read the server certificate of etcd on {}: try again", host.name))
     })
 }

@@ -129,8 +129,12 @@ impl Admin {
             false => HostsError::Failed(silent.join("\n")),
         })?;
         self.remember(&replica)?;
-        let reason = unelected.map(|reason| format!(" ({reason})")).unwrap_or_default();
-        Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{reason}")) })
+        // A silent agent may be leading.
+        let scope = if silent.is_empty() { "" } else { " among those that respond" };
+        silent.sort();
+        let details = Vec::from_iter(silent.into_iter().chain(unelected)).join("; ");
+        let details = if details.is_empty() { details } else { format!(" ({details})") };
+        Ok(Survey { replica, engine: engine.ok_or(format!("there is no leading agent{scope}{details}")) })
     }
 
     /// Like [`Self::survey`], but retries, for commands that wait anyway. All hosts may be briefly too busy
@@ -326,7 +330,7 @@ fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {
 /// Marks a status as that of a cluster without a leading agent. However well its members are, nothing repairs
 /// them or takes backups.
 pub(super) fn unmanaged(mut status: ClusterStatus, reason: &str) -> ClusterStatus {
-    let message = format!("{reason}, so nothing repairs members or takes backups; check the agents' logs");
+    let message = format!("{reason}, so repairs and backups may have stopped; check the agents' logs");
     for condition in
         status.conditions.iter_mut().filter(|condition| condition.reason() != Some(Reason::Abandoned))
     {

@@ -204,8 +204,7 @@ impl Admin {
                     self.distribute(replica, edit).await
                 }
                 (Err(error), _) => Err(HostsError::Failed(format!(
-                    "{error}, so the cluster cannot be changed: check `quorate status`, and run \
-                     `quorate recover` if a majority of the hosts is permanently lost"
+                    "{error}, so the cluster cannot be changed: check `quorate status`"
                 ))),
             };
             match response {

@@ -13,7 +13,7 @@ use quorate_api::{
     manifest::{Manifest, hosts::HostSpec},
     validate,
 };
-use quorate_etcd::{Endpoint, MemberClient, http::Http};
+use quorate_etcd::{Endpoint, MemberClient, http::Http, patient};
 use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
     Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
@@ -120,7 +120,7 @@ async fn find_members<'h>(hosts: &'h [HostSpec], http: &Http) -> Result<Vec<Runn
         let with_tls = http.credentials().client.as_ref().map(|_| Scheme::Https);
         for scheme in with_tls.into_iter().chain([Scheme::Http]) {
             let url = format!("{}://{}", scheme.name(), host.socket(host.client_port()));
-            let client = MemberClient::new(Endpoint::at(&url), http.clone(), None);
+            let client = patient(MemberClient::new(Endpoint::at(&url), http.clone(), None));
             match client.report().await {
                 Ok(report) => return Ok(Running { host, client, report }),
                 Err(failure) => failures.push(format!("{url}: {}", failure.message)),

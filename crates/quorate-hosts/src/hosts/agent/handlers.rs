@@ -28,7 +28,7 @@ impl Agent {
                     .or(self.replica())
                     .as_deref()
                     .cloned(),
-                status: leading.and_then(|platform| platform.status.borrow().clone()),
+                status: leading.and_then(|platform| platform.status()),
                 unelected: self.election_error.borrow().clone(),
             }),
             Request::Order(agent, replica, order) => {

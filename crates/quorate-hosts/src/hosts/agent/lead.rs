@@ -15,7 +15,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{Agent, BackgroundTask};
+use super::{Agent, BackgroundTask, reachability};
 use crate::hosts::{
     backups::policy,
     client::Agents,
@@ -38,6 +38,11 @@ const EVICT_AFTER: Duration = Duration::from_secs(15);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait after a failed reconcile pass.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long an agent that has yielded leaves the election to the others. They campaign after three seconds without orders.
+const YIELD_DURATION: Duration = Duration::from_secs(10);
+/// The minimum time between two yields of an unreachable agent. If all agents are unreachable, one of them keeps the lead
+/// for long enough to take backups.
+const YIELD_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Agent {
     pub(super) async fn campaign_loop(
@@ -48,13 +53,13 @@ impl Agent {
         let credentials = OperatorCredentials::default();
         loop {
             let mut failure = None;
-            if !self.has_live_leader() {
+            if !self.has_live_leader() && !self.has_yielded_within(YIELD_DURATION) {
                 // A removed host gets no more orders, so it has to fetch the cluster state to learn of its
                 // removal.
                 let (elected, ()) =
                     tokio::join!(Box::pin(self.campaign(agents, &credentials)), self.catch_up(agents));
                 let led = match elected {
-                    Ok(Some(platform)) => Box::pin(self.lead(platform, background_task)).await,
+                    Ok(Some(platform)) => Box::pin(self.lead(platform, agents, background_task)).await,
                     other => other.map(drop),
                 };
                 failure = led.err().map(|error| error.to_string());
@@ -63,6 +68,21 @@ impl Agent {
                 warn!(error = %reason, "no leading agent is reachable, and this agent cannot take over");
             }
             sleep(CAMPAIGN_INTERVAL).await;
+        }
+    }
+
+    fn has_yielded_within(&self, time: Duration) -> bool {
+        self.yielded_at.get().is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Resolves when another agent should lead, because none can reach this one.
+    async fn yield_if_unreachable(&self, agents: &Agents, platform: &HostsPlatform) {
+        loop {
+            reachability::until_unreachable(agents, platform, &self.id()).await;
+            if platform.elected.is_some() && !self.has_yielded_within(YIELD_INTERVAL) {
+                warn!("no other agent can reach this agent; check the firewall and the MTU");
+                return self.yielded_at.set(Some(Instant::now()));
+            }
         }
     }
 
@@ -133,7 +153,12 @@ impl Agent {
 
     /// Runs the reconciler until leadership is lost. Stopping in the middle of a pass is equivalent to a
     /// crash between two steps: the next leading agent continues.
-    async fn lead(&self, platform: HostsPlatform, background_task: &impl BackgroundTask) -> Result<()> {
+    async fn lead(
+        &self,
+        platform: HostsPlatform,
+        agents: &Agents,
+        background_task: &impl BackgroundTask,
+    ) -> Result<()> {
         let platform = Rc::new(platform);
         let (serves, mut generation) = watch::channel(None);
         let work = async {
@@ -155,6 +180,7 @@ impl Agent {
                 biased;
                 () = poll_fn(|_| if platform.is_leader() { Poll::Pending } else { Poll::Ready(()) }) => Ok(()),
                 () = held => Ok(()),
+                () = self.yield_if_unreachable(agents, &platform) => Ok(()),
                 led = work => led,
             };
             self.resign().await;
@@ -211,21 +237,30 @@ struct LeaderDriver<'a> {
 impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
     type Guard = ();
 
+    /// Three times the deadline of the slowest order.
+    const PASS_TIMEOUT: Duration = Duration::from_secs(90);
+
     async fn begin(&mut self, engine: &Engine<&'p HostsPlatform>) -> Turn<()> {
         let platform = engine.platform();
         let may_lead = self.agent.may_lead(&platform.replica().register, platform.elected.is_some());
         if may_lead { Turn::Run(()) } else { Turn::Stop }
     }
 
-    fn retry_after(&mut self, _: &PassError<HostsError>, _: u32) -> Option<Duration> {
+    fn retry_after(&mut self, error: &PassError<HostsError>, _: u32) -> Option<Duration> {
+        if let PassError::TimedOut(_) = error {
+            warn!(%error, "leaving the lead to another agent");
+            self.agent.yielded_at.set(Some(Instant::now()));
+            return None;
+        }
         Some(RETRY_INTERVAL)
     }
 
     fn end(
         &mut self,
-        _: &&'p HostsPlatform,
+        platform: &&'p HostsPlatform,
         result: std::result::Result<&Pass, &ClusterStatus>,
     ) -> ControlFlow<()> {
+        platform.passed_at.set(Instant::now());
         if let Ok(pass) = result {
             policy::notify(&self.serves, &pass.status);
         }

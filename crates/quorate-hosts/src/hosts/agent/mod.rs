@@ -9,6 +9,7 @@ mod handlers;
 mod lead;
 mod member;
 mod ports;
+mod reachability;
 mod report;
 mod seed;
 mod server;
@@ -103,6 +104,8 @@ pub struct Agent {
     last_order_at: Cell<Option<Instant>>,
     leading: RefCell<Option<Rc<HostsPlatform>>>,
     election_error: RefCell<Option<String>>,
+    /// When this agent last stepped down because it could not do a leader's work.
+    yielded_at: Cell<Option<Instant>>,
     /// The foreign lease of the leader key, and since when this agent has seen it without receiving an order.
     foreign_lease: Cell<Option<(i64, Instant)>>,
     listeners: ports::Listeners,
@@ -164,6 +167,7 @@ impl Agent {
             last_order_at: Cell::default(),
             leading: RefCell::default(),
             election_error: RefCell::default(),
+            yielded_at: Cell::default(),
             foreign_lease: Cell::default(),
             listeners: ports::Listeners::default(),
             failures: Failures::default(),

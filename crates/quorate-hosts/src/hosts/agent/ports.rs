@@ -12,10 +12,10 @@ use tokio::{net::TcpStream, time::timeout};
 use crate::hosts::listen::ListenFile;
 use crate::hosts::stored_state::ports;
 
-/// Long enough for one TCP retransmission.
+/// Long enough for one TCP retransmission. Callers try again before they report a port.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How long the ports stay bound if the command that requested the test is killed.
-const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the ports stay bound if the command that requested the test is killed. It outlasts all attempts.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Temporary listeners on etcd's ports. Without a listener, an open port looks the same as a port that a
 /// firewall rejects.

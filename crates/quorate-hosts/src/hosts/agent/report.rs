@@ -38,6 +38,7 @@ impl Agent {
             rotates_password: true,
             oom_killed: None,
             space: None,
+            stall: None,
             failures: self.failures.all(),
             data_fault: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
@@ -74,6 +75,7 @@ impl Agent {
             }
         };
         report.oom_killed = self.members.oom_killed(&name);
+        report.stall = self.members.stall(&name);
         report.space = quorate_member::space(&self.dir.member(&name).data());
         report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
         report.data_fault = DataFault::of(data.contents);

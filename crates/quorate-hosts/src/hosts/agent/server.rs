@@ -26,8 +26,8 @@ use crate::hosts::{
     protocol::{BODY_LIMIT, PARTS, REQUESTS, Request},
 };
 
-/// How long a client has to complete the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a client has to complete the TLS handshake. A client gives up at the same time.
+const HANDSHAKE_TIMEOUT: Duration = quorate_etcd::PATIENCE;
 /// The maximum number of open connections. Unauthenticated clients must not exhaust the file descriptors that
 /// the agent needs for the member's files.
 const CONNECTIONS: usize = 512;

@@ -32,6 +32,7 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Enough to reload a service. A hung hook delays only the hooks of other users.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before running a failed hook again. Several attempts fit into a CA rotation's window.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);

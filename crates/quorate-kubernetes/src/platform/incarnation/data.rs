@@ -25,13 +25,16 @@ pub fn started(member: &MemberView, formed: bool, guard: Option<&GuardState>) ->
 /// How long a new etcd process may take to create its files. Until then, an empty data directory does not
 /// mean data loss.
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// The same until data has been seen. On its first start, etcd queries its peers and waits for several fsyncs.
+const FIRST_START_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Returns whether etcd has written data, and whether that data is still present.
 pub fn data(facts: &Facts<'_>) -> Data {
+    let grace = if facts.member.started() { STARTUP_GRACE_PERIOD } else { FIRST_START_GRACE_PERIOD };
     let starting = facts.guard.is_some_and(|guard| {
         guard.phase == Phase::Running
             && !guard.present
-            && guard.since.is_some_and(|since| elapsed(since, facts.now) < STARTUP_GRACE_PERIOD)
+            && guard.since.is_some_and(|since| elapsed(since, facts.now) < grace)
     });
     let started = !starting && started(facts.member, facts.formed, facts.guard);
     let contents = match contents(facts, started) {

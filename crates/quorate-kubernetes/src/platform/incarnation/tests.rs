@@ -148,6 +148,12 @@ fn a_new_process_may_not_have_created_its_files_yet() {
         (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:58Z")));
     });
     assert!(!young.data.started, "{:?}", young.data);
+    let slow = observed(|fixture| {
+        (fixture.member.object.status, fixture.contents) = (None, Some(Contents::Absent));
+        let guard = fixture.guard.as_mut().unwrap();
+        (guard.present, guard.since) = (false, Some(at("2026-01-01T00:00:30Z")));
+    });
+    assert!(!slow.data.started, "a slow first start is no data loss");
 }
 
 #[test]

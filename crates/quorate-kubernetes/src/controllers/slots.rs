@@ -1,0 +1,33 @@
+//! Limits how many objects are reconciled at once.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{sync::Semaphore, task::JoinSet};
+
+/// How long a reconciliation keeps its slot. The slots bound the use of CPU and memory, and after this time it is only waiting
+/// for a webhook or a member, which must not hold up other clusters.
+const TENURE: Duration = Duration::from_secs(3);
+
+/// The slots of one controller.
+#[derive(Clone)]
+pub(super) struct Slots(Arc<Semaphore>);
+
+/// A slot, which is released when it is dropped or after [`TENURE`].
+pub(super) struct Slot {
+    _holder: JoinSet<()>,
+}
+
+impl Slots {
+    pub(super) fn new(count: usize) -> Self {
+        Self(Arc::new(Semaphore::new(count.max(1))))
+    }
+
+    pub(super) async fn acquire(&self) -> Slot {
+        let (permit, mut holder) = (Arc::clone(&self.0).acquire_owned().await, JoinSet::new());
+        holder.spawn(async move {
+            tokio::time::sleep(TENURE).await;
+            drop(permit);
+        });
+        Slot { _holder: holder }
+    }
+}
