@@ -25,6 +25,8 @@ const onAddedNodes = `  drainPolicy: Replace
 type kubernetes struct {
 	dir, namespace string
 	spec           spec
+	// placement holds more lines of the spec, and documents more objects of the namespace.
+	placement, documents string
 
 	mutex     sync.Mutex
 	published status
@@ -42,11 +44,16 @@ type pod struct {
 }
 
 func onKubernetes(dir string, s spec) platform {
-	return &kubernetes{dir: dir, namespace: fmt.Sprint("robust-", filepath.Base(dir), "-", os.Getpid()), spec: s, pods: map[string]pod{}}
+	return &kubernetes{dir: dir, namespace: fmt.Sprint("robust-", filepath.Base(dir), "-", os.Getpid()), spec: s, placement: onAddedNodes, pods: map[string]pod{}}
 }
 
 // kubernetes returns the platform, in the scenarios for Kubernetes.
-func (c *cluster) kubernetes() *kubernetes { return c.platform.(*kubernetes) }
+func (c *cluster) kubernetes() *kubernetes {
+	if cloud, ok := c.platform.(cloud); ok {
+		return cloud.kubernetes
+	}
+	return c.platform.(*kubernetes)
+}
 
 func (k *kubernetes) command(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, *kubectlBinary, append([]string{"--namespace", k.namespace}, args...)...)
@@ -94,9 +101,9 @@ func (k *kubernetes) resetNodes() error {
 }
 
 func (k *kubernetes) create(ctx context.Context, background *sync.WaitGroup) error {
-	text, err := k.spec.manifest(onAddedNodes)
+	text, err := k.spec.manifest(k.placement)
 	path := filepath.Join(k.dir, "cluster.yaml")
-	if err = errors.Join(err, os.WriteFile(path, []byte(text), 0o600), k.resetNodes()); err != nil {
+	if err = errors.Join(err, os.WriteFile(path, []byte(text+k.documents), 0o600), k.resetNodes()); err != nil {
 		return err
 	}
 	if err := errors.Join(k.kubectl("create", "namespace", k.namespace), k.kubectl("apply", "--filename", path)); err != nil {
@@ -163,7 +170,7 @@ func (k *kubernetes) shutDown() error {
 		k.kubectl("delete", "namespace", k.namespace, "--wait=false"), k.get(&volumes, "persistentvolumes"),
 	}
 	for _, volume := range volumes.Items {
-		if claim := volume.Spec.ClaimRef; claim.Namespace == k.namespace {
+		if claim := volume.Spec.ClaimRef; claim.Namespace == k.namespace && volume.Spec.Local.Path != "" {
 			errs = append(errs, linkLog(filepath.Join(volume.Spec.Local.Path, "data"), filepath.Join(k.dir, "wal", claim.Name)))
 		}
 	}

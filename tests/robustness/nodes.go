@@ -15,6 +15,7 @@ var kubernetesScenarios = []scenario{
 	{"move", onKubernetes, spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{replaceLeader}},
 	{"power-loss", onKubernetes, spec{minor: "3.7", extraArgs: shortLog}, traffic.EtcdPutDeleteLease, []operation{powerLoss}},
 	{"partition", onKubernetes, spec{minor: "3.6", extraArgs: shortLog}, traffic.Kubernetes, []operation{cutOffFromPeers, cutOffFromAll}},
+	{"cloud", onCloud, spec{minor: "3.6", auth: "Enabled", extraArgs: shortLog}, traffic.Kubernetes, []operation{drainAll, powerLoss}},
 }
 
 var drain = operation{"drain the leader's node", func(_ context.Context, c *cluster, before members) (proof, error) {
