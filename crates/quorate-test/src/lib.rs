@@ -46,6 +46,7 @@ pub mod rows;
 pub mod scenario;
 pub mod schema;
 pub mod shell;
+pub mod slow;
 pub mod source;
 pub mod sweep;
 pub mod systemd;

@@ -5,5 +5,6 @@ mod hosts_safety;
 mod isolation;
 mod monitoring;
 mod scenarios;
+mod slow;
 mod sweep_hosts;
 mod systemd;

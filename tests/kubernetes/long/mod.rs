@@ -20,6 +20,7 @@ mod e2e_resources;
 mod e2e_restored_clients;
 mod e2e_safety;
 mod e2e_scenarios;
+mod e2e_slow;
 mod e2e_sweep;
 mod mixed_versions;
 mod upgrades;

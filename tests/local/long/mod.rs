@@ -8,6 +8,7 @@ mod isolation;
 mod restored_clients;
 mod restores;
 mod scenarios;
+mod slow;
 mod stores;
 mod sweep;
 mod versions;

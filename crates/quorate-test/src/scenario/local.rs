@@ -18,6 +18,10 @@ impl Platform for Up {
         self.apply(&fields.join(", "), manifest);
     }
 
+    fn program(&self) -> std::path::PathBuf {
+        self.quorate.clone()
+    }
+
     fn flags(&self, command: &str) -> Vec<String> {
         let store = self.dir().with_file_name("store");
         let mut flags = vec![format!("--dir={}", self.dir().display())];

@@ -7,10 +7,12 @@ pub mod hosts;
 pub mod isolation;
 pub mod kubernetes;
 pub mod local;
+mod watch;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    path::PathBuf,
     process::{Command, Output},
     thread::sleep,
     time::Instant,
@@ -18,14 +20,17 @@ use std::{
 
 use quorate_plan::status::{ClusterStatus, MemberStatus};
 
-use self::client::{Contents, Endpoint, Files, Keys, Login};
+use self::{
+    client::{Contents, Endpoint, Files, Keys, Login},
+    watch::Watch,
+};
 use crate::{MILLIS, SECONDS, up::quorate_path, users::user};
 
 /// The user that the scenario adds, and the only prefix that it may access.
 pub const USER: &str = "app";
 const PREFIX: &str = "/app/";
 /// The timeout of a command or a wait, in seconds. It detects hangs and is not a speed limit.
-const TIMEOUT: u64 = 180;
+const TIMEOUT: u64 = 400;
 
 /// The security settings of the cluster.
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +46,11 @@ pub trait Platform {
 
     /// Applies the manifest of an EtcdUser to the cluster that was created with `fields`.
     fn add_user(&mut self, fields: &[&str], manifest: &str);
+
+    /// Returns the `quorate` binary.
+    fn program(&self) -> PathBuf {
+        quorate_path()
+    }
 
     /// Returns the flags that a command needs to find the cluster, the backup store and etcd.
     fn flags(&self, command: &str) -> Vec<String>;
@@ -74,9 +84,20 @@ pub trait Platform {
 
 /// Runs the scenario.
 pub fn run(platform: &mut dyn Platform, setup: Setup) {
+    run_steps(platform, setup, &[], false);
+}
+
+/// Runs the scenario with TLS, authentication and more `fields` in the spec. While the cluster keeps its data, no condition may
+/// report a fault, and no member may restart without a request.
+pub fn run_strictly(platform: &mut dyn Platform, fields: &'static [&'static str]) {
+    run_steps(platform, Setup { tls: true, auth: true }, fields, true);
+}
+
+fn run_steps(platform: &mut dyn Platform, setup: Setup, fields: &'static [&'static str], is_strict: bool) {
     let mut scenario = Scenario {
         platform,
         setup,
+        fields,
         status: ClusterStatus::default(),
         keys: Keys::new(),
         backed_up: Keys::new(),
@@ -98,9 +119,23 @@ pub fn run(platform: &mut dyn Platform, setup: Setup) {
         let start = Instant::now();
         println!("--- step {name}");
         let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let keeps_data = !["create", "restore", "recover"].contains(&name);
+            let before = (is_strict && keeps_data).then(|| {
+                let (status, restarted) = (
+                    prepared(scenario.platform, &["status", "-o", "json"]),
+                    (name == "restart").then(|| scenario.leader().name),
+                );
+                (scenario.processes(), Watch::start(status, restarted))
+            });
             step(&mut scenario);
             scenario.write(name);
             scenario.check();
+            if let Some((before, watch)) = before {
+                watch.assert_no_fault();
+                let mut restarted = scenario.processes();
+                restarted.retain(|member, process| before.get(member).is_some_and(|known| known != process));
+                assert_eq!(restarted.len(), usize::from(name == "restart"), "restarted: {restarted:?}");
+            }
         }));
         if let Err(panic) = outcome {
             let status = printed(&scenario.command(&["status", "-o", "wide"]));
@@ -117,6 +152,8 @@ type Step = fn(&mut Scenario<'_>);
 struct Scenario<'p> {
     platform: &'p mut dyn Platform,
     setup: Setup,
+    /// The fields of the spec besides those of `setup`.
+    fields: &'static [&'static str],
     /// The status after the last step.
     status: ClusterStatus,
     keys: Keys,
@@ -258,7 +295,16 @@ impl Scenario<'_> {
         } else {
             "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}"
         };
-        [tls].into_iter().chain(self.setup.auth.then_some("auth: {mode: Enabled}")).collect()
+        let auth = self.setup.auth.then_some("auth: {mode: Enabled}");
+        [tls].into_iter().chain(auth).chain(self.fields.iter().copied()).collect()
+    }
+
+    fn processes(&self) -> BTreeMap<String, String> {
+        self.status
+            .members
+            .iter()
+            .map(|member| (member.name.clone(), self.platform.process(member)))
+            .collect()
     }
 
     fn login(&self, files: &Files) -> Result<Login, String> {
@@ -312,9 +358,18 @@ impl Scenario<'_> {
 
 /// Runs `quorate` on the cluster.
 fn command(platform: &dyn Platform, arguments: &[&str]) -> Output {
+    prepared(platform, arguments).output().unwrap()
+}
+
+fn prepared(platform: &dyn Platform, arguments: &[&str]) -> Command {
     let mut command = Command::new("timeout");
-    command.arg(TIMEOUT.to_string()).arg(quorate_path()).args(arguments).args(platform.flags(arguments[0]));
-    command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD").output().unwrap()
+    command
+        .arg(TIMEOUT.to_string())
+        .arg(platform.program())
+        .args(arguments)
+        .args(platform.flags(arguments[0]));
+    command.env_remove("QUORATE_DIR").env_remove("QUORATE_ETCD");
+    command
 }
 
 /// Returns the ID of each member by name.

@@ -1,5 +1,7 @@
 //! What the status says about disks that wait, fail or fill up.
 
+use std::process::Command;
+
 use quorate_test::{
     SECONDS,
     kubernetes::{
@@ -7,6 +9,7 @@ use quorate_test::{
         namespace::TestNamespace,
         pressure::write_values,
     },
+    slow::Fault,
 };
 use serde_json::Value;
 
@@ -52,6 +55,24 @@ fn a_disk_that_is_intact_is_never_given_up() {
     let message = progress(namespace, "kubectl delete pod");
     let command = Vec::from_iter(message.split('`').nth(1).unwrap().split(' ').skip(1));
     kubectl.must(&command, "");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(namespace.names(), names);
+}
+
+#[test]
+fn a_hung_disk_is_named_and_its_member_is_kept() {
+    let site = site("quorate-hung-disk", &NODES[..3]);
+    site.apply(&[]);
+    let (namespace, names) = (&site.namespace, site.namespace.names());
+    let volume = namespace
+        .kubectl
+        .must(&["get", "pvc", &namespace.follower(), "--output=jsonpath={.spec.volumeName}"], "");
+    let control = |verb| format!("$QUORATE_DISKS {verb} {volume} >&2");
+    let frozen = Fault::between(Command::new("sh"), &control("freeze"), &control("thaw"));
+    write_values(namespace, 1, 1);
+    reported(namespace, "Degraded", "True MembersUnhealthy", "is waiting for its disk");
+
+    drop(frozen);
     namespace.wait_ready("demo", 3);
     assert_eq!(namespace.names(), names);
 }

@@ -20,6 +20,26 @@ spec:
   ingress: [{from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: quorate-system}}}]}]
 ";
 
+const NO_DNS: &str = "
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: no-dns}
+spec: {podSelector: {}, policyTypes: [Egress], egress: [{to: [{podSelector: {}}]}]}
+";
+
+#[test]
+fn a_member_that_cannot_resolve_its_peers_names_dns() {
+    let namespace = TestNamespace::with_cluster("quorate-no-dns", 3);
+    let names = namespace.names();
+    namespace.kubectl.must(&["apply", "--filename", "-"], NO_DNS);
+    namespace.delete_pod(&namespace.follower());
+    reported(&namespace, "Degraded", "True MembersUnhealthy", "cannot resolve the names of its peers");
+
+    namespace.kubectl.must(&["delete", "networkpolicy", "no-dns"], "");
+    namespace.wait_ready("demo", 3);
+    assert_eq!(namespace.names(), names);
+}
+
 #[test]
 fn a_dns_cache_interrupts_no_client() {
     let namespace = TestNamespace::with_cluster("quorate-dns", 3);

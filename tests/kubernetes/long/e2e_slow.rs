@@ -1,0 +1,124 @@
+//! An API server whose admission webhooks delay or block the operator's writes.
+
+use std::{cell::RefCell, net::TcpListener};
+
+use quorate_plan::status::ClusterStatus;
+use quorate_test::{
+    SECONDS,
+    etcd::wait_until,
+    kubectl::Namespace,
+    kubernetes::namespace::TestNamespace,
+    output::{assert_contains_all, assert_exit_code},
+    scenario::run_strictly,
+    up::command,
+};
+use serde_json::json;
+
+const SYSTEM: &str = "quorate-system";
+const TIMED_OUT: i32 = 5;
+
+/// A webhook that never responds, so that each write of the operator takes until the webhook's timeout.
+struct Webhook {
+    owner: Namespace,
+    _silent: TcpListener,
+}
+
+impl Webhook {
+    /// With the failure policy `Ignore`, the write then succeeds.
+    fn install(namespaces: &[&str], seconds: u32, policy: &str) -> Self {
+        let (owner, silent) =
+            (Namespace::create("quorate-webhook"), TcpListener::bind("127.0.0.1:0").unwrap());
+        let selector =
+            json!({ "key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces });
+        let is_operator = format!("request.userInfo.username == 'system:serviceaccount:{SYSTEM}:quorate'");
+        let rule = json!({
+            "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"], "scope": "Namespaced",
+            "operations": ["CREATE", "UPDATE", "DELETE"],
+        });
+        let configuration = json!({
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingWebhookConfiguration",
+            "metadata": { "name": owner.name() },
+            "webhooks": [{
+                "name": "slow.example.com",
+                "clientConfig": { "url": format!("https://{}", silent.local_addr().unwrap()) },
+                "rules": [rule],
+                "namespaceSelector": { "matchExpressions": [selector] },
+                "matchConditions": [{ "name": "operator", "expression": is_operator }],
+                "timeoutSeconds": seconds,
+                "failurePolicy": policy,
+                "sideEffects": "None",
+                "admissionReviewVersions": ["v1"],
+            }],
+        });
+        owner.must(&["create", "--filename=-"], &configuration.to_string());
+        Self { owner, _silent: silent }
+    }
+}
+
+impl Drop for Webhook {
+    fn drop(&mut self) {
+        self.owner.run(&["delete", "validatingwebhookconfiguration", self.owner.name()], "");
+    }
+}
+
+fn operator_restarts(namespace: &TestNamespace) -> String {
+    let output = "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}";
+    namespace.kubectl.must(&["get", "pods", "--namespace", SYSTEM, output], "")
+}
+
+#[test]
+fn every_operation_with_4_s_for_each_write() {
+    let mut namespace = TestNamespace::new("quorate-slow");
+    let restarts = operator_restarts(&namespace);
+    let _webhook = Webhook::install(&[namespace.kubectl.name(), SYSTEM], 4, "Ignore");
+    run_strictly(&mut namespace, &[]);
+
+    let member = namespace.follower();
+    let deleted = namespace.pod_uid(&member);
+    namespace.delete_pod(&member);
+    wait_until("the Pod returns", || namespace.pod_uid(&member) != deleted && namespace.pod_ready(&member));
+    assert_eq!(operator_restarts(&namespace), restarts, "the operator lost its Lease");
+}
+
+#[test]
+fn a_status_is_outdated_while_no_operator_can_renew_the_lease() {
+    let namespace = TestNamespace::with_cluster("quorate-leaderless", 3);
+    let (names, flag) = (namespace.names(), format!("--namespace={}", namespace.kubectl.name()));
+    let webhook = Webhook::install(&[SYSTEM], 30, "Fail");
+    let message = RefCell::default();
+    wait_until("the status is outdated", || {
+        let status: ClusterStatus =
+            serde_json::from_str(&namespace.quorate(&["status", "-o", "json"])).unwrap();
+        message.replace(status.condition("Ready").unwrap().message.clone());
+        !status.is("Available") && message.borrow().contains("no operator has renewed its Lease")
+    });
+    assert_contains_all(&message.borrow(), &["API server", "last observed"]);
+    let waited = command(&["scale", "3", "--wait", "--timeout=1", &flag], None);
+    assert_contains_all(&assert_exit_code(&waited, TIMED_OUT), &["no operator has renewed its Lease"]);
+
+    drop(webhook);
+    namespace.quorate(&["scale", "3", "--wait"]);
+    assert_eq!(namespace.names(), names);
+}
+
+#[test]
+fn a_hung_webhook_holds_up_only_its_own_clusters() {
+    let (hung, other) = (TestNamespace::with_cluster("quorate-hung", 3), TestNamespace::new("quorate-other"));
+    let names = hung.names();
+    hung.quorate(&["restart", "--all"]);
+    let webhook = Webhook::install(&[hung.kubectl.name()], 30, "Fail");
+    // More clusters than the operator has workers.
+    let waiting = Vec::from_iter((1..=9).map(|number| format!("waiting-{number}")));
+    waiting.iter().for_each(|name| hung.apply(name, "size: 3"));
+    other.apply("demo", "size: 3");
+    other.wait_ready("demo", 3);
+
+    let names_to_delete = waiting.iter().map(String::as_str);
+    hung.kubectl.must(&Vec::from_iter(["delete", "etcdcluster"].into_iter().chain(names_to_delete)), "");
+    drop(webhook);
+    hung.wait("demo", "the restart is done", SECONDS(120), |status| {
+        status.is("Ready") && status.operation.is_none()
+    });
+    assert_eq!(hung.names(), names);
+}
