@@ -55,6 +55,12 @@ rbac:
   # -- Allow the operator to read Nodes, PersistentVolumes and StorageClasses. If false, it cannot detect failed nodes,
   # zones or local volumes, and does not expand volumes.
   clusterReads: true
+  # -- The built-in roles that may create, change and delete clusters, backups and users: `[admin]`, or `[edit]` for both
+  # `edit` and `admin`. By default, they and `view` can only read them.
+  aggregateEditTo: []
+
+# -- Refuse to delete an EtcdCluster with the label `quorate.dev/protected: "true"`, its namespace, and the CRDs.
+deletionProtection: false
 
 serviceAccount:
   # -- Create the ServiceAccount.

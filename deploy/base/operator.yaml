@@ -141,6 +141,42 @@ rules:
   resources: [storageclasses]
   verbs: [get]
 ---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: quorate-view
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+- apiGroups: [quorate.dev]
+  resources: [etcdclusters, etcdbackups, etcdusers]
+  verbs: [get, list, watch]
+---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: quorate-edit
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+rules:
+- apiGroups: [quorate.dev]
+  resources: [etcdclusters, etcdbackups, etcdusers]
+  verbs: [get, list, watch, create, update, patch, delete, deletecollection]
+- apiGroups: [quorate.dev]
+  resources: [etcdclusters/scale]
+  verbs: [get, update, patch]
+# Restarts and replacements are requested with annotations.
+- apiGroups: [quorate.dev]
+  resources: [etcdmembers]
+  verbs: [get, list, watch, patch]
+---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

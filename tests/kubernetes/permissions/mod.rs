@@ -14,7 +14,7 @@ const NAMESPACE: &str = "quorate-system";
 /// API group, resource with its subresource, and verb.
 pub type Permission = (String, String, String);
 
-/// Returns the permissions that the manifest's roles of this kind grant.
+/// Returns the permissions that the manifest's roles of this kind grant to the operator.
 pub fn granted(kind: &str) -> BTreeSet<Permission> {
     let manifest = include_str!("../../../deploy/quorate.yaml");
     let texts = |list: &Value| -> Vec<String> {
@@ -23,7 +23,9 @@ pub fn granted(kind: &str) -> BTreeSet<Permission> {
     let mut all = BTreeSet::new();
     for document in yaml::documents(manifest) {
         let object: Value = yaml::from_str(&document).unwrap();
-        if object["kind"] != kind {
+        let is_for_users =
+            ["quorate-view", "quorate-edit"].iter().any(|name| object["metadata"]["name"] == *name);
+        if object["kind"] != kind || is_for_users {
             continue;
         }
         for rule in object["rules"].as_array().unwrap() {

@@ -89,7 +89,7 @@ fn releases_share_no_object_wherever_they_are_installed() {
     for watched in ["null", "{quorate-system,team-a}"] {
         let mut taken = BTreeMap::new();
         for (name, namespace) in releases {
-            let values = format!("crds.install=false,watchNamespaces={watched}");
+            let values = format!("crds.install=false,deletionProtection=true,watchNamespaces={watched}");
             let render = ["template", name, "charts/quorate", "--namespace", namespace, "--set", &values];
             let all = objects(&output_text(&run(&helm, &render)).unwrap());
             let container = &only(&all, "Deployment")["spec"]["template"]["spec"]["containers"][0];

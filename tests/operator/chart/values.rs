@@ -18,7 +18,8 @@ fn compare(at: &str, values: &Value, schema: &Value, wrong: &mut Vec<String>) {
             value.is_boolean() || value.is_number() || value.as_str().is_some_and(|text| !text.is_empty());
         let is_required =
             schema["required"].as_array().is_some_and(|all| all.iter().any(|item| item == name));
-        if (is_group || has_default) != is_required {
+        // A missing switch is off. A new one must be optional, or `helm upgrade --reuse-values` would fail.
+        if *value != false && (is_group || has_default) != is_required {
             wrong.push(format!(
                 "{at}.{name}: the schema must require a value if and only if its default is not empty"
             ));

@@ -3,3 +3,4 @@
 mod cluster_chart;
 mod gitops;
 mod operator_chart;
+mod teams;

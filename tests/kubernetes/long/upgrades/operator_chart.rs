@@ -66,7 +66,10 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let path = "jsonpath={.status.readyReplicas} {.spec.template.spec.containers[0].args}";
     let deployment = ["get", "deployment/quorate", "--namespace", release.namespace(), "--output", path];
     assert_eq!(clusters.must(&deployment, ""), r#"2 ["operator","--log-format=json"]"#);
-    assert_eq!(roles(), named, "the upgrade must keep the names of the RBAC objects");
+    // The older chart has no roles for teams.
+    let is_of_operator = |name: &&str| !name.ends_with("-view") && !name.ends_with("-edit");
+    let kept = Vec::from_iter(roles().lines().filter(is_of_operator).map(str::to_owned));
+    assert_eq!(kept, Vec::from_iter(named.lines()), "the upgrade must keep the names of the RBAC objects");
     done("upgraded, with two replicas and the newer CRD");
     release.run(&["test", "quorate"]);
     done("helm test");

@@ -11,6 +11,8 @@ etcdImage:
 fullnameOverride: etcd-operator
 clusterDomain: example.internal
 crds: {install: false}
+rbac: {aggregateEditTo: [admin]}
+deletionProtection: true
 serviceAccount: {name: etcd, annotations: {example.com/role: etcd}}
 namespace: {create: true}
 log: {format: json, level: "info,kube=debug"}

@@ -213,6 +213,49 @@ rules:
   resources: [storageclasses]
   verbs: [get]
 ---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: quorate-system:etcd-operator-view
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+  annotations:
+    example.com/contact: storage
+rules:
+- apiGroups: [quorate.dev]
+  resources: [etcdclusters, etcdbackups, etcdusers]
+  verbs: [get, list, watch]
+---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: quorate-system:etcd-operator-edit
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+  annotations:
+    example.com/contact: storage
+rules:
+- apiGroups: [quorate.dev]
+  resources: [etcdclusters, etcdbackups, etcdusers]
+  verbs: [get, list, watch, create, update, patch, delete, deletecollection]
+- apiGroups: [quorate.dev]
+  resources: [etcdclusters/scale]
+  verbs: [get, update, patch]
+# Restarts and replacements are requested with annotations.
+- apiGroups: [quorate.dev]
+  resources: [etcdmembers]
+  verbs: [get, list, watch, patch]
+---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -502,6 +545,129 @@ spec:
         regex: quorate_events_total
         sourceLabels:
         - __name__
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: etcd-operator-clusters.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  matchConstraints:
+    objectSelector: {matchLabels: {quorate.dev/protected: "true"}}
+    resourceRules:
+    - {operations: [DELETE], apiGroups: [quorate.dev], apiVersions: ["*"], resources: [etcdclusters]}
+  validations:
+  - expression: "false"
+    reason: Forbidden
+    message: the cluster is protected; to delete it, first remove its label quorate.dev/protected
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: etcd-operator-namespaces.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  # The parameters are the protected clusters in the namespace. Without their CRD, every namespace must remain deletable.
+  paramKind: {apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster}
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - {operations: [DELETE], apiGroups: [""], apiVersions: [v1], resources: [namespaces]}
+  validations:
+  - expression: "false"
+    reason: Forbidden
+    messageExpression: >-
+      "the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: etcd-operator-crds.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  matchConstraints:
+    resourceRules:
+    - operations: [DELETE]
+      apiGroups: [apiextensions.k8s.io]
+      apiVersions: ["*"]
+      resources: [customresourcedefinitions]
+      resourceNames: [etcdbackups.quorate.dev, etcdclusters.quorate.dev, etcdmembers.quorate.dev, etcdusers.quorate.dev]
+  validations:
+  - expression: "false"
+    reason: Forbidden
+    message: deleting this CRD would delete all of its objects; first set deletionProtection=false in Quorate's chart
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: etcd-operator-clusters.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  policyName: etcd-operator-clusters.quorate-system
+  validationActions: [Deny]
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: etcd-operator-namespaces.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  policyName: etcd-operator-namespaces.quorate-system
+  validationActions: [Deny]
+  paramRef:
+    selector: {matchLabels: {quorate.dev/protected: "true"}}
+    parameterNotFoundAction: Allow
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: etcd-operator-crds.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  policyName: etcd-operator-crds.quorate-system
+  validationActions: [Deny]
 ---
 # Source: quorate/templates/tests/status.yaml
 # Checks that the image runs, that the CRDs are installed, and that the operator's ServiceAccount can list EtcdClusters.

@@ -1,0 +1,76 @@
+{{- /*
+A policy that denies every deletion that it matches, and its binding. Takes a dict with `root` and `resource`.
+A policy's name cannot contain the colon of quorate.clusterName, but no namespace name can contain a dot either.
+*/ -}}
+{{- define "quorate.denyDeletion" }}
+{{- $name := printf "%s-%s.%s" (include "quorate.fullname" .root) .resource .root.Release.Namespace }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  {{- include "quorate.marks" (dict "root" .root) | nindent 2 }}
+spec:
+  {{- include (printf "quorate.protect.%s" .resource) . | nindent 2 }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}
+  {{- include "quorate.marks" (dict "root" .root) | nindent 2 }}
+spec:
+  policyName: {{ $name }}
+  validationActions: [Deny]
+  {{- if eq .resource "namespaces" }}
+  paramRef:
+    selector: {matchLabels: {quorate.dev/protected: "true"}}
+    parameterNotFoundAction: Allow
+  {{- end }}
+{{- end }}
+
+{{- define "quorate.protect.clusters" -}}
+matchConstraints:
+  objectSelector: {matchLabels: {quorate.dev/protected: "true"}}
+  resourceRules:
+  - {operations: [DELETE], apiGroups: [quorate.dev], apiVersions: ["*"], resources: [etcdclusters]}
+validations:
+- expression: "false"
+  reason: Forbidden
+  message: the cluster is protected; to delete it, first remove its label quorate.dev/protected
+{{- end }}
+
+{{- /* A namespace that is being deleted would keep its protected EtcdCluster, but lose the Pods, PVCs and Secrets. */ -}}
+{{- define "quorate.protect.namespaces" -}}
+# The parameters are the protected clusters in the namespace. Without their CRD, every namespace must remain deletable.
+paramKind: {apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster}
+failurePolicy: Ignore
+matchConstraints:
+  resourceRules:
+  - {operations: [DELETE], apiGroups: [""], apiVersions: [v1], resources: [namespaces]}
+validations:
+- expression: "false"
+  reason: Forbidden
+  messageExpression: >-
+    "the EtcdCluster " + params.metadata.name + " is protected; to delete the namespace, first remove its label quorate.dev/protected"
+{{- end }}
+
+{{- /* Kubernetes deletes the objects of a deleted CRD without admission control. */ -}}
+{{- define "quorate.protect.crds" -}}
+matchConstraints:
+  resourceRules:
+  - operations: [DELETE]
+    apiGroups: [apiextensions.k8s.io]
+    apiVersions: ["*"]
+    resources: [customresourcedefinitions]
+    resourceNames: [etcdbackups.quorate.dev, etcdclusters.quorate.dev, etcdmembers.quorate.dev, etcdusers.quorate.dev]
+validations:
+- expression: "false"
+  reason: Forbidden
+  message: deleting this CRD would delete all of its objects; first set deletionProtection=false in Quorate's chart
+{{- end }}
+
+{{- if .Values.deletionProtection }}
+{{- range list "clusters" "namespaces" "crds" }}
+{{- include "quorate.denyDeletion" (dict "root" $ "resource" .) }}
+{{- end }}
+{{- end }}
