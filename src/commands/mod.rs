@@ -19,6 +19,7 @@ mod inspect;
 mod join;
 mod keys;
 mod kubernetes;
+mod linux;
 mod live;
 mod manifest;
 mod manual;

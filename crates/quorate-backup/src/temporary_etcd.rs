@@ -186,6 +186,9 @@ impl TemporaryEtcd {
         let reserve = || reserve_port().map_err(|error| ToolError::NotRun(binaries.etcd.clone(), error));
         let reserved = [reserve()?, reserve()?, reserve()?];
         let [client_port, peer_port, http_port] = reserved.each_ref().map(|(port, _)| *port);
+        // macOS lets no second socket bind a reserved port.
+        #[cfg(not(target_os = "linux"))]
+        drop(reserved);
         let client_url = format!("https://127.0.0.1:{client_port}");
         let peer_url = format!("https://127.0.0.1:{peer_port}");
         let file = |name: &str| private_dir.join(name).display().to_string();

@@ -34,7 +34,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Returns the time since boot. `Instant` does not advance while a machine is suspended, so its agent would
 /// resume and still consider itself the leader.
 fn boot_time() -> Duration {
-    clock_gettime(ClockId::Boottime).try_into().unwrap_or(Duration::MAX)
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::Boottime;
+    // On macOS, this clock includes the time asleep.
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::Monotonic;
+    clock_gettime(clock).try_into().unwrap_or(Duration::MAX)
 }
 
 /// The right to act as the leading agent.

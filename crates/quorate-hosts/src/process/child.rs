@@ -13,9 +13,11 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError, identity};
+#[cfg(target_os = "linux")]
+use rustix::process::{PidfdFlags, pidfd_open, pidfd_send_signal};
 use rustix::{
     io::Errno,
-    process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal},
+    process::{Pid, Signal, kill_process},
 };
 use serde::{Deserialize, Serialize};
 
@@ -89,10 +91,14 @@ impl ProcessId {
         let Some(pid) = Pid::from_raw(self.pid) else { return Ok(()) };
         // Open the pidfd first and check the identity afterwards, so that PID reuse cannot redirect the
         // signal.
+        #[cfg(target_os = "linux")]
         let process = pidfd_open(pid, PidfdFlags::empty());
         if !self.exists().map_err(io::Error::other)? {
             return Ok(());
         }
+        #[cfg(not(target_os = "linux"))]
+        let sent = kill_process(pid, signal);
+        #[cfg(target_os = "linux")]
         let sent = match process.and_then(|process| pidfd_send_signal(process, signal)) {
             // Linux has no pidfds before 5.3, and a seccomp filter may hide them behind any error. `kill` reaches
             // another process only if the PID is reused in the instant after the check.
