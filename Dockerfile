@@ -4,28 +4,29 @@
 #   docker build --target registrator --tag quorate-registrator:dev .
 #
 # `make image` runs these commands with the build arguments below. The file works with both the classic builder and BuildKit.
-# To build for another architecture, use `docker buildx build --platform linux/arm64`, or `--build-arg TARGETARCH=arm64`.
-# The binary is cross-compiled, without emulation.
+# To build for another architecture, use `TARGETARCH=arm64 make image`, or `docker buildx build --platform linux/arm64`.
+# That needs BuildKit. The binary is cross-compiled, without emulation.
 
 ARG RUST_IMAGE=rust:1.95-bookworm
 
 # The workspace's Cargo manifests, with empty source files.
-FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS manifests
+FROM --platform=${BUILDPLATFORM:-linux} ${RUST_IMAGE} AS manifests
 WORKDIR /quorate
 COPY Cargo.toml Cargo.lock ./
 COPY crates crates
 RUN for crate in . crates/*/; do rm -rf "$crate/src" "$crate/tests" && mkdir "$crate/src" && touch "$crate/src/lib.rs"; done && \
     mkdir src/bin && echo 'fn main() {}' | tee src/bin/quorate.rs >src/bin/registrator.rs
 
-FROM --platform=${BUILDPLATFORM:-linux/amd64} ${RUST_IMAGE} AS build
+FROM --platform=${BUILDPLATFORM:-linux} ${RUST_IMAGE} AS build
 ARG TARGETARCH
 WORKDIR /quorate
 ENV CARGO_TARGET_DIR=/target
 RUN packages="ca-certificates gcc libc6-dev python3"; \
-    if [ "${TARGETARCH:-amd64}" = arm64 ] && [ "$(uname -m)" != aarch64 ]; then \
-      packages="$packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross"; \
-      ! command -v rustup >/dev/null || rustup target add aarch64-unknown-linux-gnu; \
-    fi; \
+    case ${TARGETARCH}:$(uname -m) in \
+      arm64:x86_64) packages="$packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross" cross=aarch64 ;; \
+      amd64:aarch64) packages="$packages gcc-x86-64-linux-gnu libc6-dev-amd64-cross" cross=x86_64 ;; \
+    esac; \
+    { [ -z "$cross" ] || ! command -v rustup >/dev/null || rustup target add "$cross-unknown-linux-gnu"; } && \
     apt-get update && apt-get install -y --no-install-recommends $packages && rm -rf /var/lib/apt/lists/*
 
 # Compile the dependencies before copying the source code, so that this layer stays cached until a manifest changes.

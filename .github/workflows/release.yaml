@@ -12,7 +12,7 @@ jobs:
   version:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: scripts/release check "$GITHUB_REF_NAME"
 
   check:
@@ -29,11 +29,11 @@ jobs:
     container: { image: "rust:1.95-bookworm", options: --init }
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # The checkout belongs to another user than the container's, and the build reads its commit.
       - run: git config --global --add safe.directory "$PWD"
       - run: scripts/release build
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: build-${{ matrix.runner }}
           path: ${{ env.RELEASE_DIR }}/build
@@ -49,18 +49,18 @@ jobs:
       id-token: write
       attestations: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # scripts/tool installs Helm with micromamba.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: { init-shell: none }
       - uses: sigstore/cosign-installer@v3
       # skopeo, Helm and cosign all read Docker's credentials.
-      - uses: docker/login-action@v3
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ github.token }}
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: build-*
           path: ${{ env.RELEASE_DIR }}/build
@@ -70,17 +70,17 @@ jobs:
           scripts/release publish "ghcr.io/$GITHUB_REPOSITORY_OWNER"
           cat "$RELEASE_DIR/outputs" >>"$GITHUB_OUTPUT"
       - run: scripts/release sign
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ steps.publish.outputs.registry }}/quorate
           subject-digest: ${{ steps.publish.outputs.quorate }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-name: ${{ steps.publish.outputs.registry }}/quorate-registrator
           subject-digest: ${{ steps.publish.outputs.quorate-registrator }}
           push-to-registry: true
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/attest-build-provenance@v3
         with:
           subject-path: ${{ env.RELEASE_DIR }}/assets/*
       - run: scripts/release announce

@@ -1,4 +1,4 @@
-//! Checks of the repository itself: the manual, the order of modules, and the scripts that run the tests.
+//! Checks of the repository itself: the manual, the order of modules, and the scripts that test and release.
 
 #![allow(
     clippy::unwrap_used,
@@ -11,7 +11,10 @@
 mod checkout;
 mod directions;
 mod docs;
+mod images;
 mod layout;
+mod long;
 mod purity;
+mod release;
 mod results;
 mod suites;

@@ -3,13 +3,13 @@ description: Installs Rust and the installers that scripts/tool uses, and restor
 runs:
   using: composite
   steps:
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v6
       with: { go-version: stable, cache: false }
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: { init-shell: none }
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
       shell: bash
-    - uses: actions/cache@v4
+    - uses: actions/cache@v5
       with:
         path: |
           ~/.cache/quorate

@@ -1,0 +1,4 @@
+//! The long suites.
+
+mod macos;
+mod scenarios;
