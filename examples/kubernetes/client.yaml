@@ -18,7 +18,7 @@ spec:
       image: quay.io/coreos/etcd:v3.6.18
       command: [etcdctl, endpoint, status, --write-out=table]
       env:
-        - { name: ETCDCTL_ENDPOINTS, value: "https://demo:2379" }
+        - { name: ETCDCTL_ENDPOINTS, value: "https://demo:2384" }
         - { name: ETCDCTL_CACERT, value: /certificates/ca.crt }
         - { name: ETCDCTL_CERT, value: /certificates/tls.crt }
         - { name: ETCDCTL_KEY, value: /certificates/tls.key }

@@ -1,4 +1,5 @@
-# A production cluster. The comments explain each setting, so that you can omit the settings that you do not need.
+# A cluster that follows docs/guides/production-checklist.md. Before you apply it, set the StorageClass, the bucket and the age
+# recipient, and create the Secret backup-keys (docs/reference/backup-stores.md).
 #
 # The members get their own PriorityClass, because some providers reject system-cluster-critical outside kube-system. If you
 # cannot create a PriorityClass, use an existing class (`kubectl get priorityclass`).
@@ -11,22 +12,37 @@ apiVersion: quorate.dev/v1alpha1
 kind: EtcdCluster
 metadata:
   name: production
+  # Takes effect with deletionProtection in the operator's chart.
+  labels: { quorate.dev/protected: "true" }
 spec:
   # Tolerates two failed members, or one failure during a rolling update. Every write waits for three disks.
   size: 5
   # Pin the version, so that it does not depend on Quorate's default.
   version: 3.6.18
+  # TLS is on by default. With authentication, each application can access only the keys of its EtcdUser.
+  auth: { mode: Enabled }
+  backup:
+    # Use a bucket outside the cluster's failure domain.
+    store: { url: s3://my-bucket/etcd, secretName: backup-keys }
+    schedule: "0 3 * * *"
+    keep: 14d
+    continuous: true # enables point-in-time recovery
+    compression: zstd
+    encryption:
+      # Replace this with your own public key from age-keygen, or you cannot restore the backups.
+      recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
+      includeCredentials: true # clients keep their certificates after a total loss
   storage:
     volumeClaimTemplate:
       spec:
         # Every write waits for this disk. Use a fast, expandable class that is local to the node or the zone.
         storageClassName: fast
         accessModes: [ReadWriteOncePod] # prevents a second Pod from mounting the volume
-        resources: { requests: { storage: 30Gi } } # three times the quota for an upgrade, plus the WAL
+        resources: { requests: { storage: 15Gi } } # three times the quota for an upgrade, plus the WAL
   # Keep the PVCs when the cluster is deleted. This is the default.
   deletionPolicy: Retain
   etcd:
-    quotaBackendBytes: 8589934592 # 8 GiB, the maximum that etcd recommends; EtcdDatabaseNearQuota fires at 80%
+    quotaBackendBytes: 4294967296 # 4 GiB; EtcdDatabaseNearQuota fires at 80%
     # Compaction discards old revisions, which would otherwise fill the database.
     autoCompactionMode: periodic
     autoCompactionRetention: "8h"
@@ -37,13 +53,41 @@ spec:
       containers:
         - name: etcd
           resources:
-            # Request as much as etcd uses. A member that is starved of CPU misses heartbeats and causes elections.
+            # The memory holds a full database and the recent writes. A member that is starved of CPU causes elections.
             requests: { cpu: "2", memory: 8Gi }
             # Limit memory but not CPU, because CPU throttling has the same effect as a slow disk.
             limits: { memory: 8Gi }
       affinity:
         podAntiAffinity:
-          # By default, one member per node is only a preference. This rule requires it, so the cluster needs five nodes.
+          # By default, one member per node is only a preference. This rule requires it, so provide five nodes and a spare.
+          # zones.yaml shows the same for zones.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { quorate.dev/cluster: production } }
+---
+# One user for each application. Its credentials are in the Secret app-etcd.
+apiVersion: quorate.dev/v1alpha1
+kind: EtcdUser
+metadata: { name: app }
+spec:
+  cluster: production
+  access: [{ prefix: /app/, may: ReadWrite }]
+---
+# network-policy.yaml explains these rules, and also restricts outgoing connections.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: production-members }
+spec:
+  podSelector: { matchLabels: { quorate.dev/cluster: production } }
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: { matchLabels: { quorate.dev/cluster: production } }
+        - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: quorate-system } }
+          podSelector: { matchLabels: { app.kubernetes.io/name: quorate } }
+    - from:
+        - podSelector: { matchLabels: { app.kubernetes.io/name: etcd-backup, app.kubernetes.io/instance: production } }
+        - podSelector: { matchLabels: { etcd-client: "true" } }
+      ports: [{ port: 2384 }]
+    - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
+      ports: [{ port: 2381 }]

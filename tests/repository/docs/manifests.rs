@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_api::{manifest, validate};
 use quorate_kubernetes::render;
-use quorate_test::{crd::Crd, pages::ROOT};
+use quorate_test::{crd::Crd, pages::ROOT, tree};
 use quorate_util::yaml;
 use serde_json::Value;
 
@@ -81,6 +81,40 @@ fn every_example_is_valid() {
         }
     }
     assert!(count >= 5, "only {count} clusters were found in the examples");
+}
+
+/// The items of the checklist that a manifest decides. The suite `e2e-procedures` runs the example.
+#[test]
+fn the_production_example_follows_the_checklist() {
+    let all = tree::objects(&tree::read("examples/kubernetes/production.yaml"));
+    let cluster = tree::only(&all, "EtcdCluster");
+    for field in [
+        "/metadata/labels/quorate.dev~1protected",
+        "/spec/version",
+        "/spec/etcd/autoCompactionRetention",
+        "/spec/backup/schedule",
+        "/spec/backup/continuous",
+        "/spec/backup/encryption/includeCredentials",
+        "/spec/podTemplate/spec/priorityClassName",
+        "/spec/podTemplate/spec/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution",
+    ] {
+        assert!(cluster.pointer(field).is_some_and(|value| *value != false), "{field}");
+    }
+    let spec = &cluster["spec"];
+    assert!(spec["auth"]["mode"] == "Enabled" && spec["tls"].is_null());
+    assert_eq!(tree::only(&all, "EtcdUser")["spec"]["cluster"], cluster["metadata"]["name"]);
+    let selector = &tree::only(&all, "NetworkPolicy")["spec"]["podSelector"]["matchLabels"];
+    assert_eq!(selector["quorate.dev/cluster"], cluster["metadata"]["name"]);
+
+    let bytes =
+        |size: &Value| size.as_str().unwrap().strip_suffix("Gi").unwrap().parse::<u64>().unwrap() << 30;
+    let quota = spec["etcd"]["quotaBackendBytes"].as_u64().unwrap();
+    assert!(
+        bytes(&spec["storage"]["volumeClaimTemplate"]["spec"]["resources"]["requests"]["storage"])
+            > 3 * quota
+    );
+    let resources = &spec["podTemplate"]["spec"]["containers"][0]["resources"];
+    assert!(bytes(&resources["requests"]["memory"]) > quota && resources["limits"]["cpu"].is_null());
 }
 
 #[test]

@@ -3,4 +3,5 @@
 mod alerts;
 mod database;
 mod disasters;
+mod production;
 mod site;
