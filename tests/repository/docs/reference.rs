@@ -77,22 +77,23 @@ fn the_resource_pages_match_the_types() {
     }
 }
 
-/// Appends the fields of an object, followed by the sections of its nested objects. An object with the same fields
+/// Appends the fields of an object, the required ones first, followed by the sections of its nested objects. An object with the same fields
 /// and rules as one in `printed` gets a link instead.
 fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, schema: &Value) {
     let Some(fields) = schema["properties"].as_object() else { return };
     write!(page, "\n## {path}\n\n").unwrap();
     let shape = json!([fields, schema["required"], rules(schema)]);
     if let Some((first, _)) = printed.iter().find(|(_, other)| *other == shape) {
-        let anchor = first.to_lowercase().replace(['.', '[', ']'], "");
-        writeln!(page, "Has the same fields as [`{first}`](#{anchor}).").unwrap();
+        writeln!(page, "Has the same fields as [`{first}`](#{}).", anchor(first)).unwrap();
         return;
     }
     printed.push((path.to_owned(), shape));
     page.push_str("| Field | Type | Description |\n| --- | --- | --- |\n");
     let required: Vec<_> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    for (name, field) in fields {
+    let mut fields = Vec::from_iter(fields);
+    fields.sort_by_key(|(name, _)| !required.contains(&name.as_str()));
+    for &(name, field) in &fields {
         let mut meaning = cell(field["description"].as_str().unwrap_or_default());
         if let Some(default) = field.get("default").filter(|default| **default != Value::Null) {
             write!(meaning, " Default: `{default}`.").unwrap();
@@ -105,7 +106,11 @@ fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, sc
             }
         }
         let must = if required.contains(&name.as_str()) { ", required" } else { "" };
-        writeln!(page, "| `{name}` | {}{must} | {} |", kind(field), meaning.trim()).unwrap();
+        let label = match field["properties"].is_object() || field["items"]["properties"].is_object() {
+            true => format!("[`{name}`](#{})", anchor(&format!("{path}.{name}"))),
+            false => format!("`{name}`"),
+        };
+        writeln!(page, "| {label} | {}{must} | {} |", kind(field), meaning.trim()).unwrap();
     }
     let errors: Vec<_> = rules(schema).iter().map(|rule| cell(rule)).collect();
     if !errors.is_empty() {
@@ -115,6 +120,10 @@ fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, sc
         section(page, printed, &format!("{path}.{name}"), field);
         section(page, printed, &format!("{path}.{name}[]"), &field["items"]);
     }
+}
+
+fn anchor(path: &str) -> String {
+    path.to_lowercase().replace(['.', '[', ']'], "")
 }
 
 /// Renders the messages of validation rules as a collapsed list.

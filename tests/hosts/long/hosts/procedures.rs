@@ -67,4 +67,15 @@ fn reinstalled_hosts_are_restored_from_a_data_disk() {
         .step("troubleshooting/disaster-recovery#reinstalled-hosts", "quorate restore");
     assert_recovered(&hosts);
     assert_ne!(ca(), former_ca);
+
+    hosts.etcdctl(&["put", "later", "written"]);
+    let (leader, later) = (hosts.leader(), || hosts.etcdctl(&["get", "later", "--print-value-only"]));
+    let removed = format!("{MEMBERS}/.removed/{}", hosts.member_on(leader).name);
+    terminal.sh("quorate restore --store data");
+    assert_recovered(&hosts);
+    assert_eq!(later(), "");
+    terminal.sh(&format!("rm -r data; ssh {} 'tar -cC {removed} data' | tar -x", hosts.address(leader)));
+    terminal.step("guides/hosts#undo-a-restore", "quorate restore");
+    assert_recovered(&hosts);
+    assert_eq!(later(), "written\n");
 }
