@@ -5,8 +5,10 @@ use std::{fs, io, path::Path};
 use quorate_member::{binary::rejected_flag, data};
 use quorate_plan::{MemberName, MemberTemplate, evidence::shorten, preparation::Change};
 use quorate_util::files::{self, FileError};
+#[cfg(target_os = "linux")]
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::{
-    fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statvfs, statx},
+    fs::{Access, access, statvfs},
     io::Errno,
 };
 
@@ -119,6 +121,7 @@ pub(super) fn check_restore(current: &Members, prepared: &Path) -> Result<(), Pr
     for path in [dir.root(), prepared, &dir.members(), &dir.replaced()] {
         check_permission(path)?;
     }
+    #[cfg(target_os = "linux")]
     for path in [dir.members(), dir.replaced()] {
         // Linux before 5.8 does not report mount points.
         if let Ok(found) = statx(CWD, &path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())
