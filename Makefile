@@ -50,9 +50,9 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
 	ruff=$$(scripts/tool ruff)
 	mypy=$$(scripts/tool mypy)
-	"$$ruff" check --no-cache tests/interface
-	"$$ruff" format --no-cache --line-length 130 --check tests/interface
-	"$$mypy" --strict --cache-dir /dev/null tests/interface
+	"$$ruff" check --no-cache tests/interface tests/hosts/*.py
+	"$$ruff" format --no-cache --line-length 130 --check tests/interface tests/hosts/*.py
+	"$$mypy" --strict --cache-dir /dev/null tests/interface tests/hosts/*.py
 	if command -v gofmt >/dev/null; then
 	  # scripts/robustness runs go vet, which needs the modules' dependencies.
 	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'

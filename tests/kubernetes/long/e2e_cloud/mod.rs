@@ -9,7 +9,7 @@ use quorate_test::{
         machines::{NODES, ON_ADDED_NODES, disks, leading_node, nodes, placement, prepare},
         namespace::TestNamespace,
     },
-    scenario::{Setup, run},
+    scenario::run_strictly,
 };
 
 use super::{
@@ -51,7 +51,7 @@ fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
         kubectl.must(&["apply", "--filename", "-"], policy);
     }
     disks(&["delay", "3"]);
-    run(&mut site, Setup { tls: true, auth: true });
+    run_strictly(&mut site, &[]);
 
     // The Pods on the drained node keep their disks, and move within their zone.
     site.apply_recorded();
