@@ -25,7 +25,7 @@ use super::{
     inspect,
     keys::{self, KeyCommand, access::Direct},
     kubernetes::{self, KubernetesKeys, KubernetesRestorer},
-    linux, manifest, manual, operator, report, requests, scratch, status,
+    manifest, manual, operator, report, requests, scratch, status,
     target::Location::{Hosts, Kubernetes, Local},
     up, version,
 };
@@ -47,7 +47,7 @@ pub async fn main(build: Build) -> process::ExitCode {
 /// # Errors
 /// Returns an error with the exit code to use if the command fails.
 pub(crate) async fn run(cli: Cli, build: Build) -> Result<(), CommandError> {
-    linux::require_for(&cli.command, std::env::consts::OS)?;
+    super::linux::require_for(&cli.command, std::env::consts::OS)?;
     match &cli.command {
         Command::Backup(args) => scratch::clear(args.target()),
         Command::Restore(args) => scratch::clear(&args.which.target),
