@@ -11,7 +11,12 @@ use jiff::Zoned;
 use tracing::{Level, Metadata};
 use tracing_subscriber::{
     EnvFilter,
-    fmt::{MakeWriter, format::Writer, time::FormatTime},
+    field::RecordFields,
+    fmt::{
+        FormatFields, MakeWriter,
+        format::{DefaultFields, Writer},
+        time::FormatTime,
+    },
 };
 
 /// The format of log lines.
@@ -102,6 +107,20 @@ impl FormatTime for TimeOfDay {
     }
 }
 
+/// Escapes control characters, because a field such as a user name may come from anyone and would reach the terminal.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        text.chars().try_for_each(|character| match character.is_control() && character != '\n' {
+            true => write!(writer, "{}", character.escape_default()),
+            false => writer.write_char(character),
+        })
+    }
+}
+
 /// The default log filter.
 const FILTER: &str = "info";
 
@@ -112,7 +131,8 @@ pub fn init(format: LogFormat, above: LogWriter) {
     let filter = EnvFilter::new(directives(requested.as_deref().unwrap_or(FILTER)));
     let is_terminal = io::stderr().is_terminal();
     let colors = is_terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(above).with_ansi(colors);
+    let subscriber = tracing_subscriber::fmt().fmt_fields(EscapedFields);
+    let subscriber = subscriber.with_env_filter(filter).with_writer(above).with_ansi(colors);
     // A second call, such as from another test in the same binary, keeps the first subscriber.
     let _ = match format {
         LogFormat::Text if is_terminal => subscriber.with_target(false).with_timer(TimeOfDay).try_init(),
@@ -143,6 +163,20 @@ fn with_crate_name(directive: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_in_a_field_are_escaped() {
+        let (mut output, input) = io::pipe().unwrap();
+        let subscriber = tracing_subscriber::fmt().fmt_fields(EscapedFields).with_ansi(false);
+        tracing::subscriber::with_default(
+            subscriber.with_writer(std::sync::Mutex::new(input)).finish(),
+            || {
+                tracing::info!(user = %"\u{1b}[2J\r", "deleted etcd user");
+            },
+        );
+        let line = io::read_to_string(&mut output).unwrap();
+        assert!(line.ends_with("deleted etcd user user=\\u{1b}[2J\\r\n"), "{line:?}");
+    }
 
     #[test]
     fn bollard_is_silenced_with_any_filter() {
