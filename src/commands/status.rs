@@ -50,7 +50,7 @@ pub(super) fn list_text(status: &ClusterStatus, output: ListOutput) -> Result<St
 pub(super) fn read(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
     let status = files::read_yaml(&dir.status())?;
     status.ok_or_else(|| {
-        let root = dir.root().display();
+        let root = quorate_util::subprocess::quoted(dir.root().display());
         if Lock::is_held(dir) {
             return CommandError::failed(format!(
                 "`quorate up` is running in {root} but has not written a status yet; if this persists, check its log"

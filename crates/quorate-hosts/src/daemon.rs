@@ -18,7 +18,7 @@ use quorate_telemetry::{
     health::{Health, PassGuard, Stage},
     metrics::Metrics,
 };
-use quorate_util::files;
+use quorate_util::{files, subprocess::quoted};
 use tokio::sync::watch;
 use tracing::info;
 
@@ -205,14 +205,17 @@ impl EtcdctlAccess {
 
     /// Returns a shell `export` command with etcdctl's variables.
     pub fn export(&self, dir: &ClusterDir) -> String {
-        let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", self.endpoints)];
+        let mut variables = vec![format!("ETCDCTL_ENDPOINTS={}", quoted(&self.endpoints))];
         if self.uses_tls {
             let files = [("CACERT", "ca.crt"), ("CERT", "client.crt"), ("KEY", "client.key")];
-            let path = |file: &str| dir.tls().join(file).display().to_string();
+            let path = |file: &str| quoted(dir.tls().join(file).display());
             variables.extend(files.map(|(variable, file)| format!("ETCDCTL_{variable}={}", path(file))));
         }
         if self.uses_password {
-            variables.push(format!("ETCDCTL_USER={ADMIN}:$(cat {})", dir.login().join("password").display()));
+            variables.push(format!(
+                "ETCDCTL_USER={ADMIN}:$(cat {})",
+                quoted(dir.login().join("password").display())
+            ));
         }
         format!("export {}", variables.join(" "))
     }

@@ -25,7 +25,8 @@ pub enum LockError {
     /// Another process holds the lock.
     #[error(
         "another `quorate up` is already running in {folder} (PID {holder}): stop it with \
-         `quorate down --dir {folder}`, or choose another directory with --dir"
+         `quorate down --dir {}`, or choose another directory with --dir",
+        quorate_util::subprocess::quoted(folder)
     )]
     Held {
         /// The path of the locked directory.

@@ -254,8 +254,8 @@ impl Agent {
                 return Err(HostsError::Failed(format!(
                     "the agent cannot write to {0} (permission denied), which is usual for a new disk: run \
                      `chown --reference={1} {0}`",
-                    members.display(),
-                    self.dir.root().display()
+                    quorate_util::subprocess::quoted(members.display()),
+                    quorate_util::subprocess::quoted(self.dir.root().display())
                 )));
             }
             Err(error) => return Err(FileError::io("writing", dir, error.into()).into()),
