@@ -80,11 +80,13 @@ pub(super) fn read(file: &Path) -> Result<(String, Manifest), CommandError> {
 /// Reads the text of a manifest.
 pub(super) fn text(file: &Path) -> Result<String, CommandError> {
     let path = file.display();
-    let bytes = if file == Path::new("-") {
+    let read = |source: &mut dyn Read| {
         let mut bytes = Vec::new();
-        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
-    } else {
-        std::fs::read(file)
+        source.take(manifest::MAX_SIZE as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    let bytes = match file == Path::new("-") {
+        true => read(&mut std::io::stdin()),
+        false => std::fs::File::open(file).and_then(|mut file| read(&mut file)),
     };
     let bytes = bytes.map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
@@ -94,6 +96,8 @@ pub(super) fn text(file: &Path) -> Result<String, CommandError> {
         }
         _ => CommandError::failed(format!("cannot read {path}: {error}")),
     })?;
+    manifest::check_size(bytes.len())
+        .map_err(|error| CommandError::refused(&[format!("{path}: {error}")]))?;
     yaml::decode(&bytes).map_err(|error| CommandError::new(ExitCode::Refused, format!("{path}: {error}")))
 }
 
@@ -132,7 +136,7 @@ pub(super) fn refused(text: &str, file: &Path, problems: &[validate::Problem]) -
         Some(at) => format!("{file}: {at}: {problem}"),
         None => format!("{file}: {problem}"),
     };
-    CommandError::refused(&problems.iter().map(placed).collect::<Vec<_>>())
+    CommandError::refused(&problems.iter().take(manifest::MAX_REPORTED).map(placed).collect::<Vec<_>>())
 }
 
 /// Warns about the [`risks`] of the spec in `file`, which is completed with the version that the cluster runs.

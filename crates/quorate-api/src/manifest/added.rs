@@ -1,5 +1,7 @@
 //! Reads the [added fields](crate::added) of a document whose released fields have been read.
 
+use std::collections::BTreeSet;
+
 use quorate_util::yaml;
 use serde::{Deserialize, de::DeserializeOwned};
 
@@ -21,12 +23,9 @@ pub(super) fn read<A: DeserializeOwned + Default>(
     let (added, ignored) =
         yaml::parse_with_ignored(document).map_err(|error| error::from_yaml(error, document))?;
     // An ignored path stands for everything below it, so of two nested paths the inner one is unknown to both.
-    let pairs = unknown.iter().flat_map(|one| ignored.iter().map(move |other| (one, other)));
-    let inner = pairs.filter_map(|(one, other)| match is_within(one, other) {
-        true => Some(one.clone()),
-        false => is_within(other, one).then(|| other.clone()),
-    });
-    *unknown = inner.collect();
+    let (one, other) = (inner(unknown, &ignored), inner(&ignored, unknown));
+    let mut seen = BTreeSet::new();
+    *unknown = one.into_iter().chain(other).filter(|path| seen.insert(*path)).cloned().collect();
     Ok(added)
 }
 
@@ -36,6 +35,16 @@ pub(super) fn read_spec<A: DeserializeOwned + Default>(
     unknown: &mut Vec<String>,
 ) -> Result<A, ManifestError> {
     Ok(read::<Document<A>>(document, unknown)?.spec.unwrap_or_default())
+}
+
+/// Returns those of `paths` that are one of `outer`, or below one.
+fn inner<'p>(paths: &'p [String], outer: &[String]) -> Vec<&'p String> {
+    let outer: BTreeSet<_> = outer.iter().map(String::as_str).collect();
+    let is_inner = |path: &&String| {
+        let mut parents = path.match_indices('.').filter_map(|(end, _)| path.get(..end));
+        outer.contains(path.as_str()) || parents.any(|parent| outer.contains(parent))
+    };
+    paths.iter().filter(is_inner).collect()
 }
 
 fn is_within(path: &str, parent: &str) -> bool {
@@ -52,5 +61,5 @@ fn an_unknown_field_in_a_new_section_is_named() {
     let mut unknown = vec!["key".to_owned(), "tls.typo".to_owned()];
     let added: Added = read("{key: {spec: a, sise: 1}, tls: {typo: 1}}", &mut unknown).unwrap();
     assert_eq!(added.key.unwrap().spec.unwrap(), "a");
-    assert_eq!(unknown, ["key.sise", "tls.typo"]);
+    assert_eq!(unknown, ["tls.typo", "key.sise"]);
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_util::yaml::{self, ErrorKind, ParseError, Position, Shape};
 
-use super::{API_VERSION, KIND, node_at};
+use super::{API_VERSION, KIND, MAX_REPORTED, node_at};
 use crate::{rules, user_rules};
 
 /// The reason why a text is not a valid cluster manifest.
@@ -32,7 +32,7 @@ pub enum ManifestError {
         "none of the {} documents is an EtcdCluster ({}): expected apiVersion: {API_VERSION} and kind: \
          {KIND}",
         found.len(),
-        found.join(", ")
+        found.iter().take(MAX_REPORTED).cloned().collect::<Vec<_>>().join(", ")
     )]
     NoCluster {
         /// The `apiVersion` and `kind` of each document.

@@ -5,7 +5,7 @@ mod document;
 mod tests;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, SocketAddr},
     ops::RangeInclusive,
     str::FromStr,
@@ -209,12 +209,11 @@ fn is_word(text: &str, punctuation: &str) -> bool {
 /// # Errors
 /// Returns the problem with the first invalid host.
 pub fn check(hosts: &[HostSpec]) -> Result<(), String> {
-    for (index, host) in hosts.iter().enumerate() {
+    let (mut names, mut addresses) = (BTreeMap::new(), BTreeMap::new());
+    for host in hosts {
         host.check()?;
         let (name, address) = (&host.name, host.host());
-        if let Some(duplicate) =
-            hosts.iter().take(index).find(|other| other.name == *name || other.host() == address)
-        {
+        if let Some(duplicate) = names.insert(name, host).or(addresses.insert(address.clone(), host)) {
             return Err(format!(
                 "{}={} conflicts with {name}={address}: each host needs a unique name and address",
                 duplicate.name,

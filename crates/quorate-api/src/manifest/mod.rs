@@ -21,6 +21,24 @@ use super::{
     crds, validate,
 };
 
+/// The maximum size of a manifest in bytes. 10,000 EtcdUsers take about a sixth of it.
+pub const MAX_SIZE: usize = 16 << 20;
+/// The maximum number of problems that are located in the text, each of which takes a pass over it.
+pub const MAX_REPORTED: usize = 20;
+
+/// Refuses a manifest of more than [`MAX_SIZE`] bytes.
+///
+/// # Errors
+/// Returns an error that states the limit.
+pub fn check_size(bytes: usize) -> Result<(), ManifestError> {
+    if bytes <= MAX_SIZE {
+        return Ok(());
+    }
+    let message =
+        format!("the file exceeds the limit of {} MiB for a manifest: check its path", MAX_SIZE >> 20);
+    Err(ManifestError::Invalid { at: None, field: String::new(), message })
+}
+
 /// The parsed content of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
@@ -105,13 +123,13 @@ fn read_document(text: &str) -> Result<(Manifest, AddedFields, String), Manifest
     let mut added =
         AddedFields { spec: added::read_spec(&document, &mut ignored)?, ..AddedFields::default() };
     // Metadata and status may contain anything that Kubernetes allows, so only the API server checks them.
-    let unknown: Vec<_> = ignored
-        .iter()
-        .filter(|path| !path.starts_with("metadata."))
-        .map(|path| unknown_field(path, &document))
-        .collect();
+    let unknown: Vec<_> =
+        ignored.iter().filter(|path| !path.starts_with("metadata.")).take(MAX_REPORTED).collect();
     if !unknown.is_empty() {
-        return Err(ManifestError::UnknownFields(unknown));
+        let nodes = yaml::outline(&document).unwrap_or_default();
+        return Err(ManifestError::UnknownFields(
+            unknown.iter().map(|path| unknown_field(path, &nodes)).collect(),
+        ));
     }
     let metadata = parsed.metadata.unwrap_or_default();
     let name = metadata.name.filter(|name| !name.is_empty()).ok_or(ManifestError::NoName)?;
@@ -160,6 +178,7 @@ fn kind_of(document: yaml::Document<'_>) -> String {
 
 /// Returns the only EtcdCluster document of `text`, padded so that positions match those in `text`.
 fn cluster_document(text: &str) -> Result<String, ManifestError> {
+    check_size(text.len())?;
     let mut clusters = Vec::new();
     let mut others = Vec::new();
     for document in yaml::split(text) {
@@ -171,7 +190,7 @@ fn cluster_document(text: &str) -> Result<String, ManifestError> {
         let kind = header.kind.unwrap_or_default();
         let api_version = header.api_version.unwrap_or_default();
         if kind == KIND && api_version == API_VERSION {
-            clusters.push(document.in_place());
+            clusters.push(document);
         } else {
             others.push((api_version, kind));
         }
@@ -184,14 +203,13 @@ fn cluster_document(text: &str) -> Result<String, ManifestError> {
         (0, _) => Err(ManifestError::NoCluster {
             found: others.into_iter().map(|(api_version, kind)| format!("{api_version} {kind}")).collect(),
         }),
-        (1, _) => clusters.pop().ok_or(ManifestError::Empty),
+        (1, _) => clusters.pop().map(yaml::Document::in_place).ok_or(ManifestError::Empty),
         (count, _) => Err(ManifestError::SeveralClusters { count }),
     }
 }
 
-fn unknown_field(path: &str, document: &str) -> UnknownField {
+fn unknown_field(path: &str, nodes: &[Node]) -> UnknownField {
     let (parent, _) = path.rsplit_once('.').unwrap_or(("", path));
-    let nodes = yaml::outline(document).unwrap_or_default();
     UnknownField {
         path: path.to_owned(),
         at: nodes.iter().find(|node| node.dotted() == path).map(|node| node.key),

@@ -248,3 +248,13 @@ fn a_size_shared_by_an_anchor_is_not_edited() {
         assert!(error.contains("edit the file manually"), "{error}");
     }
 }
+
+#[test]
+fn a_large_manifest_is_refused_or_read_in_one_pass() {
+    let cluster = format!("{SMALLEST}spec: {{size: 3}}\n");
+    assert!(refused(&format!("{cluster}{}", "---\n".repeat(MAX_SIZE / 4))).contains("limit of 16 MiB"));
+    // These would hang if the text were parsed or copied for every field or document.
+    let fields: String = (0..5_000).map(|number| format!("field{number}: 1\n")).collect();
+    assert_eq!(refused(&format!("{cluster}{fields}")).lines().count(), MAX_REPORTED);
+    assert!(refused(&format!("{cluster}---\n").repeat(5_000)).contains("5000 EtcdCluster documents"));
+}

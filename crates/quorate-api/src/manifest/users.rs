@@ -106,7 +106,8 @@ fn problem(name: &str, EtcdUserSpec { cluster, access, .. }: &EtcdUserSpec) -> O
         (access.iter().all(either), rules::PREFIX_OR_RANGE),
         (access.iter().all(|entry| entry.from.is_none() || entry.from < entry.to), rules::EMPTY_RANGE),
         (
-            prefixes().all(|prefix| prefixes().filter(|other| prefix.starts_with(other)).count() == 1),
+            !bounded
+                || prefixes().all(|prefix| prefixes().filter(|other| prefix.starts_with(other)).count() == 1),
             rules::OVERLAP,
         ),
     ];

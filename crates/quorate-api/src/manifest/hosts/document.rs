@@ -161,13 +161,8 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
             }
             continue;
         }
-        let document = document.in_place();
-        let (mut read, mut ignored) = yaml::parse_with_ignored::<Document>(&document)
-            .map_err(|error| error::from_yaml(error, &document))?;
-        read.set_added(read_fields(&document, &mut ignored)?, read_fields(&document, &mut ignored)?);
-        if let Some(spec) = &mut read.spec {
-            spec.set_added(read_spec(&document, &mut ignored)?, read_spec(&document, &mut ignored)?);
-        }
+        // Only the position of an error needs a copy of the whole text.
+        let (read, ignored) = parse(document.alone()).or_else(|_| parse(&document.in_place()))?;
         if let Some(field) = ignored.iter().find(|field| !field.starts_with("metadata")) {
             let known = "the fields are hosts, port, tls, login, requireClientCertificates and \
                          credentialGroups, and a host has name, address, ssh, zone, port, listen and listenPeer";
@@ -183,6 +178,17 @@ fn documents(text: &str) -> Result<Vec<Document>, ManifestError> {
         }
     }
     Ok(all)
+}
+
+/// Parses one EtcdHosts document. Also returns the paths of its unknown fields.
+fn parse(document: &str) -> Result<(Document, Vec<String>), ManifestError> {
+    let (mut read, mut ignored) =
+        yaml::parse_with_ignored::<Document>(document).map_err(|error| error::from_yaml(error, document))?;
+    read.set_added(read_fields(document, &mut ignored)?, read_fields(document, &mut ignored)?);
+    if let Some(spec) = &mut read.spec {
+        spec.set_added(read_spec(document, &mut ignored)?, read_spec(document, &mut ignored)?);
+    }
+    Ok((read, ignored))
 }
 
 fn invalid(field: &str, message: String) -> ManifestError {
