@@ -57,7 +57,7 @@ impl Backlog {
     /// Takes account of a backup that the recorder may not have seen yet. The remaining size is an estimate.
     #[must_use]
     pub fn after(self, backup: Option<Base>) -> Self {
-        let Some(base) = backup.filter(|base| base.time > self.base.time) else { return self };
+        let Some(base) = backup.filter(|base| base.revision > self.base.revision) else { return self };
         let rest = Self { base, ..self };
         Self {
             bytes: self.bytes.map(|bytes| (bytes / self.revisions().max(1)).saturating_mul(rest.revisions())),
@@ -97,7 +97,13 @@ impl ExtraBackups {
         };
         let is_long = backlog.revisions() >= self.revisions.unwrap_or(scaled(REVISIONS))
             || backlog.bytes >= Some(self.bytes.unwrap_or(scaled(BYTES)));
-        let last = attempts.ended.unwrap_or(Timestamp::MIN).max(backlog.base.time);
+        // A time that is still to come was read from a clock that has jumped.
+        let times = attempts
+            .ended
+            .into_iter()
+            .chain([backlog.base.time])
+            .filter(|time| elapsed(now, *time) < self.interval);
+        let last = times.max().unwrap_or(Timestamp::MIN);
         is_long
             && backlog.revisions() > 0
             && elapsed(last, now) >= self.interval * 3_u32.pow(attempts.failures.min(3))
@@ -162,6 +168,7 @@ mod tests {
             }));
             (rest.revisions(), rest.bytes.unwrap())
         };
-        assert_eq!([after(90, 1), after(110, 1), after(90, -1)], [(10, 100), (0, 0), (100, 1000)]);
+        assert_eq!([after(90, 1), after(110, 1), after(-10, -1)], [(10, 100), (0, 0), (100, 1000)]);
+        assert_eq!([after(90, -1), after(-10, 1)], [(10, 100), (100, 1000)], "a clock has jumped");
     }
 }

@@ -85,14 +85,29 @@ impl Backups {
         let found = check.newest.clone().filter(current);
         let restorable = found.as_ref().and_then(|backup| backup.restorable.clone());
         // A backup that finished after the check began supersedes the check's complaint.
-        let outdated = known.as_ref().is_some_and(|backup| Some(&backup.place) != check.expected.as_ref());
-        let newest = [known, found].into_iter().flatten().max_by(|one, other| one.time.cmp(&other.time));
+        // It does not settle a choice among several histories.
+        let outdated = known.as_ref().is_some_and(|backup| Some(&backup.place) != check.expected.as_ref())
+            && restorable.as_ref().is_none_or(|range| range.other_timelines.is_empty());
+        let newest = newest(known.into_iter().chain(found));
         Self {
             newest: newest.map(|backup| VerifiedBackup { restorable, ..backup }),
             failure: self.failure.or_else(|| check.problem.clone().filter(|_| !outdated)),
             recording: self.recording,
         }
     }
+}
+
+/// Returns the most recent of some backups. Within a timeline, revisions give the order, because a clock may have jumped.
+pub fn newest(backups: impl IntoIterator<Item = VerifiedBackup>) -> Option<VerifiedBackup> {
+    let mut backups: Vec<_> = backups.into_iter().collect();
+    backups.sort_by(|one, other| one.time.cmp(&other.time));
+    let position = |backup: &VerifiedBackup| {
+        let timeline = backup.place.rsplit('/').nth(1).unwrap_or_default();
+        let (cluster_id, number) = timeline.split_once('-').unwrap_or((timeline, "1"));
+        (cluster_id.to_owned(), number.parse::<u64>().ok(), backup.revision)
+    };
+    let (cluster_id, ..) = position(backups.last()?);
+    backups.into_iter().filter(|backup| position(backup).0 == cluster_id).max_by_key(position)
 }
 
 impl VerifiedBackup {
