@@ -487,7 +487,9 @@ spec:
                       Schedule in cron format (minute, hour, day of month, month and day of week), or
                       one of @hourly, @daily, @weekly, @monthly and @yearly. For example, "0 3 * * *"
                       runs daily at 03:00 UTC, and "CRON_TZ=Europe/Berlin 0 3 * * *" at 03:00 in that
-                      time zone. If the previous backup has not finished, the next one starts afterwards.
+                      time zone. H stands for a value that differs between clusters, so "H H * * *"
+                      spreads their daily backups over the day. If the previous backup has not finished,
+                      the next one starts afterwards.
                     maxLength: 100
                     type: string
                     x-kubernetes-validations:

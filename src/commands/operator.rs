@@ -55,7 +55,7 @@ pub struct OperatorArgs {
     /// addresses.
     #[arg(long, value_name = "ADDRESS")]
     http: Option<SocketAddr>,
-    /// The number of clusters to reconcile concurrently.
+    /// The number of clusters to reconcile concurrently, and of scheduled backups to run concurrently.
     #[arg(long, default_value = "8", value_name = "COUNT", value_parser = count)]
     workers: usize,
     /// Disable leader election. Only one replica may run.

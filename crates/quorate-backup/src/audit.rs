@@ -1,4 +1,4 @@
-//! Checks stored backups and the change log again, by restoring them. Nothing is written to the store.
+//! Checks stored backups and the change log again, by restoring them. No data in the store is changed.
 
 use std::path::Path;
 
@@ -68,7 +68,30 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// The backups whose [recorded result](Store::record_audit) is outdated, and whether they have now failed.
     pub changed: Vec<(BackupLocation, bool)>,
+    /// The same for the keys of single snapshots and segments.
+    objects: Vec<(String, bool)>,
+    /// Whether a check failed while the scratch directory was too small for it.
+    pub lacks_scratch_space: bool,
 }
+
+impl Report {
+    /// Notes the results in the store, for `quorate backup list` and the cluster's status.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be changed.
+    pub async fn record(&self, store: &Store) -> Result<(), StoreError> {
+        for (key, damaged) in &self.objects {
+            store.record_damage(key, *damaged).await?;
+        }
+        for (location, failed) in &self.changed {
+            store.record_audit(location, *failed).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The space that the WAL of a temporary etcd takes.
+const WAL_BYTES: u64 = 64 << 20;
 
 /// The means for checking a store.
 pub struct Audit<'a> {
@@ -91,7 +114,7 @@ impl Audit<'_> {
         on_backup: &dyn Fn(&BackupLocation),
         on_progress: OnProgress<'_>,
     ) -> Report {
-        let Report { mut findings, mut changed } = Report::default();
+        let Report { mut findings, mut changed, mut objects, mut lacks_scratch_space } = Report::default();
         let unreachable = match timeline.reach(None) {
             Some(choice) => choice.shortfall,
             None => Some("the timeline has no usable backup".to_owned()),
@@ -120,6 +143,7 @@ impl Audit<'_> {
                 }
             };
             on_backup(location);
+            let (reported, mut checked) = (findings.len(), Vec::new());
             // A full disk or a wrong key says nothing about the store.
             let (verdict, is_damaged) = match self.backup(location, manifest, on_progress).await {
                 Ok((verdict, recent)) => {
@@ -128,19 +152,41 @@ impl Audit<'_> {
                     findings.extend(stretch.gap(timeline).filter(|_| details.hold.is_none()));
                     next = Some(NextBackup { revision: manifest.revision, logged: details.facts.logged });
                     let replayed = self.replay(&stretch, recent, on_progress).await;
-                    let is_damaged = match &replayed {
-                        Err(ReplayError::Store(error)) => error.is_unusable_object().then_some(true),
-                        result => result.is_ok().then_some(false),
+                    let unusable = match &replayed {
+                        Err(ReplayError::Store(error)) => {
+                            self.store.unusable_segment(error, &stretch.chain.segments)
+                        }
+                        _ => None,
                     };
-                    findings.extend(stretch.finding(replayed));
+                    let is_damaged = unusable.map(|_| true).or(replayed.is_ok().then_some(false));
+                    let read = stretch.chain.segments.iter().take_while(|name| Some(*name) != unusable);
+                    checked.push((location.snapshot(), false));
+                    checked.extend(read.filter(|_| is_damaged.is_some()).map(|name| (name.key(), false)));
+                    let is_archived =
+                        matches!(&replayed, Err(ReplayError::Store(error)) if error.is_archived());
+                    checked.extend(unusable.filter(|_| !is_archived).map(|name| (name.key(), true)));
+                    findings.extend(stretch.findings(replayed, unusable));
                     (verdict, is_damaged)
                 }
                 Err(
                     error @ (VerifyError::Differs { .. } | VerifyError::Store(StoreError::Damaged { .. })),
-                ) => (error.into(), Some(true)),
+                ) => {
+                    checked.push((location.snapshot(), true));
+                    (error.into(), Some(true))
+                }
                 Err(error) => (error.into(), None),
             };
             findings.push(of_backup(Some(manifest.revision), verdict));
+            if findings.iter().skip(reported).any(|finding| matches!(finding.verdict, Verdict::Fails(_))) {
+                // Retention deletes a backup before its change log.
+                if self.store.is_deleted(location).await {
+                    findings.truncate(reported);
+                    continue;
+                }
+                let size = self.store.secrets(location).await.map_or(0, |secrets| secrets.plain_size);
+                lacks_scratch_space |= is_damaged.is_none() && self.lacks_space(size + WAL_BYTES);
+            }
+            objects.extend(checked.into_iter().filter(|(key, now)| *now != timeline.damaged.contains(key)));
             changed.extend(
                 is_damaged.filter(|now| *now != details.failed_audit).map(|now| (location.clone(), now)),
             );
@@ -149,7 +195,12 @@ impl Audit<'_> {
             }
         }
         findings.reverse();
-        Report { findings, changed }
+        Report { findings, changed, objects, lacks_scratch_space }
+    }
+
+    /// Returns whether the emptied scratch directory is too small for a test restore that writes this many bytes.
+    fn lacks_space(&self, bytes: u64) -> bool {
+        files::create_empty_dir(self.scratch).is_err() || check_free_space(self.scratch, bytes).is_err()
     }
 
     /// Restores a backup, and leaves its snapshot in the scratch directory. Also returns its digests.
@@ -233,17 +284,21 @@ impl Stretch {
         (last > self.end).then_some(Finding { backup: None, revisions: Some((self.end + 1, last)), verdict })
     }
 
-    fn finding(&self, replayed: Result<(), ReplayError>) -> Option<Finding> {
+    /// Reports the result of the replay, the later revisions first. `unusable` is the segment at which it stopped.
+    fn findings(&self, replayed: Result<(), ReplayError>, unusable: Option<&SegmentName>) -> Vec<Finding> {
         let verdict = match replayed {
             Ok(()) => Verdict::Restores,
-            Err(ReplayError::Store(error)) if error.is_archived() && self.next.is_some() => return None,
+            Err(ReplayError::Store(error)) if error.is_archived() && self.next.is_some() => {
+                return Vec::new();
+            }
             Err(ReplayError::Store(error)) => error.into(),
             Err(error) => Verdict::Fails(error.to_string()),
         };
-        (self.end > self.base).then_some(Finding {
-            backup: None,
-            revisions: Some((self.base + 1, self.end)),
-            verdict,
-        })
+        let intact = unusable.map_or(self.base, |name| self.base.max(name.first - 1));
+        let parts = [(intact + 1, self.end, verdict), (self.base + 1, intact, Verdict::Restores)];
+        let parts = parts.into_iter().filter(|(first, last, _)| first <= last);
+        parts
+            .map(|(first, last, verdict)| Finding { backup: None, revisions: Some((first, last)), verdict })
+            .collect()
     }
 }

@@ -2,17 +2,20 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use jiff::Timestamp;
 use quorate_plan::{
-    ClusterId,
+    ClusterId, EtcdVersion,
     backups::{Restorable, StoreCheck, VerifiedBackup},
 };
+use serde::{Deserialize, Serialize};
 
 use crate::{
     announce::announce,
-    layout::{BackupLocation, Owner, owner_directory},
+    layout::{BackupLocation, Owner, RecoveryTarget, owner_directory},
+    schedule::is_future,
     store::{Store, StoreError},
-    timeline::{Provenance, Range, StoredTimeline, TimelineId, is_superseded, unrelated},
+    timeline::{
+        Intent, Provenance, Range, Refusal, Selection, StoredTimeline, head, is_superseded, select, unrelated,
+    },
 };
 
 /// The maximum number of other timelines in a status.
@@ -24,17 +27,44 @@ pub fn check_interval(last_duration: Duration) -> Duration {
     last_duration.saturating_mul(50).clamp(Duration::from_secs(20), Duration::from_secs(900))
 }
 
-/// Like [`check_store`], and first tells the store of the cluster's last restore.
-pub async fn announce_and_check(
-    store: &Store,
-    owner: &Owner,
-    (cluster_id, provenance): (ClusterId, Provenance),
-    expected: Option<String>,
-) -> StoreCheck {
-    match announce(store, owner, cluster_id, provenance).await {
-        Ok(()) => check_store(store, owner, cluster_id, expected).await,
-        Err(error) => StoreCheck::failed(expected, &error),
+/// The cluster whose store is checked. The operator sends this to a recorder as JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CheckRequest {
+    /// The ID of the cluster.
+    pub cluster_id: ClusterId,
+    /// The cluster's last restore.
+    pub provenance: Provenance,
+    /// The etcd version that would run on the restored data.
+    pub version: Option<EtcdVersion>,
+    /// The location of the cluster's newest known backup.
+    pub expected: Option<String>,
+}
+
+/// The result of a check. A check Pod writes it as its termination message.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Checked {
+    /// What the status shows.
+    #[serde(flatten)]
+    pub status: StoreCheck,
+    /// Whether a restore would fail, and would work after a new backup.
+    pub needs_backup: bool,
+}
+
+impl From<StoreCheck> for Checked {
+    fn from(status: StoreCheck) -> Self {
+        Self { status, needs_backup: false }
     }
+}
+
+/// Tells the store of the cluster's last restore, and checks what a restore after a total loss would do.
+pub async fn announce_and_check(store: &Store, owner: &Owner, request: &CheckRequest) -> Checked {
+    let checked = async {
+        announce(store, owner, request.cluster_id, request.provenance).await?;
+        Ok::<_, StoreError>(judge(store, owner, request, load(store, owner, request.cluster_id).await?))
+    };
+    checked.await.unwrap_or_else(|error| StoreCheck::failed(request.expected.clone(), &error).into())
 }
 
 /// Checks what can be restored of the cluster with this ID. `expected` is the location of its newest known backup.
@@ -44,75 +74,154 @@ pub async fn check_store(
     cluster_id: ClusterId,
     expected: Option<String>,
 ) -> StoreCheck {
-    let checked = Timestamp::now();
-    let (timelines, others) = match load(store, owner, cluster_id).await {
-        Ok(loaded) => loaded,
-        Err(error) => return StoreCheck::failed(expected, &error),
-    };
-    let verified = timelines
-        .as_ref()
-        .and_then(|timelines| timelines.usable().rfind(|(_, manifest)| manifest.verified.is_some()));
-    let directory = store.named(&owner_directory(store.prefix(), owner));
-    let lost = expected.as_deref().and_then(|path| {
-        let time = BackupLocation::of_dir(path).filter(|known| known.cluster_id == cluster_id)?.time;
-        let problem = match (path.starts_with(&format!("{directory}/")), verified) {
-            (false, None) => format!("{directory} has no verified backup of this cluster"),
-            (true, _) if verified.is_none_or(|(backup, _)| backup.place.time < time) => {
-                format!("backup {path} is missing from the backup store or is damaged or archived")
-            }
-            _ => return None,
-        };
-        Some(format!("{problem}; {ADVICE}"))
-    });
-    let damage = timelines.as_ref().and_then(|timeline| {
-        let (backup, _) =
-            timeline.usable().next_back().filter(|(backup, _)| timeline.details(backup).failed_audit)?;
+    let request = CheckRequest { cluster_id, provenance: Provenance::default(), version: None, expected };
+    announce_and_check(store, owner, &request).await.status
+}
+
+/// Derives the result from the timelines of the cluster's name, of which the cluster's own is the last.
+fn judge(
+    store: &Store,
+    owner: &Owner,
+    request: &CheckRequest,
+    mut timelines: Vec<StoredTimeline>,
+) -> Checked {
+    let lost = lost(store, owner, request, timelines.last());
+    let damage = timelines.last().and_then(|own| {
+        let (backup, _) = own.usable().next_back().filter(|(backup, _)| own.details(backup).failed_audit)?;
         let path = store.address(&backup.place);
         Some(format!(
-            "`quorate backup verify` found damage in backup {path} or in the change log after it; {ADVICE}"
+            "a restore or `quorate backup verify` found damage in backup {path} or in the change log after it"
         ))
     });
-    let superseded = timelines.as_ref().filter(|timeline| is_superseded(&others, timeline)).map(|_| {
-    format!("a restore would not use this cluster's last backup, because another cluster has superseded it; {ADVICE}")
-});
-    let shortfall = timelines.as_ref().and_then(|timelines| timelines.reach(None)?.shortfall);
-    let shortfall = shortfall.map(|reason| format!("the latest data cannot be restored: {reason}"));
-    let newest = timelines.as_ref().zip(verified).map(|(timelines, (backup, manifest))| VerifiedBackup {
-        place: store.address(&backup.place),
-        revision: manifest.revision,
-        bytes: manifest.size.cast_signed(),
-        time: format!("{:.3}", manifest.time),
-        restorable: timelines.ranges().pop().filter(|_| damage.is_none()).map(|Range { from, until }| {
-            Box::new(Restorable {
-                timeline: timelines.id.to_string(),
+    timelines.iter_mut().for_each(StoredTimeline::exclude_damaged);
+    let own = timelines.last();
+    let newest = own.and_then(|own| {
+        let (backup, manifest) = own.usable().rfind(|(backup, _)| backup.is_verified())?;
+        let restorable =
+            own.ranges().pop().filter(|_| damage.is_none()).map(|Range { from, until }| Restorable {
+                timeline: own.id.to_string(),
                 from: format!("{:.3}", from.time),
                 until: format!("{:.3}", until.time),
                 from_revision: from.revision,
                 until_revision: until.revision,
-                checked: format!("{checked:.0}"),
-                other_timelines: unrelated(&others, timelines).into_iter().take(MAX_LISTED).collect(),
-            })
-        }),
+                checked: format!("{:.0}", own.loaded),
+                other_timelines: unrelated(&timelines, own).into_iter().take(MAX_LISTED).collect(),
+            });
+        Some(VerifiedBackup {
+            place: store.address(&backup.place),
+            revision: manifest.revision,
+            bytes: manifest.size.cast_signed(),
+            time: format!("{:.3}", manifest.time),
+            restorable: restorable.map(Box::new),
+        })
     });
-    StoreCheck { expected, newest, problem: lost.or(shortfall).or(damage).or(superseded) }
+    let (mut choice, mut refusal) = (None, None);
+    match own.map(|own| (own, dry_run(&timelines, own, request.version))) {
+        None | Some((_, Ok(()))) => {}
+        Some((own, Err(None | Some(Refusal::Ambiguous(_))))) => {
+            choice = Some(describe_choice(&timelines, own));
+        }
+        Some((_, Err(Some(Refusal::Unreachable { why, .. })))) => {
+            refusal = Some(format!("the latest data cannot be restored: {why}"));
+        }
+        Some((_, Err(Some(Refusal::Version { backup, cluster })))) => {
+            refusal = Some(format!(
+                "the last backup was taken with etcd {backup}, which etcd {cluster} cannot read"
+            ));
+        }
+        Some((_, Err(Some(other)))) => refusal = Some(format!("a restore would be refused: {other}")),
+    }
+    // Before its first backup, a restored cluster has no `BackedUp` condition.
+    let is_reported = lost.is_some() || own.is_some_and(|own| !own.is_empty());
+    let curable = lost.or(damage).or(refusal).map(|problem| format!("{problem}; {ADVICE}"));
+    // A backup of a superseded cluster would make the restore of its successor ambiguous.
+    let needs_backup = curable.is_some() && choice.is_none();
+    let problem = choice.or(curable).filter(|_| is_reported);
+    Checked { status: StoreCheck { expected: request.expected.clone(), newest, problem }, needs_backup }
 }
 
-/// Loads the newest timeline of a cluster ID completely, and the headers of the other timelines.
+/// Selects as a restore after a total loss would. Fails without a refusal if that restore would use another history.
+fn dry_run(
+    timelines: &[StoredTimeline],
+    own: &StoredTimeline,
+    version: Option<EtcdVersion>,
+) -> Result<(), Option<Refusal>> {
+    let timeline = (own.intent() == Some(Intent::Drill)).then_some(own.id);
+    let selection = Selection { timeline, version, ..Selection::default() };
+    if head(timelines, &selection)?.id != own.id {
+        return Err(None);
+    }
+    Ok(select(timelines, None, &selection).map(drop)?)
+}
+
+fn describe_choice(timelines: &[StoredTimeline], own: &StoredTimeline) -> String {
+    let problem = match is_superseded(timelines, own) {
+        true => {
+            "a restore would not use this cluster's last backup, because another cluster has superseded it"
+        }
+        false => {
+            "a restore needs a choice, because the backup store has several histories with this cluster's name"
+        }
+    };
+    format!(
+        "{problem}; compare them with `quorate backup list`, and run `quorate backup choose` for the cluster that is \
+         to continue (this one has timeline {})",
+        own.id
+    )
+}
+
+/// Describes the loss of the expected backup, unless a later one has taken its place.
+fn lost(
+    store: &Store,
+    owner: &Owner,
+    request: &CheckRequest,
+    own: Option<&StoredTimeline>,
+) -> Option<String> {
+    let path = request.expected.as_deref()?;
+    let time = BackupLocation::of_dir(path).filter(|known| known.cluster_id == request.cluster_id)?.time;
+    let directory = store.named(&owner_directory(store.prefix(), owner));
+    let verified = || own.into_iter().flat_map(|own| &own.backups).filter(|backup| backup.is_verified());
+    if !path.starts_with(&format!("{directory}/")) {
+        return verified()
+            .next()
+            .is_none()
+            .then(|| format!("{directory} has no verified backup of this cluster"));
+    }
+    let now = own.map(|own| own.loaded).unwrap_or_default();
+    let replaces =
+        |other| other == time || (!is_future(other, now) && (other > time || is_future(time, now)));
+    let is_present = verified().any(|backup| replaces(backup.place.time));
+    (!is_present).then(|| format!("backup {path} is missing from the backup store or is damaged or archived"))
+}
+
+/// Loads the ends of the other timelines, and then the newest timeline of a cluster ID. Returns nothing without that one.
 async fn load(
     store: &Store,
     owner: &Owner,
     cluster_id: ClusterId,
-) -> Result<(Option<StoredTimeline>, Vec<StoredTimeline>), StoreError> {
-    let mut directories = store.timelines_of(owner).await?;
-    let Some(timelines) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
-        return Ok((None, Vec::new()));
+) -> Result<Vec<StoredTimeline>, StoreError> {
+    let (mut directories, mut timelines) = (store.timelines_of(owner).await?, Vec::new());
+    let Some(position) = directories.iter().rposition(|(id, _)| id.cluster_id == cluster_id) else {
+        return Ok(timelines);
     };
-    let timelines = full_timeline(store, directories.remove(timelines), 1).await?;
-    let mut others = Vec::new();
+    let mut own = store.timeline(directories.remove(position), usize::MAX).await?;
+    let newest = own.backups.len().saturating_sub(1);
+    store.inspect(&mut own, newest..).await?;
+    store.sample_log(&mut own).await?;
+    // A cluster without a backup of its own is restored from any point of its parent.
+    let parent = own.header.filter(|_| own.is_empty()).and_then(|header| header.lineage.parent);
     for directory in directories {
-        others.push(store.timeline(directory, 0).await?);
+        let Some(parent) = parent.filter(|parent| parent.timeline == directory.0) else {
+            timelines.push(store.timeline_end(directory).await?);
+            continue;
+        };
+        let mut timeline = store.timeline(directory, usize::MAX).await?;
+        let base = timeline.base_point(Some(RecoveryTarget::Revision(parent.revision)));
+        store.load_log(&mut timeline, base, None).await?;
+        timelines.push(timeline);
     }
-    Ok((Some(timelines), others))
+    timelines.push(own);
+    Ok(timelines)
 }
 
 /// Loads the timelines of one cluster, or of all clusters, completely. Each cluster's timelines are oldest first.
@@ -139,22 +248,13 @@ pub async fn catalog(
     for (owner, directories) in clusters {
         let mut timelines = Vec::new();
         for directory in directories {
-            timelines.push(full_timeline(store, directory, usize::MAX).await?);
+            let mut timeline = store.timeline(directory, usize::MAX).await?;
+            store.inspect(&mut timeline, ..).await?;
+            store.load_log(&mut timeline, None, None).await?;
+            timelines.push(timeline);
         }
         timelines.sort_by_key(|timeline| timeline.started());
         inventory.extend(timelines.iter().any(|timeline| !timeline.is_empty()).then_some((owner, timelines)));
     }
     Ok(inventory)
-}
-
-/// Loads a timeline, with all details of its `inspected` newest backups.
-async fn full_timeline(
-    store: &Store,
-    directory: (TimelineId, String),
-    inspected: usize,
-) -> Result<StoredTimeline, StoreError> {
-    let mut timeline = store.timeline(directory, usize::MAX).await?;
-    store.inspect(&mut timeline, inspected).await?;
-    store.load_log(&mut timeline, None, None).await?;
-    Ok(timeline)
 }

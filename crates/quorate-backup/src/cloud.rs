@@ -2,7 +2,7 @@
 
 mod transport;
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{error::Error, fs, io, sync::Arc, time::Duration};
 
 use hyper::Uri;
 use object_store::{
@@ -12,7 +12,7 @@ use object_store::{
     gcp::GoogleCloudStorageBuilder,
 };
 
-use self::transport::{Connector, element, is_no_response, root_cause};
+use self::transport::{Connector, causes, element, is_no_response, root_cause};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait for a response, or for the next bytes of its body. The wait for a response includes
@@ -206,6 +206,15 @@ fn invalid(name: &str, rule: &'static str) -> SettingsError {
 pub(super) fn is_archived(error: &object_store::Error) -> bool {
     let codes = ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
     element(&root_cause(error), "Code").is_some_and(|(_, code, _)| codes.contains(&code.trim()))
+}
+
+/// Returns whether a write failed because the disk or the quota of the store is used up.
+pub(super) fn is_full(error: &(dyn Error + 'static)) -> bool {
+    let codes =
+        ["QuotaExceeded", "InsufficientStorage", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"];
+    let mut kinds = causes(error).filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
+    kinds.any(|kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+        || element(&root_cause(error), "Code").is_some_and(|(_, code, _)| codes.contains(&code.trim()))
 }
 
 /// Returns the root cause of a store error, followed by advice where there is any.

@@ -7,8 +7,8 @@ use std::path::Path;
 
 pub use self::undeclared::inventory;
 use crate::{
-    BackupError, ClientAccess, EtcdBinaries, Job, LiveCluster, OnProgress, Origin, Outcome, RestoreError,
-    Restored, Seed, ToolError, restore_for, run_job, timeline::Lineage,
+    BackupError, ClientAccess, EtcdBinaries, Job, LiveCluster, OnProgress, Origin, Outcome, Periods,
+    RestoreError, Restored, Seed, ToolError, restore_for, run_job, timeline::Lineage,
 };
 
 /// Returns the lineage of a restore that has none stored as data, from the message of the `Restored` condition.
@@ -56,8 +56,8 @@ impl Job<'_> {
         cluster: LiveCluster<'_>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, BackupError> {
-        let extra = self.store.released_lifetime();
-        run_job(self, extra, cluster, on_progress).await
+        let periods = Periods { extra: self.store.released_lifetime(), when_full: None };
+        run_job(self, periods, cluster, on_progress).await
     }
 }
 

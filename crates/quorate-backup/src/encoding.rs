@@ -106,6 +106,22 @@ pub(crate) fn is_encoded(start: &[u8]) -> bool {
     [AGE_MAGIC, ARMOR_MAGIC, ZSTD_MAGIC].iter().any(|magic| start.starts_with(magic))
 }
 
+/// Returns what to do with data that starts with these bytes, if it is packed in a form that Quorate does not read.
+pub(crate) fn foreign_form(start: &[u8]) -> Option<String> {
+    let forms: [(usize, &[u8], _, _); 5] = [
+        (0, b"\x1f\x8b", "gzip", "gunzip"),
+        (0, b"PK\x03\x04", "zip", "unzip"),
+        (0, b"\xfd7zXZ\0", "xz", "unxz"),
+        (0, b"BZh", "bzip2", "bunzip2"),
+        (257, b"ustar", "tar", "tar -xf"),
+    ];
+    let mut found =
+        forms.iter().filter(|(at, magic, ..)| start.get(*at..).is_some_and(|rest| rest.starts_with(magic)));
+    found.next().map(|(.., form, tool)| {
+        format!("it is a {form} file; unpack it with `{tool}`, and restore the result")
+    })
+}
+
 /// Decrypts and decompresses, as far as the data needs it.
 pub(crate) fn decode(
     identities: &Identities,

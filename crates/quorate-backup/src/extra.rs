@@ -6,40 +6,40 @@ use crate::{
     layout::{BackupLocation, RecoveryTarget},
     log::chain,
     store::{Store, StoreError},
-    timeline::{Backup, StoredTimeline},
+    timeline::{Backup, Point, StoredTimeline},
 };
 
-/// Deletes the extra backups before `verified` whose own period has ended, or that are from before `oldest`.
+/// Deletes the extra backups whose own period has ended by `now`, or that are from before `oldest`, and removes them
+/// from the timeline. The newest verified backup stays.
 ///
 /// # Errors
 /// Returns an error if a request to the backup store fails.
 pub(crate) async fn expire(
     store: &Store,
-    verified: &BackupLocation,
-    oldest: Option<Timestamp>,
+    timeline: &mut StoredTimeline,
+    now: Timestamp,
+    oldest: Timestamp,
 ) -> Result<(), StoreError> {
-    let Some(directory) = Store::timelines_around([verified].into_iter()).pop() else { return Ok(()) };
-    let mut timeline = store.timeline(directory, usize::MAX).await?;
-    let has_expired = |backup: &&Backup| {
-        let is_over = |expires| expires <= verified.time || Some(backup.place.time) < oldest;
-        backup.place.time < verified.time && timeline.details(backup).facts.expires.is_some_and(is_over)
+    let newest = timeline.backups.iter().rposition(Backup::is_verified).unwrap_or_default();
+    let earlier = timeline.backups.iter().zip(timeline.taken_by()).take(newest);
+    let expired = earlier.map(|(backup, taken)| {
+        let is_over = |expires| expires <= now || taken < oldest;
+        timeline.details(backup).facts.expires.is_some_and(is_over).then(|| backup.place.clone())
+    });
+    let expired: Vec<_> = expired.collect();
+    let Some(first) = expired.iter().position(Option::is_some) else { return Ok(()) };
+    let last = expired.iter().rposition(Option::is_some).unwrap_or(first);
+    let base = timeline.backups.iter().take(first).rposition(Backup::is_verified).unwrap_or_default();
+    store.inspect(timeline, base..=last).await?;
+    let point = |position: usize| {
+        let backup = timeline.backups.get(position)?;
+        Some(Point { revision: timeline.revision_of(backup)?, time: backup.place.time })
     };
-    let mut expired: Vec<_> =
-        timeline.backups.iter().filter(has_expired).map(|backup| backup.place.clone()).collect();
-    if expired.is_empty() {
-        return Ok(());
-    }
-    store.inspect(&mut timeline, usize::MAX).await?;
-    store.load_log(&mut timeline, None, None).await?;
-    expired = redundant(&timeline, &expired);
-    for location in expired {
-        // Delete the manifest first, so that a partially deleted backup never looks complete.
-        store.delete(&location.folder, &[location.manifest()]).await?;
-        let keys = store.keys(&location.folder).await?;
-        store
-            .delete(&location.folder, &Vec::from_iter(location.contents().filter(|key| keys.contains(key))))
-            .await?;
-    }
+    let (from, until) = (point(base), point(last).map(|point| point.revision));
+    store.load_log(timeline, from, until).await?;
+    let redundant = redundant(timeline, &Vec::from_iter(expired.into_iter().flatten()));
+    store.delete_backups(&redundant).await?;
+    timeline.backups.retain(|backup| !redundant.contains(&backup.place));
     Ok(())
 }
 
@@ -60,7 +60,7 @@ fn redundant(timeline: &StoredTimeline, expired: &[BackupLocation]) -> Vec<Backu
             base = None;
         } else if expired.contains(&backup.place) && details.hold.is_none() && is_covered() {
             found.push(backup.place.clone());
-        } else if let Some(manifest) = backup.usable().filter(|manifest| manifest.verified.is_some()) {
+        } else if let Some(manifest) = backup.usable().filter(|_| backup.is_verified()) {
             base = Some(manifest.revision);
         }
     }

@@ -1,6 +1,7 @@
 //! Loads from the backup store what the choice of a backup depends on, and makes that choice.
 
-use futures::future::OptionFuture;
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -57,19 +58,24 @@ pub struct FoundBackup {
     pub missing: Vec<String>,
     /// The timeline and the revision that the restore reproduces.
     pub branch: Branch,
-    /// The places of the backups that were found to be damaged or archived while they were fetched.
-    damaged: Vec<BackupLocation>,
+    /// The keys of the snapshots and segments that were found to be unusable while they were fetched. Earlier notes of
+    /// damage do not count, because the object may have been repaired.
+    damaged: BTreeSet<String>,
     /// The request, for choosing again.
     request: (Source, Selection),
 }
 
 impl FoundBackup {
-    /// Chooses again, without this backup. The request is judged as before, so an older backup is accepted only if
-    /// the change log makes up the difference, or the request permits the nearest point.
-    pub(crate) async fn without_backup(&self, store: &Store) -> Result<Result<Self, Refusal>, StoreError> {
+    /// Chooses again, without the snapshot or segment with this key. The request is judged as before, so the result is
+    /// the same state by another way, or the nearest point if the request permits that.
+    pub(crate) async fn without(
+        &self,
+        store: &Store,
+        key: String,
+    ) -> Result<Result<Self, Refusal>, StoreError> {
         let (source, selection) = &self.request;
-        let damaged = self.damaged.iter().chain([&self.location]).cloned().collect();
-        find_except(store, source, selection, damaged).await
+        let damaged = self.damaged.iter().cloned().chain([key]).collect();
+        separate(load_and_select(store, source, selection, damaged).await)
     }
 }
 
@@ -82,7 +88,7 @@ pub async fn find(
     source: &Source,
     selection: &Selection,
 ) -> Result<Result<FoundBackup, Refusal>, StoreError> {
-    find_except(store, source, selection, Vec::new()).await
+    separate(load_and_select(store, source, selection, BTreeSet::new()).await)
 }
 
 /// A failure that is either the store's or a refusal, so that `?` applies to both.
@@ -92,15 +98,6 @@ enum LookupError {
     Store(#[from] StoreError),
     #[error(transparent)]
     Refused(#[from] Refusal),
-}
-
-async fn find_except(
-    store: &Store,
-    source: &Source,
-    selection: &Selection,
-    damaged: Vec<BackupLocation>,
-) -> Result<Result<FoundBackup, Refusal>, StoreError> {
-    separate(load_and_select(store, source, selection, damaged).await)
 }
 
 fn separate<T>(result: Result<T, LookupError>) -> Result<Result<T, Refusal>, StoreError> {
@@ -120,7 +117,7 @@ pub async fn meant_timeline(
     source: &Source,
     selection: &Selection,
 ) -> Result<Result<TimelineId, Refusal>, StoreError> {
-    let timelines = separate(load(store, source, selection, &[]).await)?;
+    let timelines = separate(load(store, source, selection, &BTreeSet::new()).await)?;
     Ok(timelines.and_then(|timelines| Ok(head(&timelines, selection)?.id)))
 }
 
@@ -129,7 +126,7 @@ async fn load(
     store: &Store,
     source: &Source,
     selection: &Selection,
-    damaged: &[BackupLocation],
+    damaged: &BTreeSet<String>,
 ) -> Result<Vec<StoredTimeline>, LookupError> {
     let named = BackupLocation::of_dir(store.prefix());
     let (directories, mut timelines) = (directories(store, source, selection).await?, Vec::new());
@@ -137,10 +134,7 @@ async fn load(
     for directory in directories {
         let mut timeline = store.timeline(directory, usize::MAX).await?;
         timeline.backups.retain(|backup| named.as_ref().is_none_or(|named| *named == backup.place));
-        for backup in timeline.backups.iter_mut().filter(|backup| damaged.contains(&backup.place)) {
-            let snapshot = store.named(&backup.place.encoded_snapshot(&backup.encoding));
-            backup.manifest = Err(format!("{snapshot} is damaged or archived"));
-        }
+        timeline.exclude(damaged);
         // A URL that points into a timeline names it, even if it is a drill.
         if format!("{}/", store.prefix()).starts_with(&format!("{}/", timeline.directory)) {
             timeline.declaration = None;
@@ -159,35 +153,42 @@ async fn load(
     }
 }
 
-/// Drops the backups that precede `time` only because the clock of the machine that took them was slow.
-async fn drop_misdated(
+/// Loads the part of the change log that decides what a time means. That part extends to the end of the log, because
+/// any later entry can show that a clock has jumped.
+async fn load_moment(
     store: &Store,
     timeline: &mut StoredTimeline,
     time: Timestamp,
+    damaged: &mut BTreeSet<String>,
 ) -> Result<(), StoreError> {
-    let at = Some(RecoveryTarget::Time(time));
-    while let Some(before) =
-        timeline.base_point(at).filter(|base| base.time < time).and_then(|base| timeline.base_before(base))
-    {
-        store.load_log(timeline, Some(before), at).await?;
-        let next = timeline.log.segments.iter().filter(|name| name.time > time).min_by_key(|name| name.first);
-        let revisions =
-            match OptionFuture::from(next.map(|name| store.segment_outline(name))).await.transpose() {
-                Err(error) if error.is_unusable_object() => None,
-                outline => outline?.map(|outline| outline.segment.revisions),
-            };
-        if !timeline.drop_misdated(time, &revisions.unwrap_or_default()) {
-            break;
+    let mut base = timeline.backup_before(time);
+    loop {
+        // The log before a backup shows whether the clock of the machine that took it was slow.
+        let start = base.and_then(|base| timeline.base_before(base));
+        (timeline.log, timeline.outline) = Default::default();
+        store.load_log(timeline, start, None).await?;
+        timeline.exclude(damaged);
+        for name in timeline.segments_at(time) {
+            match store.segment_outline(&name).await {
+                Ok(stored) => timeline.outline.extend(stored.segment.revisions),
+                Err(error) if error.is_unusable_object() => drop(damaged.insert(name.key())),
+                Err(error) => return Err(error),
+            }
         }
+        timeline.exclude(damaged);
+        let reached = timeline.moment(time).map(|moment| moment.reached.revision);
+        if start.is_none_or(|start| reached > Some(start.revision)) {
+            return Ok(());
+        }
+        base = start;
     }
-    Ok(())
 }
 
 async fn load_and_select(
     store: &Store,
     source: &Source,
     selection: &Selection,
-    damaged: Vec<BackupLocation>,
+    mut damaged: BTreeSet<String>,
 ) -> Result<FoundBackup, LookupError> {
     // The location of a backup selects that backup, and without a target none of the log.
     let named = BackupLocation::of_dir(store.prefix());
@@ -195,17 +196,23 @@ async fn load_and_select(
     let mut timelines = load(store, source, selection, &damaged).await?;
     let (id, reachable) = route(&timelines, at, selection).map(|(timeline, at)| (timeline.id, at))?;
     for timeline in timelines.iter_mut().filter(|timeline| timeline.id == id) {
-        if let Some(RecoveryTarget::Time(time)) = reachable {
-            drop_misdated(store, timeline, time).await?;
-        }
+        let until = match reachable {
+            Some(RecoveryTarget::Time(time)) => {
+                if timeline.usable().all(|(backup, _)| backup.place.time != time) {
+                    load_moment(store, timeline, time, &mut damaged).await?;
+                }
+                continue;
+            }
+            // Another segment may have to stand in for a damaged one.
+            Some(RecoveryTarget::Revision(revision)) => Some(revision).filter(|_| damaged.is_empty()),
+            None => None,
+        };
         if let Some(base) = timeline.base_point(reachable) {
-            store.load_log(timeline, Some(base), reachable).await?;
+            store.load_log(timeline, Some(base), until).await?;
+            timeline.exclude(&damaged);
         }
     }
     let mut choice = select(&timelines, at, selection)?;
-    if let Some(name) = choice.within.and(choice.segments.last()) {
-        choice.narrow(&store.segment_outline(name).await?.segment.revisions, selection.nearest)?;
-    }
     let (revision, mut missing) = (choice.end.revision, choice.notes);
     if let Some(seen) = source.seen.filter(|seen| at.is_none() && *seen > revision) {
         missing.push(format!("the cluster had reached revision {seen}, which is not in the store"));

@@ -20,16 +20,16 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::{
-    BackupError, ClusterCredentials, EtcdBinaries, Flusher, Job, LiveCluster, OnProgress, Outcome,
-    Protection, ToolError,
+    BackupError, CheckRequest, Checked, ClusterCredentials, EtcdBinaries, Flusher, Job, LiveCluster,
+    OnProgress, Outcome, Periods, Protection, ToolError, announce_and_check,
     layout::Owner,
     pod::{self, CERTIFICATES, RECORDER_TIMEOUT, WORK},
     record::Recorder,
-    recorder_state::RecorderState,
+    recorder_state::{RecorderCheck, RecorderState},
     run_job,
     store::{Store, StoreError},
     supervise,
-    timeline::{Intent, Lineage, Provenance},
+    timeline::{Lineage, Provenance},
 };
 
 /// The file from which Kubernetes reads a container's termination message.
@@ -90,36 +90,50 @@ pub enum PodError {
     Recording(String),
 }
 
-impl PodWork {
-    /// Takes a backup. `intent` is that of the restore that [`Self::lineage`] describes.
-    /// `extra` is the retention period of an extra backup.
+/// A [`PodWork`] with the settings that it lacks.
+#[derive(Debug, Clone, Copy)]
+pub struct PodTask<'t> {
+    /// The cluster and its store.
+    pub work: &'t PodWork,
+    /// The cluster's last restore.
+    pub provenance: Provenance,
+    /// See [`Periods::when_full`].
+    pub when_full: Option<&'t str>,
+}
+
+impl PodTask<'_> {
+    /// Takes a backup. `extra` is the retention period of an extra backup.
     ///
     /// # Errors
     /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
-    pub async fn back_up_as(
-        &self,
-        intent: Option<Intent>,
+    pub async fn back_up(
+        self,
         extra: Option<Duration>,
         verify: bool,
         keep: Option<&str>,
         on_progress: OnProgress<'_>,
     ) -> Result<Outcome, PodError> {
-        let binaries = verify.then(|| EtcdBinaries::locate(&self.etcd)).transpose()?;
-        let credentials = self.include_credentials.then(cluster_credentials).transpose()?;
-        let protection = Protection { credentials, ..self.protection.clone() };
-        let store = &Store::open(&self.store, &pod::settings()?)?.protected(protection);
-        let owner = Owner::named(&self.cluster);
+        let Self { work, provenance, when_full } = self;
+        let binaries = verify.then(|| EtcdBinaries::locate(&work.etcd)).transpose()?;
+        let credentials = work.include_credentials.then(cluster_credentials).transpose()?;
+        let protection = Protection { credentials, ..work.protection.clone() };
+        let store = &Store::open(&work.store, &pod::settings()?)?.protected(protection);
+        let owner = Owner::named(&work.cluster);
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let (member, others) = loop {
-            match self.voters().await {
+            match work.voters().await {
                 Err(PodError::NoMember { .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 voters => break voters?,
             }
         };
         let job = Job { store, owner, programs: binaries, scratch: WORK.as_ref(), keep };
-        let provenance = Provenance { lineage: self.lineage, intent };
-        Ok(run_job(job, extra, LiveCluster { member: &member, others: &others, provenance }, on_progress)
-            .await?)
+        Ok(run_job(
+            job,
+            Periods { extra, when_full },
+            LiveCluster { member: &member, others: &others, provenance },
+            on_progress,
+        )
+        .await?)
     }
 
     /// Records changes until `stop` resolves, and then flushes the change log. Follows changes to the store's
@@ -128,25 +142,20 @@ impl PodWork {
     /// # Errors
     /// Returns an error, and writes it to the termination message, once recording has failed for
     /// [`RECORDER_TIMEOUT`].
-    pub async fn record_as(
-        &self,
-        intent: Option<Intent>,
+    pub async fn record(
+        self,
         RecorderState { recording: state, meter }: &RecorderState,
         stop: impl Future<Output = ()>,
         on_progress: OnProgress<'_>,
     ) -> Result<(), PodError> {
-        let (flusher, mut stop) = (Flusher::default(), pin!(stop));
-        let back_up = async || {
-            self.back_up_as(intent, None, true, None, on_progress)
-                .await?
-                .proven()
-                .map_err(PodError::Recording)
-        };
+        let (work, flusher, mut stop) = (self.work, Flusher::default(), pin!(stop));
+        let back_up =
+            async || self.back_up(None, true, None, on_progress).await?.proven().map_err(PodError::Recording);
         loop {
             let settings = pod::settings()?;
-            let store = Store::open(&self.store, &settings)?.protected(self.protection.clone());
+            let store = Store::open(&work.store, &settings)?.protected(work.protection.clone());
             let recorder =
-                Recorder::new(&store, Owner::named(&self.cluster)).flushed_by(&flusher).measured_by(meter);
+                Recorder::new(&store, Owner::named(&work.cluster)).flushed_by(&flusher).measured_by(meter);
             let interrupted = async {
                 tokio::select! {
                     () = &mut stop => ControlFlow::Break(flusher.flush().await),
@@ -154,7 +163,7 @@ impl PodWork {
                 }
             };
             tokio::select! {
-                never = supervise(recorder, async || self.member().await, &back_up, state) => match never {},
+                never = supervise(recorder, async || work.member().await, &back_up, state) => match never {},
                 why = persistent_failure(state) => {
                     write_termination_message(&why)?;
                     return Err(PodError::Recording(why));
@@ -170,6 +179,20 @@ impl PodWork {
         }
     }
 
+    /// Checks the store on the operator's request. Returns `None` if the request is about another cluster or store.
+    pub async fn check(self, RecorderCheck { store, request }: RecorderCheck) -> Option<Checked> {
+        let Self { work, provenance, .. } = self;
+        if store != work.store || Some(request.cluster_id) != work.cluster_id {
+            return None;
+        }
+        // Anyone can send a request, so it must not decide what is written to the store.
+        let (request, settings) = (CheckRequest { provenance, ..request }, pod::settings().ok()?);
+        let store = Store::open_async(&store, settings).await.ok()?;
+        Some(announce_and_check(&store, &Owner::named(&work.cluster), &request).await)
+    }
+}
+
+impl PodWork {
     async fn member(&self) -> Result<MemberClient, PodError> {
         Ok(self.serving(&self.members).await?.0)
     }

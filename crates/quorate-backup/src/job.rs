@@ -4,11 +4,12 @@ use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use super::{
-    OnProgress, extra,
+    OnProgress,
     layout::{Manifest, Owner},
-    retention, schedule,
+    retention,
     store::Store,
     take::{BackupError, LiveCluster, take},
     temporary_etcd::EtcdBinaries,
@@ -57,14 +58,23 @@ impl Outcome {
     }
 }
 
-/// Takes the backup, and records the cluster's provenance if the store does not have it yet. `extra` is the
-/// retention period of an extra backup.
+/// The retention periods besides [`Job::keep`].
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Periods<'p> {
+    /// The period of this backup, if it is an extra backup.
+    pub extra: Option<Duration>,
+    /// `spec.backup.keep` for this store. A job without a period of its own applies it only if the store is full.
+    pub when_full: Option<&'p str>,
+}
+
+/// Takes the backup, and records the cluster's provenance if the store does not have it yet. If the store is full, the
+/// expired backups are deleted first.
 ///
 /// # Errors
 /// Returns an error if no backup was stored. A failed verification is reported in the [`Outcome`] instead.
 pub async fn run_job(
     job: Job<'_>,
-    extra: Option<Duration>,
+    Periods { extra, when_full }: Periods<'_>,
     cluster: LiveCluster<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<Outcome, BackupError> {
@@ -75,7 +85,20 @@ pub async fn run_job(
         expires: extra.and_then(|lifetime| Timestamp::now().checked_add(lifetime).ok()),
         ..BackupFacts::default()
     };
-    let (location, manifest) = take(cluster, store, (owner, facts), binaries.is_some(), on_progress).await?;
+    let attempt = || take(cluster, store, (owner.clone(), facts.clone()), binaries.is_some(), on_progress);
+    let (location, manifest) = match attempt().await {
+        Err(BackupError::Store(error)) if error.is_full() => {
+            let (cluster_id, _) = cluster.member.revision().await?;
+            match retention::make_room(store, &owner, cluster_id, keep.or(when_full)).await {
+                Ok(deleted) => warn!(deleted, "the backup store is full, deleted the expired backups"),
+                Err(error) => {
+                    warn!(%error, "the backup store is full, and its expired backups cannot be deleted");
+                }
+            }
+            attempt().await?
+        }
+        taken => taken?,
+    };
     let taken = Outcome { place: store.address(&location), manifest, unproven: None, older: None };
     let Some(binaries) = binaries else { return Ok(taken) };
     let manifest = match verify(store, &location, &taken.manifest, &binaries, scratch, on_progress).await {
@@ -85,11 +108,7 @@ pub async fn run_job(
             return Ok(Outcome { unproven: Some(reason), ..taken });
         }
     };
-    let oldest = keep.and_then(|keep| schedule::oldest(keep, Timestamp::now()));
-    // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
-    let expired = extra::expire(store, &location, oldest).await;
-    let deleted = retention::apply(store, &location, oldest).await;
-    let older = match expired.and(deleted) {
+    let older = match retention::after_backup(store, &location, keep).await {
         Ok(count) => keep.map(|keep| format!("{count} older than {keep} deleted")),
         Err(error) => Some(format!("not deleted: {error}")),
     };

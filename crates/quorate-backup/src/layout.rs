@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! PREFIX/NAMESPACE/NAME/TIMELINE/timeline.json         the timeline's start, origin and declaration
+//! PREFIX/NAMESPACE/NAME/TIMELINE/drill                 an empty object: another timeline was chosen over this one
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/snapshot.db      in the format of `etcdctl snapshot save`
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/secrets.json.age  what an encrypted backup keeps out of its manifest
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/manifest.json    written last; marks the backup as complete
@@ -10,6 +11,8 @@
 //! PREFIX/NAMESPACE/NAME/TIMELINE/TIME/failed-audit     an empty object: `quorate backup verify` found damage
 //! PREFIX/NAMESPACE/NAME/TIMELINE/log/                  the change log, see `log`
 //! ```
+//!
+//! An empty object `KEY.damaged` notes that a restore or an audit could not use a snapshot or a segment.
 //!
 //! Format 1 has the same layout, with one timeline for each cluster ID and no `timeline.json`.
 //!
@@ -36,6 +39,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 /// The namespace directory of a cluster without a namespace. No encoded name can equal it.
 const NO_NAMESPACE: &str = "_";
 const MANIFEST: &str = "manifest.json";
+/// The end of the key that notes damage in a snapshot or a segment.
+pub(crate) const DAMAGED: &str = ".damaged";
 
 /// The cluster that a backup belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +135,8 @@ impl BackupLocation {
 
     /// Returns every key that an object of the backup can have, except those of the manifest and the hold.
     pub(crate) fn contents(&self) -> impl Iterator<Item = String> + use<> {
-        let snapshots = ["", ".zst", ".age", ".zst.age"].map(|extension| self.snapshot() + extension);
+        let snapshots =
+            ["", ".zst", ".age", ".zst.age", DAMAGED].map(|extension| self.snapshot() + extension);
         snapshots.into_iter().chain([self.secrets(), self.verdict(), self.failed_audit()])
     }
 
@@ -158,6 +164,11 @@ impl BackupLocation {
 /// Returns the key of the header of the timeline in `directory`.
 pub(crate) fn header_key(directory: &str) -> String {
     format!("{directory}/timeline.json")
+}
+
+/// Returns the key of the object that makes the timeline in `directory` a drill.
+pub(crate) fn drill_key(directory: &str) -> String {
+    format!("{directory}/drill")
 }
 
 /// Returns the directory under `prefix` that holds all timelines of a cluster.

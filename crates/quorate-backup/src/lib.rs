@@ -16,6 +16,7 @@ mod announce;
 pub mod audit;
 pub mod backlog;
 mod check;
+mod choice;
 mod cloud;
 pub mod compat;
 mod confirm;
@@ -55,13 +56,14 @@ mod verify;
 
 pub use self::{
     announce::{announce, unannounced},
-    check::{announce_and_check, catalog, check_interval, check_store},
+    check::{CheckRequest, Checked, announce_and_check, catalog, check_interval, check_store},
+    choice::{ChooseError, choose_timeline, newest_timeline},
     compat::{inventory, restore},
     confirm::sources,
     encoding::Encoding,
     find::{FindError, Source, meant_timeline},
     flusher::Flusher,
-    job::{Job, Outcome, run_job},
+    job::{Job, Outcome, Periods, run_job},
     keys::{Identities, KeyError},
     origin::{Fetched, Origin, RestoreError, SelectError},
     past_state::PastState,

@@ -17,7 +17,7 @@ use super::{
     find::{FindError, FoundBackup, Source, find},
     keys::Identities,
     layout::{ChoiceError, RecoveryTarget},
-    log::Digests,
+    log::{Digests, SegmentName},
     protection::ClusterCredentials,
     replay::{ReplayError, replay},
     restore::{ClientAccess, Restored, Seed, SourceError, check, database, index_at, restore_for},
@@ -133,7 +133,11 @@ impl Origin {
     ) -> Result<Option<Self>, SelectError> {
         let refused = |refusal| Err(SelectError::Refused(source.url.clone(), refusal));
         let path = Path::new(source.url.strip_prefix("file://").unwrap_or(&source.url));
-        let origin = match &data_in(path)[..] {
+        // People name the subdirectory `member` of a data directory too.
+        let holder = path
+            .parent()
+            .filter(|parent| path.ends_with("member") && data_in(parent).contains(&parent.into()));
+        let origin = match &holder.map_or_else(|| data_in(path), |parent| vec![parent.into()])[..] {
             [] if path.is_file() => match encoded_size(path) {
                 Some(size) => {
                     Self::Object(Store::open(&source.url, settings).map_err(RestoreError::from)?, size)
@@ -282,7 +286,7 @@ impl Origin {
     }
 }
 
-/// Fetches a backup and replays the change log. Passes over a backup that turns out to be damaged.
+/// Fetches a backup and replays the change log. Passes over a snapshot or a segment that turns out to be unusable.
 async fn fetch_backup(
     store: &Store,
     found: &FoundBackup,
@@ -290,56 +294,60 @@ async fn fetch_backup(
     work: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<(Fetched, Branch, u64), RestoreError> {
-    let (file, mut found) = (work.join("snapshot.db"), found.clone());
-    let recent = loop {
-        let fetched = match store.secrets(&found.location).await {
-            Ok(secrets) => {
-                check_free_space(work, secrets.plain_size)?;
-                store
-                    .fetch(&found.location, &found.manifest, &file, on_progress)
-                    .await
-                    .map(|()| secrets.recent)
-            }
-            Err(error) => Err(error),
-        };
-        match fetched {
-            Ok(recent) => break recent,
-            Err(error) => {
-                files::remove(&file)?;
+    let mut found = found.clone();
+    loop {
+        match fetch_and_replay(store, &found, binaries, work, on_progress).await {
+            Err(RestoreError::Store(error) | RestoreError::Replay(ReplayError::Store(error))) => {
+                files::remove(&work.join("snapshot.db"))?;
                 found = substitute(store, &found, error).await?;
             }
+            result => return result,
         }
-    };
+    }
+}
+
+async fn fetch_and_replay(
+    store: &Store,
+    found: &FoundBackup,
+    binaries: &EtcdBinaries,
+    work: &Path,
+    on_progress: OnProgress<'_>,
+) -> Result<(Fetched, Branch, u64), RestoreError> {
+    let (file, secrets) = (work.join("snapshot.db"), store.secrets(&found.location).await?);
+    check_free_space(work, secrets.plain_size)?;
+    store.fetch(&found.location, &found.manifest, &file, on_progress).await?;
     // The replay resets the index in the file.
     let raft_index = index_at(database::raft_index(&file).await, found.manifest.revision, found.newest);
-    let mut notes = vec![("restored".into(), describe(store, &found))];
+    let mut notes = vec![("restored".into(), describe(store, found))];
     if !found.chain.segments.is_empty() {
-        let log = (store, &found.chain.segments[..], recent);
+        let log = (store, &found.chain.segments[..], secrets.recent);
         let paths = (&*file, &*work.join("replay"));
-        let replayed =
-            replay(log, found.branch.revision, binaries, paths, on_progress).await.map_err(|error| {
-                match error {
-                    ReplayError::Store(error) => RestoreError::Store(error),
-                    error => error.into(),
-                }
-            })?;
+        let replayed = replay(log, found.branch.revision, binaries, paths, on_progress).await?;
         notes.push(("replayed".into(), replayed.to_string()));
     }
     notes.extend(Lineage { parent: Some(found.branch), replaces: None }.notes());
     Ok((Fetched { file, notes, newest: found.newest }, found.branch, raft_index))
 }
 
-/// Chooses another backup if `error` shows that `found` is damaged or archived. No other error, such as a wrong key,
-/// leads to older data.
+/// Chooses again if `error` shows that a part of `found` is damaged, archived or has just expired. No other error, such
+/// as a wrong key, leads to other data.
 async fn substitute(
     store: &Store,
     found: &FoundBackup,
     mut error: StoreError,
 ) -> Result<FoundBackup, StoreError> {
-    if !error.is_unusable_object() {
+    let is_deleted = store.is_deleted(&found.location).await;
+    if !error.is_unusable_object() && !is_deleted {
         return Err(error);
     }
-    found.without_backup(store).await?.map_err(|refusal| {
+    let segment = store.unusable_segment(&error, &found.chain.segments);
+    let key = segment.map_or_else(|| found.location.snapshot(), SegmentName::key);
+    if !is_deleted && !error.is_archived() {
+        // A restore must also work with read-only access.
+        let _ = store.record_damage(&key, true).await;
+        let _ = store.record_audit(&found.location, true).await;
+    }
+    found.without(store, key).await?.map_err(|refusal| {
         if let StoreError::Damaged { why, .. } | StoreError::Failed { why, .. } = &mut error {
             *why = format!("{why}. Without it, {refusal}");
         }

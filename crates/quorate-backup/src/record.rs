@@ -15,7 +15,7 @@ use super::{
     continuity::{PROGRESS_INTERVAL, Position, locate},
     flusher::{Flusher, Ticket},
     layout::Owner,
-    log::{Buffer, Mark, SegmentName, chain},
+    log::{Buffer, LATE, Mark, SegmentName, chain},
     store::{Store, StoreError},
     timeline::Timeline,
 };
@@ -303,7 +303,11 @@ impl<'s> Session<'s> {
             self.store.put_mark(timeline_dir, mark).await?;
             superseded = superseded.or(self.written.lock().mark.replace(mark));
         }
-        if let Some(mark) = superseded {
+        // After the clock was set back, the mark is the only evidence of that.
+        let labels = stored.iter().flat_map(|stored| &stored.segment.revisions).map(|revision| revision.time);
+        let earliest = labels.filter_map(|time| Timestamp::from_millisecond(time).ok()).min();
+        let earliest = earliest.unwrap_or(Timestamp::MAX).min(Timestamp::now());
+        if let Some(mark) = superseded.filter(|mark| mark.time.duration_since(earliest) <= LATE) {
             // A write-once bucket refuses this, and a leftover mark is harmless.
             let _ = self.store.delete(&SegmentName::dir(timeline_dir), &[mark.key(timeline_dir)]).await;
         }

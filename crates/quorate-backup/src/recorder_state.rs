@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use quorate_plan::{backlog::Backlog, backups::Recording};
 use serde::{Deserialize, Serialize};
 
-use crate::backlog::BacklogMeter;
+use crate::{CheckRequest, backlog::BacklogMeter};
 
 /// The recorder's HTTP port.
 pub const PORT: u16 = 9182;
@@ -14,6 +14,20 @@ pub const PORT: u16 = 9182;
 /// has taken over the address confirms nothing.
 pub fn path(cluster: &str) -> String {
     format!("/recorder/{cluster}")
+}
+
+/// Returns the path to which the operator posts a [`RecorderCheck`].
+pub fn check_path(cluster: &str) -> String {
+    format!("{}/check", path(cluster))
+}
+
+/// Asks a recorder to check its store, which saves a Pod. The response is a [`Checked`](crate::Checked).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecorderCheck {
+    /// The URL of the store, as the recorder must have it.
+    pub store: String,
+    /// What to check.
+    pub request: CheckRequest,
 }
 
 /// The state that a running recorder keeps up to date.

@@ -10,7 +10,7 @@ use std::{collections::VecDeque, fmt, fs, path::Path};
 
 use futures::{
     StreamExt, TryStreamExt,
-    future::{BoxFuture, try_join_all},
+    future::{BoxFuture, join_all},
     stream,
 };
 use jiff::Timestamp;
@@ -174,8 +174,8 @@ impl Segments<'_> {
         if self.ready.is_empty() {
             let names: Vec<_> = self.names.by_ref().take(self.together).collect();
             let downloads: Vec<_> = names.iter().map(|name| self.store.decoded_segment(name)).collect();
-            for (stored, name) in try_join_all(downloads).await?.into_iter().zip(names) {
-                self.ready.push_back(self.store.continuing(name, stored, &mut self.known)?);
+            for (stored, name) in join_all(downloads).await.into_iter().zip(names) {
+                self.ready.push_back(self.store.continuing(name, stored?, &mut self.known)?);
             }
             let largest = self.ready.iter().map(size).fold(1, u64::max);
             self.together = (DOWNLOAD_BYTES / largest).clamp(1, MAX_DOWNLOADS) as usize;

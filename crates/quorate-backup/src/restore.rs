@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::{fs::File, io::AsyncReadExt};
 
 pub use self::clients::ClientAccess;
-use super::{EtcdBinaries, TemporaryEtcd, ToolError};
+use super::{EtcdBinaries, TemporaryEtcd, ToolError, encoding::foreign_form};
 
 /// The minimum revision bump, which exceeds a week of 1,500 writes a second. Without it, clients that watch
 /// or cache revisions would mistake new revisions for ones that they have already seen.
@@ -84,9 +84,14 @@ pub async fn check(file: &Path) -> Result<(), SourceError> {
     let unreadable = |error| SourceError::Unreadable(file.to_owned(), error);
     let mut bytes = File::open(file).await.map_err(unreadable)?;
     let mut part = vec![0; 1 << 20];
-    let mut sum = Checksum::default();
+    let (mut sum, mut is_start) = (Checksum::default(), true);
     loop {
-        match bytes.read(&mut part).await.map_err(unreadable)? {
+        let read = bytes.read(&mut part).await.map_err(unreadable)?;
+        if let Some(advice) = foreign_form(part.get(..read).unwrap_or_default()).filter(|_| is_start) {
+            return Err(unreadable(io::Error::new(io::ErrorKind::InvalidData, advice)));
+        }
+        is_start = false;
+        match read {
             0 if sum.fits() => return Ok(()),
             0 => return Err(SourceError::Damaged(file.to_owned())),
             read => sum.add(part.get(..read).unwrap_or_default()),

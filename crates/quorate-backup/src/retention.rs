@@ -1,16 +1,17 @@
-//! Deletes expired backups and change log segments after a newer backup has been verified.
+//! Deletes expired backups and change log segments.
 //!
-//! Only the directory of the verified backup's timeline is affected, and within it only the keys that are
-//! named like a backup or a segment.
+//! Only the directory of one timeline is affected, and within it only the keys that are named like a backup or a
+//! segment. The newest verified backup is never deleted.
 
-use std::{collections::BTreeSet, fmt};
+use std::fmt;
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    layout::BackupLocation,
+    extra,
+    layout::{BackupLocation, DAMAGED, Owner},
     log::{Mark, SegmentName},
-    schedule,
+    schedule::{self, is_future},
     store::{Store, StoreError},
     timeline::{Backup, Hold, StoredTimeline, is_superseded},
 };
@@ -57,11 +58,11 @@ impl fmt::Display for Retained {
 
 /// Returns why retention has not deleted a backup of `timeline`, which is one of a cluster's `timelines`.
 pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup: &Backup) -> Retained {
-    let verified =
-        || timeline.usable().filter(|(_, manifest)| manifest.verified.is_some()).map(|(one, _)| one);
-    let intact = verified().filter(|other| !timeline.details(other).failed_audit);
-    let next = intact.map(|other| other.place.time).find(|time| *time > backup.place.time);
-    let last_run = verified().rev().find_map(|other| {
+    let position = timeline.backups.iter().position(|other| other.place == backup.place).unwrap_or_default();
+    let mut later = timeline.backups.iter().zip(timeline.taken_by()).skip(position);
+    let taken = later.next().map_or(Timestamp::MAX, |(_, taken)| taken);
+    let next = later.find(|(other, _)| is_intact(timeline, other)).map(|(_, taken)| taken);
+    let last_run = timeline.backups.iter().rev().filter(|other| other.is_verified()).find_map(|other| {
         let period = timeline.details(other).facts.retention?;
         Some((schedule::oldest(&period, other.place.time)?, period))
     });
@@ -71,7 +72,7 @@ pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup:
         (_, None, _) => Retained::Newest,
         _ if let Some(expires) = timeline.details(backup).facts.expires => Retained::Extra(expires),
         (_, _, None) => Retained::NoPeriod,
-        (_, _, Some((oldest, period))) if backup.place.time >= oldest => Retained::Within(period),
+        (_, _, Some((oldest, period))) if taken >= oldest => Retained::Within(period),
         (_, Some(next), Some((oldest, _))) if next >= oldest && !timeline.log.segments.is_empty() => {
             Retained::LogBase
         }
@@ -79,122 +80,152 @@ pub fn retained(timelines: &[StoredTimeline], timeline: &StoredTimeline, backup:
     }
 }
 
-/// Deletes the backups from before `oldest`, the segments that only they needed, and abandoned uploads.
-/// A backup with a [`Hold`] stays. Returns the number of deleted backups.
+fn is_intact(timeline: &StoredTimeline, backup: &Backup) -> bool {
+    backup.is_verified() && !timeline.details(backup).failed_audit
+}
+
+/// Runs retention after a backup was verified. Returns the number of deleted backups, without the extra ones.
 ///
 /// # Errors
 /// Returns an error if a request to the backup store fails.
-pub(super) async fn apply(
+pub(super) async fn after_backup(
     store: &Store,
     verified: &BackupLocation,
-    oldest: Option<Timestamp>,
+    keep: Option<&str>,
 ) -> Result<usize, StoreError> {
-    let timeline_dir = verified.timeline_dir();
-    let keys = store.keys(timeline_dir).await?;
-    let Contents { mut expired, unfinished, mut log } = Contents::of(&keys, verified, oldest);
-    // With a change log, keep the last verified backup before `oldest`. It is the base for a recovery target
-    // just after `oldest`, unless it is known to be damaged.
-    let mut begin = 0;
-    while !log.is_empty()
-        && let Some(location) = expired.pop()
-    {
-        match store.manifest(&location).await {
-            Ok(manifest) if manifest.verified.is_some() && !keys.contains(&location.failed_audit()) => {
-                begin = manifest.revision;
-                break;
-            }
-            // Its revision is unknown, so the log is kept from well before its time.
-            Err(error) if error.is_archived() => {
-                let earlier = log.iter().filter(|segment| segment.time < abandoned_before(&location));
-                begin = earlier.map(|segment| segment.last).max().unwrap_or_default();
-                break;
-            }
-            Ok(_) | Err(StoreError::Damaged { .. }) => {}
-            Err(error) => return Err(error),
+    let Some(directory) = Store::timelines_around([verified].into_iter()).pop() else { return Ok(0) };
+    let timeline = store.timeline(directory, usize::MAX).await?;
+    let now = store.written(&verified.manifest()).await?.unwrap_or(Timestamp::MAX).min(verified.time);
+    let confirmed = confirmed_present(&timeline, verified, now);
+    apply(store, timeline, keep, (now, confirmed)).await
+}
+
+/// Runs retention on the newest timeline of a cluster whose store is too full for a backup. No backup can confirm the
+/// clock in that state.
+///
+/// # Errors
+/// Returns an error if a request to the backup store fails.
+pub(super) async fn make_room(
+    store: &Store,
+    owner: &Owner,
+    cluster_id: quorate_plan::ClusterId,
+    keep: Option<&str>,
+) -> Result<usize, StoreError> {
+    let mut directories = store.timelines_of(owner).await?.into_iter();
+    let Some(directory) = directories.rfind(|(id, _)| id.cluster_id == cluster_id) else { return Ok(0) };
+    let timeline = store.timeline(directory, usize::MAX).await?;
+    let now = timeline.loaded;
+    apply(store, timeline, keep, (now, now)).await
+}
+
+/// Returns the time that a second backup confirms to have passed. A clock that jumps ahead makes a backup due, so the
+/// time of that backup alone would let everything expire.
+fn confirmed_present(timeline: &StoredTimeline, verified: &BackupLocation, now: Timestamp) -> Timestamp {
+    let others = timeline.usable().map(|(backup, _)| backup.place.time).filter(|time| *time != verified.time);
+    others.filter(|time| !is_future(*time, verified.time)).max().unwrap_or(Timestamp::MIN).min(now)
+}
+
+/// Returns how many backups at the start of a timeline are from before `oldest` and precede a verified one.
+fn count_expired(timeline: &StoredTimeline, oldest: Timestamp) -> usize {
+    let newest = timeline.backups.iter().rposition(|backup| is_intact(timeline, backup)).unwrap_or_default();
+    timeline.taken_by().into_iter().take(newest).take_while(|taken| *taken < oldest).count()
+}
+
+/// Deletes the expired backups without a [`Hold`], the segments that only they needed, and abandoned uploads.
+async fn apply(
+    store: &Store,
+    mut timeline: StoredTimeline,
+    keep: Option<&str>,
+    (now, confirmed): (Timestamp, Timestamp),
+) -> Result<usize, StoreError> {
+    let oldest = keep.and_then(|keep| schedule::oldest(keep, confirmed)).unwrap_or(Timestamp::MIN);
+    // Extra backups go first, so that none takes the place of a scheduled backup as the base of the change log.
+    extra::expire(store, &mut timeline, now, oldest).await?;
+    // The newest backups may have failed an audit, in which case an earlier one has to stay.
+    for position in (0..timeline.backups.len()).rev() {
+        store.inspect(&mut timeline, position..=position).await?;
+        if timeline.backups.get(position).is_some_and(|backup| is_intact(&timeline, backup)) {
+            break;
         }
     }
-    log.retain(|segment| segment.last <= begin);
-    expired.retain(|location| !keys.contains(&location.hold()));
-    // Delete the manifests first, so that a partially deleted backup never looks complete.
-    store.delete(timeline_dir, &expired.iter().map(BackupLocation::manifest).collect::<Vec<_>>()).await?;
-    let data = expired.iter().chain(&unfinished).flat_map(BackupLocation::contents);
-    let is_old = |mark: &Mark| oldest.is_some_and(|oldest| mark.time < oldest.min(verified.time));
-    let marks = keys.iter().filter_map(|key| Mark::of(key)).filter(is_old).map(|mark| mark.key(timeline_dir));
-    let data = data.chain(log.iter().map(SegmentName::key)).chain(marks);
-    store.delete(timeline_dir, &data.filter(|key| keys.contains(key)).collect::<Vec<_>>()).await?;
-    store.delete_parts(timeline_dir, abandoned_before(verified)).await?;
+    let count = count_expired(&timeline, oldest);
+    store.inspect(&mut timeline, ..count).await?;
+    let deleted = delete_expired(store, &timeline, count, oldest).await?;
+    let abandoned = before_uploads(confirmed);
+    for location in timeline.unfinished.iter().filter(|location| location.time < abandoned) {
+        store.delete_contents(location).await?;
+    }
+    store.delete_parts(&timeline.directory, abandoned).await?;
+    Ok(deleted)
+}
+
+/// Deletes what it can of the first `count` backups, and the change log before those that stay.
+async fn delete_expired(
+    store: &Store,
+    timeline: &StoredTimeline,
+    count: usize,
+    oldest: Timestamp,
+) -> Result<usize, StoreError> {
+    let mut expired = Vec::from_iter(timeline.backups.iter().take(count));
+    if expired.is_empty() {
+        return Ok(0);
+    }
+    // With a change log, the last intact backup before `oldest` is the base for a recovery target just after `oldest`.
+    let position =
+        expired.iter().rposition(|backup| is_intact(timeline, backup) || timeline.details(backup).archived);
+    let base = position.and_then(|position| expired.get(position).copied());
+    let is_needed = |name: &SegmentName| {
+        base.is_none_or(|base| match timeline.revision_of(base) {
+            Some(revision) => name.last > revision,
+            // The manifest is archived, so the log is kept from well before its time.
+            None => name.time >= before_uploads(base.place.time),
+        })
+    };
+    let mut log = store.start_of_log(&timeline.directory, is_needed).await?;
+    if log.iter().any(|key| SegmentName::of(key).is_some()) {
+        expired.truncate(position.unwrap_or_default());
+    }
+    expired.retain(|backup| timeline.details(backup).hold.is_none());
+    store.delete_backups(&Vec::from_iter(expired.iter().map(|backup| backup.place.clone()))).await?;
+    log.retain(|key| match SegmentName::of(key.trim_end_matches(DAMAGED)) {
+        Some(name) => name.life == timeline.directory && !is_needed(&name),
+        None => Mark::of(key).is_some_and(|mark| mark.time < oldest),
+    });
+    store.delete(&timeline.directory, &log).await?;
     Ok(expired.len())
 }
 
-fn abandoned_before(verified: &BackupLocation) -> Timestamp {
-    verified.time.checked_sub(UPLOAD_TIMEOUT).unwrap_or(Timestamp::MIN)
-}
-
-/// The candidates for deletion in the directory of a verified backup's timeline.
-struct Contents {
-    /// The backups that are older than both the retention period and the verified backup, oldest first.
-    expired: Vec<BackupLocation>,
-    /// The abandoned uploads, which will never get a manifest.
-    unfinished: Vec<BackupLocation>,
-    /// All segments.
-    log: Vec<SegmentName>,
-}
-
-impl Contents {
-    fn of(keys: &BTreeSet<String>, verified: &BackupLocation, oldest: Option<Timestamp>) -> Self {
-        let timeline_dir = verified.timeline_dir();
-        let dirs: BTreeSet<_> = keys.iter().filter_map(|key| Some(key.rsplit_once('/')?.0)).collect();
-        let locations = dirs
-            .into_iter()
-            .filter_map(BackupLocation::of_dir)
-            .filter(|item| item.timeline_dir() == timeline_dir);
-        let (mut expired, mut unfinished): (Vec<_>, Vec<_>) =
-            locations.partition(|backup| keys.contains(&backup.manifest()));
-        expired.retain(|item| oldest.is_some_and(|oldest| item.time < oldest.min(verified.time)));
-        unfinished.retain(|item| item.time < abandoned_before(verified));
-        let log = keys
-            .iter()
-            .filter_map(|key| SegmentName::of(key))
-            .filter(|item| item.life == timeline_dir)
-            .collect();
-        Self { expired, unfinished, log }
-    }
+fn before_uploads(time: Timestamp) -> Timestamp {
+    time.checked_sub(UPLOAD_TIMEOUT).unwrap_or(Timestamp::MIN)
 }
 
 #[cfg(test)]
 mod tests {
-    use quorate_plan::ClusterId;
-
     use super::*;
-    use crate::layout::Owner;
+    use crate::timeline::fixtures::timeline;
+
+    /// Returns how many backups a period of 10 days lets expire. Each is given by its day, and the last has just been taken.
+    fn expired(days: &[i64]) -> usize {
+        let mut timeline = timeline(&Vec::from_iter((1..).zip(days.iter().map(|day| day * 86_400))));
+        let newest = timeline.backups.last().unwrap().place.clone();
+        timeline.loaded = newest.time;
+        let oldest = schedule::oldest("10d", confirmed_present(&timeline, &newest, newest.time));
+        count_expired(&timeline, oldest.unwrap_or(Timestamp::MIN))
+    }
 
     #[test]
-    fn only_old_backups_of_the_same_cluster_expire() {
-        let day = |day: u8| format!("2026-12-{day:02}T06:00:00Z").parse().unwrap();
-        let location = |prefix, owner, id, time| {
-            BackupLocation::new(prefix, Owner::named(owner), ClusterId(id), day(time))
-        };
-        let own_backup = |time| location("a", "prod/demo", 1, time);
-        let others = [
-            location("a", "prod/demo2", 1, 1),
-            location("a", "test/demo", 1, 1),
-            location("a", "prod/demo", 7, 1),
-            location("a/prod/demo/1/copy", "prod/demo", 1, 1),
-        ];
-        let mut keys: BTreeSet<_> =
-            [1, 15, 20, 21].map(own_backup).iter().chain(&others).map(BackupLocation::manifest).collect();
-        keys.extend([
-            own_backup(2).snapshot(),
-            own_backup(19).snapshot(),
-            "a/prod/demo/1/notes/manifest.json".into(),
-        ]);
-        let contents = |oldest: Option<u8>| Contents::of(&keys, &own_backup(20), oldest.map(day));
-        assert_eq!(contents(Some(10)).expired, [own_backup(1)]);
-        assert_eq!(
-            contents(Some(30)).expired,
-            [own_backup(1), own_backup(15)],
-            "the verified backup and newer backups are kept"
-        );
-        assert_eq!((contents(None).expired, contents(None).unfinished), (vec![], vec![own_backup(2)]));
+    fn a_clock_that_jumps_lets_no_backup_expire_early_and_none_stay_forever() {
+        for (days, expected) in [
+            (&[0, 1, 5, 12, 13][..], 2),
+            (&[0, 1, 2, 4000], 0),
+            (&[0, 1, 2, 4000, 3], 0),
+            (&[0, 1, -4000, 3, 4], 0),
+            (&[0, 1, 2, -4000], 0),
+            (&[0, 4000, 2, 13, 14], 3),
+            (&[0, -4000, 2, 13, 14], 3),
+            (&[0, -4000, 9, 13, 14], 0),
+        ] {
+            assert_eq!(expired(days), expected, "{days:?}");
+        }
     }
 }

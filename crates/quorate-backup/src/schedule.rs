@@ -10,6 +10,35 @@ use jiff::{
     tz::{Offset, TimeZone},
 };
 use quorate_util::time;
+use ring::digest::{SHA256, digest};
+
+/// How far the clocks of two machines may differ.
+const SKEW: SignedDuration = SignedDuration::from_mins(1);
+
+/// Returns whether a time of something that has happened is still to come, which shows that a clock has jumped.
+pub fn is_future(time: Timestamp, now: Timestamp) -> bool {
+    time.duration_since(now) > SKEW
+}
+
+/// Replaces each `H` in a schedule with a value that depends only on `cluster`, and each `H/N` with a series that starts
+/// at such a value. cronexpr derives all fields from one hash, which leaves `H H * * *` only 120 different times.
+pub fn spread(schedule: &str, cluster: &str) -> String {
+    let mut words: Vec<_> = schedule.split_whitespace().map(str::to_owned).collect();
+    let hash = digest(&SHA256, cluster.as_bytes());
+    let hashes = hash.as_ref().as_chunks().0.iter().map(|bytes| u32::from_be_bytes(*bytes));
+    // From the day of the week back to the minute. Every month has 28 days.
+    let fields = words.iter_mut().rev().zip([(0, 6), (1, 12), (1, 28), (0, 23), (0, 59)]);
+    for ((field, (first, last)), hash) in fields.zip(hashes) {
+        let count = last - first + 1;
+        let item = |item: &str| match item.split_once('/').map(|(start, step)| (start, step.parse::<u32>())) {
+            None if item.eq_ignore_ascii_case("H") => (first + hash % count).to_string(),
+            Some(("H" | "h", Ok(step @ 1..))) => format!("{}-{last}/{step}", first + hash % step.min(count)),
+            _ => item.to_owned(),
+        };
+        *field = field.split(',').map(item).collect::<Vec<_>>().join(",");
+    }
+    words.join(" ")
+}
 
 /// Returns the time before which backups expire, for a retention period such as `36h`, `14d` or `2w`.
 /// Returns `None` if the period is invalid.
@@ -52,6 +81,36 @@ pub fn due(schedule: &str, last: Timestamp, now: Timestamp) -> Due {
 pub fn retry_delay(failures: u32) -> Option<SignedDuration> {
     let seconds = [15, 60, 300, 900, 3600].get(usize::try_from(failures.checked_sub(1)?).ok()?).copied();
     seconds.map(SignedDuration::from_secs)
+}
+
+/// Decides when to take a backup because checks of the store find that a restore would fail without one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Repair {
+    /// The consecutive checks that have called for a backup since the last attempt.
+    checks: u32,
+    attempts: u32,
+}
+
+impl Repair {
+    /// Counts the result of a check.
+    pub fn note(&mut self, needs_backup: bool) {
+        *self = if needs_backup {
+            Self { checks: self.checks.saturating_add(1), ..*self }
+        } else {
+            Self::default()
+        };
+    }
+
+    /// Returns whether a backup is due. The recorder gets the time of one check to fill a hole itself, and each attempt
+    /// that has not helped doubles the wait.
+    pub fn is_due(self) -> bool {
+        self.checks >= 2 << self.attempts.min(8)
+    }
+
+    /// Counts an attempt.
+    pub fn begin(&mut self) {
+        *self = Self { checks: 0, attempts: self.attempts.saturating_add(1) };
+    }
 }
 
 /// Returns the first scheduled time after `after`, or `None` if the schedule is invalid or never due.
@@ -115,7 +174,7 @@ fn parse(text: &str) -> Result<Schedule, String> {
         "@hourly" => "0 * * * *",
         fields => fields,
     };
-    let fields = fields.replace('?', "*").to_ascii_uppercase();
+    let fields = spread(fields, "").replace('?', "*").to_ascii_uppercase();
     let mut options = ParseOptions::default();
     options.fallback_timezone_option = FallbackTimezoneOption::UTC;
     let describe = |error: cronexpr::Error| {
@@ -171,6 +230,24 @@ mod tests {
     }
 
     #[test]
+    fn h_gives_each_cluster_its_own_time() {
+        let first =
+            |schedule, cluster: usize| next(&spread(schedule, &cluster.to_string()), Timestamp::UNIX_EPOCH);
+        for (schedule, at_least, at_most) in [
+            ("H 3 * * *", 60, 60),
+            ("CRON_TZ=Asia/Ho_Chi_Minh H H * * THU", 600, 1000),
+            ("H/15 * * * *", 15, 15),
+            ("0 3 H 2 *", 28, 28),
+            ("0 3 * * *", 1, 1),
+        ] {
+            assert_eq!(not_applied(schedule), None);
+            let times = std::collections::BTreeSet::from_iter((0..1000).map(|n| first(schedule, n).unwrap()));
+            assert!((at_least..=at_most).contains(&times.len()), "{schedule}: {}", times.len());
+        }
+        assert!(not_applied("H/0 * * * *").is_some());
+    }
+
+    #[test]
     fn daylight_saving_time_neither_drops_nor_repeats_a_backup() {
         // The clocks in Berlin change on March 29 and October 25, at 01:00 UTC.
         for (fields, after, expected) in [
@@ -183,6 +260,19 @@ mod tests {
         ] {
             assert_eq!(upcoming(&format!("CRON_TZ=Europe/Berlin {fields}"), after), expected, "{fields}");
         }
+    }
+
+    #[test]
+    fn a_repair_that_does_not_help_is_repeated_less_and_less_often() {
+        let (mut repair, mut attempts) = (Repair::default(), Vec::new());
+        for check in 1..=40 {
+            repair.note(check != 31);
+            if repair.is_due() {
+                repair.begin();
+                attempts.push(check);
+            }
+        }
+        assert_eq!(attempts, [2, 6, 14, 30, 33, 37]);
     }
 
     #[test]

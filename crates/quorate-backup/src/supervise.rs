@@ -95,6 +95,16 @@ pub async fn supervise<E: Display>(
                     Err(error) => (error.to_string(), BACKUP_INTERVAL),
                 }
             }
+            // A backup deletes what has expired.
+            Ok(Err(RecordError::Store(error))) if error.is_full() => {
+                report_failure(error.to_string());
+                flusher.failed();
+                let outcome = tokio::select! {
+                    outcome = back_up() => outcome,
+                    () = flusher.closed() => break,
+                };
+                (error.to_string(), if outcome.is_ok() { RETRY_INTERVAL } else { BACKUP_INTERVAL })
+            }
             // A member that stops is no failure as long as another member can take over.
             Ok(Err(RecordError::History(_))) if healthy.swap(false, Relaxed) => {
                 tokio::time::sleep(HANDOVER_DELAY).await;

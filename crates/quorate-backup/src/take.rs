@@ -154,7 +154,7 @@ async fn place(
                 "starting a new timeline, because the cluster's history differs from the backup store's: its data \
                  was rolled back, copied or superseded"
             );
-            (id, Provenance { lineage, intent: Some(Intent::Independent) })
+            (id, Provenance::from(lineage).declaring(Some(Intent::Independent)))
         }
         Position::New(cluster_id) => (cluster_id.into(), restored),
     };

@@ -30,8 +30,10 @@ use super::{flush, retry::retry_on_timeout};
 /// The user with all permissions when authentication is enabled. etcd uses the common name of a client
 /// certificate as the user name.
 const ROOT: &str = "root";
-/// The validity of the temporary certificates, which is longer than processing any database takes.
-const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(24 * 3600);
+/// The temporary certificates are valid from 1970 on, so that a clock that jumps does not invalidate them. Nothing
+/// but the one etcd process trusts them.
+const CERTIFICATES_ISSUED: Timestamp = Timestamp::UNIX_EPOCH;
+const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(250 * 365 * 24 * 3600);
 /// How long etcd may take to become ready. It reads its whole database first.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -171,10 +173,14 @@ impl TemporaryEtcd {
         bulk: Option<&[(&str, &str)]>,
     ) -> Result<Self, ToolError> {
         let private_dir = dir.join(PRIVATE_DIR);
-        let ca = Authority::generate("quorate", Timestamp::now(), CERTIFICATE_VALIDITY)?;
+        let ca = Authority::generate("quorate", CERTIFICATES_ISSUED, CERTIFICATE_VALIDITY)?;
         let issue = |name: &str, names: &[&str]| {
             let names = names.iter().map(|&name| name.to_owned()).collect();
-            ca.issue(&Request { common_name: name.to_owned(), names }, Timestamp::now(), CERTIFICATE_VALIDITY)
+            ca.issue(
+                &Request { common_name: name.to_owned(), names },
+                CERTIFICATES_ISSUED,
+                CERTIFICATE_VALIDITY,
+            )
         };
         let server = issue("etcd", &["127.0.0.1"])?;
         fs::create_dir_all(&private_dir).map_err(|error| FileError::io("creating", &private_dir, error))?;

@@ -1,6 +1,7 @@
 //! Tests of races and failures that need the operator and a mock API server together.
 
 mod added_fields;
+mod fleet;
 mod passes;
 
 use std::{
@@ -258,6 +259,7 @@ async fn listed_backups_and_users_get_a_status_even_if_one_backup_cannot_be_pars
         None,
         client.clone(),
         vec!["ns".into()],
+        8,
     ));
     let metrics = Arc::new(quorate_telemetry::metrics::Metrics::of_operator());
     let (events, sender) = crate::events::channel(client.clone(), "test", metrics);

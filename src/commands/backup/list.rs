@@ -65,7 +65,8 @@ pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result
 /// Lists the backups in a store.
 pub async fn of_store(url: &str, of: Option<&str>, output: Format) -> Result<(), CommandError> {
     let store = Store::open(url, &pod::settings()?)?;
-    let clusters = clusters_in(&store, url, of).await?;
+    let mut clusters = clusters_in(&store, url, of).await?;
+    clusters.values_mut().flatten().for_each(StoredTimeline::exclude_damaged);
     let (mut backups, mut ranges) = (Vec::new(), Vec::new());
     for (owner, all, timeline) in
         clusters.iter().flat_map(|(owner, all)| all.iter().map(move |item| (owner, all, item)))
@@ -253,8 +254,10 @@ impl ListedRange {
             all.push(range("restorable", (from.revision, until.revision), from, until));
             end = Some(until);
         }
-        let last = timeline.log.segments.iter().max_by_key(|name| name.last);
-        match (end, last.map(|name| Point { revision: name.last, time: name.time })) {
+        let segments =
+            timeline.log.segments.iter().map(|name| Point { revision: name.last, time: name.time });
+        let marks = timeline.log.marks.iter().map(|mark| Point { revision: mark.revision, time: mark.time });
+        match (end, marks.chain(segments).max_by_key(|point| point.revision)) {
             (None, _) => all.push(unusable),
             (Some(end), Some(last)) if last.revision > end.revision => {
                 all.push(range("gap", (end.revision + 1, last.revision), end, last));

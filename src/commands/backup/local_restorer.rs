@@ -15,11 +15,11 @@ use quorate_hosts::{
     },
 };
 use quorate_plan::status::ConditionType;
-use quorate_util::files;
+use quorate_util::{files, subprocess::quoted};
 
 use super::{
     restore as command,
-    restore::{MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
+    restore::{Bootstrap, MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
 };
 use crate::commands::{
     client::{
@@ -80,6 +80,15 @@ impl Restorer for LocalRestorer<'_> {
         })
     }
 
+    /// The field describes the first data of a cluster, so an existing cluster follows it only with `-f`.
+    fn bootstrap(&self) -> Result<Option<Bootstrap>, CommandError> {
+        let is_new = cluster_dir::formed_record(&self.dir).is_none();
+        match self.file {
+            None if !is_new => Ok(None),
+            file => Bootstrap::of(&self.desired, file.unwrap_or(&self.dir.manifest()), is_new),
+        }
+    }
+
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
         let record = files::read_yaml::<RecordFile>(&self.dir.record()).ok().flatten();
         let seen = last_revision(&self.dir);
@@ -131,7 +140,7 @@ impl Restorer for LocalRestorer<'_> {
         };
         replace_data(cluster, &origin, purpose, deadline).await?;
         let port = if port == DEFAULT_PORT { String::new() } else { format!(" --port {port}") };
-        exit::print(&format!("next      quorate up --dir {}{port}\n", dir.root().display()))
+        exit::print(&format!("next      quorate up --dir {}{port}\n", quoted(dir.root().display())))
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The variants that send a request to the operator are in the `kubernetes` module.
 
+pub(super) mod choose;
 pub(super) mod credentials;
 pub(super) mod identity;
 pub(super) mod keep;

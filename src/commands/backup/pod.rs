@@ -8,14 +8,14 @@ use std::{num::ParseIntError, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use quorate_backup::{
-    Encoding, KeyError, Protection, announce_and_check,
-    in_pod::{PodWork, write_termination_message},
+    CheckRequest, Encoding, KeyError, Protection, announce_and_check,
+    in_pod::{PodTask, PodWork, write_termination_message},
     layout::Owner,
     pod,
     store::Store,
     timeline::{Branch, Intent, Lineage, Provenance, TimelineId},
 };
-use quorate_plan::{ClusterId, backups::StoreCheck};
+use quorate_plan::{ClusterId, EtcdVersion, backups::StoreCheck};
 use quorate_telemetry::logs::{self, LogFormat, LogWriter};
 use quorate_util::shutdown::StopSignals;
 
@@ -57,6 +57,9 @@ pub struct MemberArgs {
     /// Include the cluster's CAs and admin password in backups.
     #[arg(long, requires = "recipients")]
     include_credentials: bool,
+    /// The retention period to apply if the backup store is full.
+    #[arg(long, value_name = "TIME")]
+    keep_when_full: Option<String>,
 }
 
 /// The last restore of a cluster.
@@ -71,11 +74,18 @@ struct ProvenanceArgs {
     /// What the restore was meant to do.
     #[arg(long)]
     intent: Option<Intent>,
+    /// The restore was run with --supersede.
+    #[arg(long)]
+    supersede: bool,
 }
 
 impl ProvenanceArgs {
     fn provenance(&self) -> Provenance {
-        Provenance { lineage: Lineage { parent: self.parent, replaces: self.replaces }, intent: self.intent }
+        Provenance {
+            lineage: Lineage { parent: self.parent, replaces: self.replaces },
+            intent: self.intent,
+            supersede: self.supersede,
+        }
     }
 }
 
@@ -94,6 +104,9 @@ pub struct CheckArgs {
     /// The location of the newest known backup.
     #[arg(long, value_name = "URL")]
     expected: Option<String>,
+    /// The etcd version that would run on the restored data.
+    #[arg(long, value_name = "VERSION")]
+    etcd_version: Option<EtcdVersion>,
     #[command(flatten)]
     restored: ProvenanceArgs,
 }
@@ -128,8 +141,7 @@ pub struct PodArgs {
 pub async fn run(args: &PodArgs) -> Result<(), CommandError> {
     let (work, progress) = (args.of.work().inspect_err(report)?, Progress::new());
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    let backup = work.back_up_as(
-        args.of.restored.intent,
+    let backup = args.of.task(&work).back_up(
         args.extra.map(Duration::from_secs),
         !args.skip_verification,
         args.keep.as_deref(),
@@ -148,28 +160,24 @@ pub async fn record(args: &MemberArgs, format: LogFormat) -> Result<(), CommandE
     logs::init(format, LogWriter(None));
     let (work, progress, mut signals) = (args.work()?, Progress::new(), StopSignals::listen()?);
     let on_progress = |stage, done, total| progress.show(stage, done, total);
-    let state = Arc::default();
+    let (state, task) = (Arc::default(), args.task(&work));
     tokio::select! {
-        never = recorder_server::serve(&args.of, &state) => match never {},
-        result = work.record_as(args.restored.intent, &state, signals.received(), &on_progress) => Ok(result?),
+        never = recorder_server::serve(task, &state) => match never {},
+        result = task.record(&state, signals.received(), &on_progress) => Ok(result?),
     }
 }
 
 /// Checks a cluster's backup store and writes the result to the container's termination message.
-pub async fn check(
-    CheckArgs { of, to, cluster_id, expected, restored }: &CheckArgs,
-) -> Result<(), CommandError> {
-    let checked = match Store::open(to, &pod::settings()?) {
-        Ok(store) => {
-            announce_and_check(
-                &store,
-                &Owner::named(of),
-                (*cluster_id, restored.provenance()),
-                expected.clone(),
-            )
-            .await
-        }
-        Err(error) => StoreCheck::failed(expected.clone(), &error),
+pub async fn check(args: &CheckArgs) -> Result<(), CommandError> {
+    let request = CheckRequest {
+        cluster_id: args.cluster_id,
+        provenance: args.restored.provenance(),
+        version: args.etcd_version,
+        expected: args.expected.clone(),
+    };
+    let checked = match Store::open(&args.to, &pod::settings()?) {
+        Ok(store) => announce_and_check(&store, &Owner::named(&args.of), &request).await,
+        Err(error) => StoreCheck::failed(request.expected, &error).into(),
     };
     Ok(write_termination_message(&serde_json::to_string(&checked)?)?)
 }
@@ -180,6 +188,10 @@ pub fn report(error: &impl ToString) {
 }
 
 impl MemberArgs {
+    fn task<'t>(&'t self, work: &'t PodWork) -> PodTask<'t> {
+        PodTask { work, provenance: self.restored.provenance(), when_full: self.keep_when_full.as_deref() }
+    }
+
     fn work(&self) -> Result<PodWork, KeyError> {
         let encoding = Encoding::new(self.compress, self.recipients.as_deref())?;
         let secret = self.cluster_uid.clone().unwrap_or_default();

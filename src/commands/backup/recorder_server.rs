@@ -1,36 +1,72 @@
-//! Serves the report of the recorder's Pod, from which the operator derives the condition `Recording`.
+//! Serves the requests of the operator to the recorder's Pod: for its report, from which the operator derives the
+//! condition `Recording`, and for a check of the store.
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
 use axum::{
     Router,
+    body::Bytes,
     http::{StatusCode, Uri},
 };
-use quorate_backup::recorder_state::{PORT, RecorderState, path};
+use quorate_backup::{
+    Checked,
+    in_pod::PodTask,
+    recorder_state::{PORT, RecorderCheck, RecorderState, check_path, path},
+};
 use quorate_telemetry::http::wildcard_addresses;
-use tokio::{net::TcpListener, time::sleep};
+use serde_json::json;
+use tokio::{
+    net::TcpListener,
+    sync::{mpsc, oneshot},
+    time::sleep,
+};
 use tracing::warn;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Serves the report for the cluster `NAMESPACE/NAME`. A port that is in use does not stop the recording.
-pub(super) async fn serve(cluster: &str, state: &Arc<RecorderState>) -> Infallible {
-    loop {
-        if let Err(error) = listen(path(cluster), Arc::clone(state)).await {
-            warn!(%error, port = PORT, "failed to serve the recorder's state, retrying");
+/// The requests for a check, each with the channel for its result.
+type Checks = mpsc::Sender<(RecorderCheck, oneshot::Sender<Checked>)>;
+
+/// Serves the requests for the cluster of `task`. A port that is in use does not stop the recording.
+pub(super) async fn serve(task: PodTask<'_>, state: &Arc<RecorderState>) -> Infallible {
+    let (checks, mut requests): (Checks, _) = mpsc::channel(1);
+    // One check runs at a time, and only while its client waits.
+    let checking = async {
+        while let Some((request, mut reply)) = requests.recv().await {
+            tokio::select! {
+                checked = task.check(request) => drop(checked.map(|checked| reply.send(checked))),
+                () = reply.closed() => {}
+            }
         }
-        sleep(RETRY_INTERVAL).await;
-    }
+    };
+    let listening = async {
+        loop {
+            if let Err(error) = listen(&task.work.cluster, Arc::clone(state), checks.clone()).await {
+                warn!(%error, port = PORT, "failed to serve the recorder's state, retrying");
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    tokio::join!(listening, checking).0
 }
 
-async fn listen(path: String, state: Arc<RecorderState>) -> io::Result<()> {
-    let respond = move |uri: Uri| async move {
-        if uri.path() != path {
-            return (StatusCode::NOT_FOUND, String::new());
+async fn listen(cluster: &str, state: Arc<RecorderState>, checks: Checks) -> io::Result<()> {
+    let (path, check_path) = (path(cluster), check_path(cluster));
+    let respond = move |uri: Uri, body: Bytes| async move {
+        if uri.path() == path {
+            let report = state.report();
+            let status = if report.records { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+            return (status, json!(report).to_string());
         }
-        let report = state.report();
-        let status = if report.records { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-        (status, serde_json::json!(report).to_string())
+        let checked = async {
+            let request = serde_json::from_slice(&body).ok().filter(|_| uri.path() == check_path)?;
+            let (reply, result) = oneshot::channel();
+            checks.try_send((request, reply)).ok()?;
+            result.await.ok()
+        };
+        checked.await.map_or((StatusCode::NOT_FOUND, String::new()), |checked| {
+            (StatusCode::OK, json!(checked).to_string())
+        })
     };
     let listener = TcpListener::bind(wildcard_addresses(PORT).as_slice()).await?;
     axum::serve(listener, Router::new().fallback(respond)).await

@@ -2,13 +2,13 @@
 
 use std::{
     io::{IsTerminal, stdin},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate};
+use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, manifest::Manifest, validate};
 use quorate_backup::{
     Origin, RestoreError, SelectError, Source,
     layout::RecoveryTarget,
@@ -27,6 +27,7 @@ use crate::commands::{
     ClusterArgs,
     client::restorer::Restorer,
     exit::{self, CommandError, ExitCode},
+    manifest::added_fields,
     timeout::{AlwaysWaits, Deadline, duration},
 };
 
@@ -46,9 +47,9 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "NAMESPACE/NAME")]
     of: Option<String>,
     /// The point to restore to: a revision, a time with a time zone such as "2026-12-19 10:04:59 UTC", or a time
-    /// before now such as -1h.
-    #[arg(long, default_value = "latest", value_name = "TIME|REVISION", value_parser = parse_target, allow_hyphen_values = true)]
-    at: RestoreTarget,
+    /// before now such as -1h. Defaults to latest.
+    #[arg(long, value_name = "TIME|REVISION", value_parser = parse_target, allow_hyphen_values = true)]
+    at: Option<RestoreTarget>,
     /// Restore the nearest earlier point if the store cannot reach the requested one, for example a time between
     /// two backups without spec.backup.continuous.
     #[arg(long)]
@@ -64,7 +65,7 @@ pub struct RestoreArgs {
     #[arg(long, conflicts_with_all = ["prefix", "drill"])]
     supersede: bool,
     /// The manifest of a new cluster to create from the backup (not on Kubernetes). Defaults to cluster.yaml
-    /// in the cluster directory.
+    /// in the cluster directory. Its spec.bootstrap.from applies, unless a flag overrides a field.
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
@@ -89,12 +90,39 @@ pub struct RestoreArgs {
 impl RestoreArgs {
     /// Returns the value of `--at`, or `None` for `latest`.
     pub fn at(&self) -> Option<RecoveryTarget> {
-        self.at.0
+        self.at?.0
     }
 
-    /// Returns what the flags declare about the restore.
-    pub(in crate::commands) fn purpose(&self) -> Purpose {
-        Purpose::Command(self.drill.then_some(Intent::Drill).or(self.supersede.then_some(Intent::Successor)))
+    /// Returns what to restore into the cluster `name`, and why. The flags override the fields of `bootstrap`.
+    pub(in crate::commands) fn request(
+        &self,
+        name: &str,
+        policy: Option<&BackupPolicy>,
+        bootstrap: Option<&Bootstrap>,
+    ) -> Result<(BackupSource, Purpose), CommandError> {
+        let intent = self.drill.then_some(Intent::Drill).or(self.supersede.then_some(Intent::Successor));
+        let Some(Bootstrap { from, drill, is_new }) = bootstrap else {
+            return Ok((self.source(name, policy)?, Purpose::Command(intent)));
+        };
+        let named = |name: &str| if name.contains('/') { name.to_owned() } else { format!("_/{name}") };
+        let source = BackupSource {
+            store: if self.names_store() { self.store(policy)? } else { from.store.clone() },
+            // A restore never starts empty, but an optional one still takes no other cluster's backup.
+            cluster: self
+                .of
+                .as_deref()
+                .or(from.cluster.as_deref())
+                .or(from.optional.then_some(name))
+                .map(named),
+            at: self.at.map_or_else(|| from.at.clone(), |at| at.0.map(|at| at.to_string())),
+            timeline: self.timeline.map(String::from).or_else(|| from.timeline.clone()),
+            nearest: self.nearest || from.nearest,
+            optional: false,
+            identity: self.identity.spec().or_else(|| from.identity.clone()),
+        };
+        let is_as_declared = intent.is_none() && *is_new && source.store == from.store && self.of.is_none();
+        let intent = intent.or(drill.then_some(Intent::Drill));
+        Ok((source, if is_as_declared { Purpose::Bootstrap } else { Purpose::Command(intent) }))
     }
 
     pub(in crate::commands) fn names_store(&self) -> bool {
@@ -126,6 +154,27 @@ impl RestoreArgs {
     }
 }
 
+/// The `spec.bootstrap.from` of a manifest.
+pub(in crate::commands) struct Bootstrap {
+    from: BackupSource,
+    drill: bool,
+    /// Whether the cluster does not exist yet.
+    is_new: bool,
+}
+
+impl Bootstrap {
+    pub fn of(
+        (text, manifest): &(String, Manifest),
+        file: &Path,
+        is_new: bool,
+    ) -> Result<Option<Self>, CommandError> {
+        let Some(from) = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.clone()) else {
+            return Ok(None);
+        };
+        Ok(Some(Self { from, drill: added_fields(text, file)?.spec.bootstrap.from.drill, is_new }))
+    }
+}
+
 /// The etcd binary and port for the first member of a restored cluster.
 #[derive(Debug, Args)]
 pub struct PlaceArgs {
@@ -152,7 +201,9 @@ pub(in crate::commands) async fn run(
     args: &RestoreArgs,
 ) -> Result<(), CommandError> {
     let subject = cluster.describe().await?;
-    let (data, source) = cluster.find(args.source(&subject.owner, subject.policy.as_ref())?).await?;
+    let (from, purpose) =
+        args.request(&subject.owner, subject.policy.as_ref(), cluster.bootstrap()?.as_ref())?;
+    let (data, source) = cluster.find(from).await?;
     if subject.migrating {
         exit::note(
             "warning: a migration is in progress and the source members keep their data, so a restore leaves two \
@@ -166,13 +217,13 @@ pub(in crate::commands) async fn run(
             &format!("all data of {label} will be REPLACED\n  restore from: {source}\n{current_data}"),
             args.yes,
         )?;
-    } else if subject.policy.is_some() && !args.drill && !args.supersede {
+    } else if subject.policy.is_some() && matches!(purpose, Purpose::Command(None)) {
         exit::note(
             "neither --supersede nor --drill was given: if this cluster backs up beside the original, a later \
              restore needs --timeline",
         );
     }
-    cluster.replace(data, args.purpose(), Deadline::after(args.timeout)).await
+    cluster.replace(data, purpose, Deadline::after(args.timeout)).await
 }
 
 /// The cluster that is to receive restored data.

@@ -11,6 +11,7 @@ use quorate_plan::status::amount;
 use serde::Serialize;
 
 use super::{
+    choose::{self, ChooseArgs},
     credentials::{self, CredentialsArgs},
     keep::{self, KeepArgs, OneBackupArgs},
     list::ListArgs,
@@ -64,6 +65,7 @@ impl BackupArgs {
             None => Some(&mut self.which),
             Some(BackupCommand::List(args)) => Some(&mut args.which),
             Some(BackupCommand::Verify(args)) => Some(&mut args.which),
+            Some(BackupCommand::Choose(args)) => Some(&mut args.which),
             Some(BackupCommand::Keep(KeepArgs { backup, .. }) | BackupCommand::Release(backup)) => {
                 Some(&mut backup.which)
             }
@@ -76,6 +78,7 @@ impl BackupArgs {
         match &self.command {
             Some(BackupCommand::List(args)) => &args.which.target,
             Some(BackupCommand::Verify(args)) => &args.which.target,
+            Some(BackupCommand::Choose(args)) => &args.which.target,
             Some(BackupCommand::Keep(KeepArgs { backup, .. }) | BackupCommand::Release(backup)) => {
                 &backup.which.target
             }
@@ -131,6 +134,12 @@ pub enum BackupCommand {
     /// Make a kept backup subject to retention again.
     #[command(after_help = keep::RELEASE_EXAMPLES)]
     Release(OneBackupArgs),
+    /// Choose the timeline that a restore uses.
+    ///
+    /// Run this command if the store has several histories of a cluster, so that a restore needs a choice. The other
+    /// histories then count as drills, even if their clusters keep writing. No data is changed, and you can choose again.
+    #[command(after_help = choose::EXAMPLES)]
+    Choose(ChooseArgs),
     /// Print the credentials in an encrypted backup as Kubernetes Secrets.
     ///
     /// Create these Secrets before an EtcdCluster with spec.bootstrap.from, so that clients keep their certificates

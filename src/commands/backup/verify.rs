@@ -6,16 +6,17 @@ use clap::Args;
 use parking_lot::Mutex;
 use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
-    EtcdBinaries,
-    audit::{Audit, Finding, Report, Verdict},
+    EtcdBinaries, SelectError,
+    audit::{Audit, Finding, Verdict},
     layout::BackupLocation,
     pod, progress_text,
     store::Store,
-    timeline::{Backup, Selection, TimelineId},
+    timeline::{Backup, Selection, TimelineId, check_version},
 };
 use quorate_hosts::{
     hosts::{access::ClusterAccess, backups::store_url},
     process::binaries::Binaries,
+    restorer::desired_version,
 };
 use quorate_plan::ClusterId;
 use serde_json::{Value, json};
@@ -23,6 +24,7 @@ use serde_json::{Value, json};
 use super::{
     identity::IdentityArgs,
     list::{clusters_in, latest, revision_span},
+    restore::select_error,
     store::StoreArgs,
 };
 use crate::commands::{
@@ -113,14 +115,36 @@ pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Resu
     let mut members = cluster.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
     members.sort_by_key(|member| Reverse(member.version));
     let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());
-    of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), record.record.cluster_id, etcd, args).await
+    let version = desired_version(&record).ok();
+    let selection = Selection { replaces: record.record.cluster_id, version, ..Selection::default() };
+    check(&url, Some(args.of.as_ref().unwrap_or(&record.name)), selection, etcd, args).await
 }
 
-/// Checks a store, for the cluster with this ID if there is one. `etcd` is the binary to use unless `--etcd` is given.
+/// Checks a store. In a Pod, `cluster_id` is the ID of its cluster, and the etcd binary is that of the members.
 pub async fn of_store(
     url: &str,
-    of: Option<&str>,
     cluster_id: Option<ClusterId>,
+    args: &VerifyArgs,
+) -> Result<(), CommandError> {
+    let version = match cluster_id {
+        Some(_) => Binaries::find(&args.etcd).await?.versions().max(),
+        None => None,
+    };
+    check(
+        url,
+        args.of.as_deref(),
+        Selection { replaces: cluster_id, version, ..Selection::default() },
+        None,
+        args,
+    )
+    .await
+}
+
+/// Checks a store for the cluster that `selection` describes. `etcd` is the binary to use unless `--etcd` is given.
+async fn check(
+    url: &str,
+    of: Option<&str>,
+    selection: Selection,
     etcd: Option<PathBuf>,
     args: &VerifyArgs,
 ) -> Result<(), CommandError> {
@@ -132,9 +156,12 @@ pub async fn of_store(
     for (owner, mut all) in clusters_in(store, url, of).await? {
         let is_meant = |id| args.timeline.is_none_or(|named| named == id);
         if args.latest && all.iter().any(|timeline| is_meant(timeline.id)) {
-            let selection =
-                Selection { timeline: args.timeline, replaces: cluster_id, ..Selection::default() };
-            all = vec![latest(url, &all, &selection)?];
+            let timeline = latest(url, &all, &Selection { timeline: args.timeline, ..selection })?;
+            if let Some(((_, manifest), version)) = timeline.usable().next_back().zip(selection.version) {
+                check_version(&manifest.etcd_version, version)
+                    .map_err(|refusal| select_error(SelectError::Refused(url.to_owned(), refusal)))?;
+            }
+            all = vec![timeline];
         } else {
             all.retain(|timeline| {
                 is_meant(timeline.id) && (args.timeline.is_some() || timeline.has_online_data())
@@ -164,14 +191,22 @@ pub async fn of_store(
             Audit { store, programs: binaries, scratch: &work.path().join("backup"), latest: args.latest };
         let mut all = Vec::new();
         for (owner, timeline) in &timelines {
-            let Report { findings, changed } = audit.run(timeline, &on_backup, &on_progress).await;
-            for (location, failed) in changed {
-                if let Err(error) = store.record_audit(&location, failed).await {
-                    exit::warn(&format!("the cluster's status will not show this result: {error}"));
-                }
+            let report = audit.run(timeline, &on_backup, &on_progress).await;
+            if report.lacks_scratch_space {
+                return Err(CommandError::failed(format!(
+                    "cannot verify the backups, because the scratch directory {} has too little space; set TMPDIR to \
+                     a directory with three times the size of the database plus 128 MiB",
+                    work.path().parent().unwrap_or(work.path()).display()
+                )));
+            }
+            if let Err(error) = report.record(store).await {
+                exit::warn(&format!("the cluster's status will not show this result: {error}"));
             }
             all.extend(
-                findings.into_iter().map(|finding| ([owner.clone(), timeline.id.to_string()], finding)),
+                report
+                    .findings
+                    .into_iter()
+                    .map(|finding| ([owner.clone(), timeline.id.to_string()], finding)),
             );
         }
         Ok(all)
@@ -244,7 +279,10 @@ fn report(checked: &[([String; 2], Finding)], output: Format) -> Result<(), Comm
     let Some(code) = code else { return Ok(()) };
     let reason = match code {
         ExitCode::Refused => "a restore would fail, because a private key is missing or wrong",
-        _ => "a restore would fail; take a new backup with `quorate backup`",
+        _ => {
+            "a restore would fail; `quorate backup list` shows what is left, and `quorate restore --nearest` restores \
+             it; if the cluster still runs, take a new backup with `quorate backup`"
+        }
     };
     Err(CommandError::new(code, reason))
 }

@@ -13,6 +13,7 @@ use quorate_plan::{
 };
 
 use crate::commands::{
+    backup::restore::Bootstrap,
     exit::{self, CommandError},
     timeout::Deadline,
 };
@@ -36,6 +37,11 @@ pub(in crate::commands) trait Restorer {
 
     /// Describes the cluster, without changing it.
     async fn describe(&mut self) -> Result<Subject, CommandError>;
+
+    /// Returns the manifest's `spec.bootstrap.from`, if it applies to this restore.
+    fn bootstrap(&self) -> Result<Option<Bootstrap>, CommandError> {
+        Ok(None)
+    }
 
     /// Resolves the source of a restore. Returns the data and its description for the prompt.
     async fn find(&mut self, from: BackupSource) -> Result<(Self::Data, String), CommandError>;

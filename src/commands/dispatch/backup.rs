@@ -7,7 +7,7 @@ use quorate_telemetry::logs::LogFormat;
 use crate::commands::{
     CommandError,
     backup::{
-        credentials,
+        choose, credentials,
         keep::{self, KeepArgs, OneBackupArgs},
         list::{self, ListArgs},
         pod,
@@ -23,9 +23,7 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
     match (&args.command, args.which.target.location()) {
         (Some(BackupCommand::List(args)), _) => Box::pin(list_backups(args)).await,
         (Some(BackupCommand::Verify(check)), _) => match (check.direct(), check.which.target.location()) {
-            (Some(url), _) => {
-                Box::pin(verify::of_store(url, check.of.as_deref(), pod::own_cluster_id(), None, check)).await
-            }
+            (Some(url), _) => Box::pin(verify::of_store(url, pod::own_cluster_id(), check)).await,
             (None, Local(dir)) => Box::pin(verify::of_cluster(existing(&dir)?, check)).await,
             (None, Hosts(dir)) => Box::pin(verify::of_cluster(&Admin::open(dir)?, check)).await,
             (None, Kubernetes) => Box::pin(kubernetes::verify_backups(check)).await,
@@ -34,6 +32,12 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
             Box::pin(set_hold(backup, Some(&Hold { reason: reason.clone() }))).await
         }
         (Some(BackupCommand::Release(backup)), _) => Box::pin(set_hold(backup, None)).await,
+        (Some(BackupCommand::Choose(args)), _) => match (args.direct(), args.which.target.location()) {
+            (Some((url, of)), _) => Box::pin(choose::of_store(url, of, pod::own_cluster_id(), args)).await,
+            (None, Local(dir)) => Box::pin(choose::of_cluster(existing(&dir)?, args)).await,
+            (None, Hosts(dir)) => Box::pin(choose::of_cluster(&Admin::open(dir)?, args)).await,
+            (None, Kubernetes) => Box::pin(kubernetes::choose_timeline(args)).await,
+        },
         (Some(BackupCommand::Credentials(args)), _) => Box::pin(credentials::run(args)).await,
         (Some(BackupCommand::SendCredentials(args)), _) => {
             Box::pin(credentials::send(args)).await.inspect_err(pod::report)

@@ -23,7 +23,7 @@ use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 use super::{create::Creation, refused, setup::inspect, update::update};
 use crate::commands::{
     Dir, UpArgs,
-    backup::restore::RestoreArgs,
+    backup::restore::{Bootstrap, RestoreArgs},
     client::hosts::until,
     exit::{self, CommandError},
     manifest,
@@ -164,9 +164,14 @@ pub async fn restore_new(
     dir: &Dir,
     args: &RestoreArgs,
     file: &Path,
-    (text, manifest): &(String, Manifest),
+    desired @ (text, manifest): &(String, Manifest),
 ) -> Result<(), CommandError> {
     manifest::check_new(text, manifest, file)?;
+    if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt || bootstrap.join.is_some()) {
+        return Err(refused(
+            "cannot restore with spec.bootstrap.join or spec.bootstrap.adopt; remove the field",
+        ));
+    }
     let inspected = inspect(dir, Some((text, file))).await?;
     if inspected.installation.has_cluster() {
         return Err(refused(
@@ -178,10 +183,11 @@ pub async fn restore_new(
     if inspected.installation.admin.survey().await.is_ok() {
         check_same_cluster(&inspected, file)?;
     }
-    let from = args.source(&manifest.name, manifest.spec.backup.as_ref())?;
+    let bootstrap = Bootstrap::of(desired, file, true)?;
+    let (from, purpose) = args.request(&manifest.name, manifest.spec.backup.as_ref(), bootstrap.as_ref())?;
     let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
     let added = manifest::added_fields(text, file)?;
     let creation =
         Creation { inspected: &inspected, manifest, added, logins, etcd: &args.place.etcd, dry_run: false };
-    Box::pin(creation.run(Some(&from), args.purpose(), Deadline::after(args.timeout))).await
+    Box::pin(creation.run(Some(&from), purpose, Deadline::after(args.timeout))).await
 }

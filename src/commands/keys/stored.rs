@@ -10,8 +10,8 @@ use futures::{
 };
 use quorate_api::BackupSource;
 use quorate_backup::{
-    EtcdBinaries, Origin, PastState, catalog, layout::RecoveryTarget, meant_timeline, pod, progress_text,
-    store::Store, timeline::Refusal,
+    EtcdBinaries, Origin, PastState, layout::RecoveryTarget, meant_timeline, newest_timeline, pod,
+    progress_text, store::Store, timeline::Refusal,
 };
 use quorate_keys::{
     Members, pages,
@@ -175,7 +175,6 @@ async fn requested_own_revision(query: &Query) -> Result<Option<i64>, CommandErr
 /// timeline with the same cluster ID has other contents under the same revision numbers.
 async fn own_revision(origin: &Origin, cluster_id: ClusterId) -> Result<Option<i64>, CommandError> {
     let Origin::Backup(store, found, _) = origin else { return Ok(None) };
-    let all = catalog(store, Some(&found.location.owner)).await?;
-    let owned = all.values().flatten().map(|timeline| timeline.id).filter(|id| id.cluster_id == cluster_id);
-    Ok((owned.max() == Some(found.branch.timeline)).then_some(found.branch.revision))
+    let own = newest_timeline(&store.above(&found.location), &found.location.owner, cluster_id).await?;
+    Ok((own == Some(found.branch.timeline)).then_some(found.branch.revision))
 }

@@ -19,7 +19,7 @@ pub(super) use export::export;
 pub(super) use keys::KubernetesKeys;
 pub(super) use replace_data::KubernetesRestorer;
 pub(super) use status::status_of_all;
-pub(super) use store::{list_backups, set_hold, verify_backups};
+pub(super) use store::{choose_timeline, list_backups, set_hold, verify_backups};
 
 /// Longer than on the other platforms, because each poll makes several API calls.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

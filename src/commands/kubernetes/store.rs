@@ -1,4 +1,4 @@
-//! `quorate backup list`, `verify`, `keep` and `release` on Kubernetes. A short-lived Pod runs the same command, and
+//! `quorate backup list`, `verify`, `keep`, `release` and `choose` on Kubernetes. A short-lived Pod runs the same command, and
 //! this one passes on its progress, its output and its exit code.
 
 use kube::ResourceExt;
@@ -11,7 +11,9 @@ use quorate_kubernetes::{
 };
 
 use crate::commands::{
-    backup::{identity::check_for_pod, keep::OneBackupArgs, list::ListArgs, verify::VerifyArgs},
+    backup::{
+        choose::ChooseArgs, identity::check_for_pod, keep::OneBackupArgs, list::ListArgs, verify::VerifyArgs,
+    },
     exit::{self, CommandError, ExitCode},
     output::Format,
     progress::{Progress, stoppable_until},
@@ -57,6 +59,16 @@ pub(in crate::commands) async fn set_hold(
     let store = args.store(backup_policy(&cluster).as_ref())?;
     let arguments = &args.in_pod(hold, &store, &format!("{}/{}", server.namespace, cluster.name_any()));
     let task = StoreTask::Run { verb: "keep", arguments, identity: None, status: None };
+    relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await
+}
+
+/// Runs `quorate backup choose`.
+pub(in crate::commands) async fn choose_timeline(args: &ChooseArgs) -> Result<(), CommandError> {
+    let server = args.which.target.server().await?;
+    let cluster = server.cluster(args.which.cluster.as_deref()).await?;
+    let store = args.store(backup_policy(&cluster).as_ref())?;
+    let arguments = &args.in_pod(&store, &format!("{}/{}", server.namespace, cluster.name_any()));
+    let task = StoreTask::Run { verb: "choose", arguments, identity: None, status: None };
     relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await
 }
 

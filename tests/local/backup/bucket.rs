@@ -1,7 +1,7 @@
 //! An in-memory S3 bucket on loopback, whose responses a test can override. It checks no signatures.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io::{Read, Write},
     net::TcpStream,
     sync::{Arc, Mutex, MutexGuard},
@@ -166,14 +166,19 @@ impl State {
         self.listings += 1;
         let parameter = |name| request.query.get(name).map_or("", String::as_str);
         let (prefix, after) = (parameter("prefix"), parameter("start-after"));
-        let keys = self.objects.keys().filter(|key| key.starts_with(prefix) && key.as_str() > after);
+        let (token, limit) =
+            (parameter("continuation-token"), parameter("max-keys").parse().unwrap_or(PAGE).min(PAGE));
+        let keys = self.objects.range(prefix.max(after).max(token).to_owned()..).map(|(key, _)| key);
+        let keys = keys.take_while(|key| key.starts_with(prefix)).filter(|key| key.as_str() > after);
         let entries =
             keys.map(|key| match key[prefix.len()..].find('/').filter(|_| request.has("delimiter")) {
                 Some(slash) => &key[..=prefix.len() + slash],
                 None => key,
             });
-        let entries: BTreeSet<_> = entries.filter(|entry| *entry > parameter("continuation-token")).collect();
-        let limit = parameter("max-keys").parse().unwrap_or(PAGE).min(PAGE);
+        let mut previous = token;
+        let entries =
+            entries.filter(|entry| *entry > token && std::mem::replace(&mut previous, entry) != *entry);
+        let entries: Vec<_> = entries.take(limit + 1).collect();
         let page: Vec<_> = entries.iter().take(limit).collect();
         let (mut contents, mut prefixes) = (String::new(), String::new());
         for entry in &page {

@@ -1,6 +1,6 @@
 //! The released functions that know neither the intent of a restore nor the details of a backup.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use quorate_etcd::MemberClient;
 
@@ -8,10 +8,11 @@ use crate::{
     BackupError, Job, LiveCluster, OnProgress, Outcome,
     audit::{Audit, Finding},
     catalog,
-    in_pod::{PodError, PodWork},
+    in_pod::{PodError, PodTask, PodWork},
     layout::{BackupLocation, Owner},
+    recorder_state::RecorderState,
     store::{Store, StoreError},
-    timeline::{Lineage, Timeline},
+    timeline::{Intent, Lineage, Provenance, Timeline},
 };
 
 /// Loads the timelines of one cluster, or of all clusters, completely. Each cluster's timelines are oldest first.
@@ -41,6 +42,40 @@ impl Audit<'_> {
 }
 
 impl PodWork {
+    fn task(&self, intent: Option<Intent>) -> PodTask<'_> {
+        PodTask { work: self, provenance: Provenance::from(self.lineage).declaring(intent), when_full: None }
+    }
+
+    /// Takes a backup. `intent` is that of the restore that [`Self::lineage`] describes. `extra` is the retention period
+    /// of an extra backup.
+    ///
+    /// # Errors
+    /// Returns an error if no backup was stored. The [`Outcome`] reports a failed verification.
+    pub async fn back_up_as(
+        &self,
+        intent: Option<Intent>,
+        extra: Option<Duration>,
+        verify: bool,
+        keep: Option<&str>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<Outcome, PodError> {
+        self.task(intent).back_up(extra, verify, keep, on_progress).await
+    }
+
+    /// Records changes until `stop` resolves, and then flushes the change log.
+    ///
+    /// # Errors
+    /// Returns an error if recording keeps failing.
+    pub async fn record_as(
+        &self,
+        intent: Option<Intent>,
+        state: &RecorderState,
+        stop: impl Future<Output = ()>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), PodError> {
+        self.task(intent).record(state, stop, on_progress).await
+    }
+
     /// Like [`Self::back_up_as`], without an intent.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use quorate_etcd::Change;
 use super::{Lease, Mark, Revision, Segment, Stored, digests};
 
 /// A revision is late unless it is known to have been committed at most this long before it was read.
-const LATE: SignedDuration = SignedDuration::from_secs(3);
+pub const LATE: SignedDuration = SignedDuration::from_secs(3);
 /// The memory that a change takes in addition to its key and value.
 const OVERHEAD: usize = 128;
 
@@ -46,14 +46,14 @@ impl Buffer {
             return Ok(());
         }
         self.bytes += OVERHEAD + change.key.len() + change.value.as_ref().map_or(0, Vec::len);
-        let (last, time) = self.revisions.last().map_or((self.done, 0), |last| (last.revision, last.time));
+        let last = self.revisions.last().map_or(self.done, |last| last.revision);
         match self.revisions.last_mut() {
             Some(open) if open.revision == revision => open.changes.push(change),
             _ if revision == last + 1 => {
-                let bounds = |read: &Mark| read.revision < revision && now.duration_since(read.time) <= LATE;
+                let bounds =
+                    |read: &Mark| read.revision < revision && now.duration_since(read.time).abs() <= LATE;
                 let late = !self.reads.iter().any(bounds);
-                // Keep times monotonic, so that a clock that is set back cannot make changes unreachable.
-                let time = now.as_millisecond().max(time);
+                let time = now.as_millisecond();
                 self.revisions.push(Revision { revision, time, changes: vec![change], late });
             }
             _ => return Err(last),
@@ -77,7 +77,7 @@ impl Buffer {
 
     /// Notes the result of a linearizable read of the cluster's revision.
     pub fn confirm(&mut self, read: Mark) {
-        self.reads.retain(|earlier| read.time.duration_since(earlier.time) <= LATE);
+        self.reads.retain(|earlier| read.time.duration_since(earlier.time).abs() <= LATE);
         self.reads.push_back(read);
     }
 
@@ -135,7 +135,7 @@ mod tests {
             all.map(|item| (item.revision, item.changes.len(), item.time / 1000)).collect::<Vec<_>>()
         };
         let first = buffer.take().unwrap();
-        assert_eq!(numbers(&first), [(5, 2, 10), (6, 1, 10)]);
+        assert_eq!(numbers(&first), [(5, 2, 10), (6, 1, 8)]);
         assert_eq!(first.digests[&4], digests::add(0, &change()));
         buffer.add(7, change(), at(13)).unwrap();
         assert!(buffer.take().is_none() && buffer.complete() == 6);

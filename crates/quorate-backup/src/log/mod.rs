@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use prost::Message;
 use ring::digest::{SHA256, digest};
 
-pub(crate) use self::buffer::Buffer;
+pub(crate) use self::buffer::{Buffer, LATE};
 pub use self::{
     digests::Digests,
     segments::{Chain, Gap, Log, Mark, SegmentName, chain},

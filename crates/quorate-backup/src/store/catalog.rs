@@ -1,16 +1,17 @@
 //! Finds and loads timelines. Only directories are listed, so the cost does not depend on the length of the log.
 
-use std::{collections::BTreeSet, pin::pin};
+use std::collections::BTreeSet;
 
 use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
 use object_store::ObjectStoreExt;
-use quorate_etcd::snapshot::HASH;
 
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
-    layout::{BackupLocation, Owner, RecoveryTarget, header_key, owner_directory},
-    log::{Log, Mark, SegmentName},
-    timeline::{Point, StoredHeader, StoredTimeline, Timeline, TimelineId},
+    layout::{BackupLocation, Owner, drill_key, header_key, owner_directory},
+    log::Log,
+    schedule::is_future,
+    timeline::{StoredHeader, StoredTimeline, Timeline, TimelineId},
 };
 
 /// How many directories may lie between the URL of a store and a timeline.
@@ -93,7 +94,7 @@ impl Store {
     ) -> Result<StoredTimeline, StoreError> {
         let header = self.header(&directory).await?;
         let timeline = Timeline { id, directory, header: None, backups: Vec::new(), log: Log::default() };
-        let mut timeline = StoredTimeline::from(timeline);
+        let mut timeline = StoredTimeline { loaded: Timestamp::now(), ..timeline.into() };
         if usable > 0 {
             self.load_backups(&mut timeline, usable).await?;
         }
@@ -101,6 +102,10 @@ impl Store {
         if let Some(StoredHeader { header, declaration }) = header.or_else(copy) {
             (timeline.header, timeline.declaration) = (Some(header), declaration);
         }
+        if self.size(&drill_key(&timeline.directory)).await?.is_some() {
+            timeline.set_aside();
+        }
+        timeline.sort_backups();
         Ok(timeline)
     }
 
@@ -120,18 +125,23 @@ impl Store {
         let mut locations: Vec<_> =
             children.iter().filter_map(|child| BackupLocation::of_dir(child)).collect();
         locations.sort_by_key(|location| std::cmp::Reverse(location.time));
-        let mut backups =
-            stream::iter(locations).map(|location| self.backup(location)).buffered(READS.min(usable));
-        let mut desired = usable;
+        let read = async |location: BackupLocation| {
+            Ok::<_, StoreError>((self.backup(location.clone()).await?, location))
+        };
+        let reads = Vec::from_iter(locations.into_iter().map(read));
+        let (mut backups, mut desired) = (stream::iter(reads).buffered(READS.min(usable)), usable);
         while desired > 0
-            && let Some(backup) = backups.try_next().await?
+            && let Some((backup, location)) = backups.try_next().await?
         {
-            let Some((backup, details)) = backup else { continue };
-            desired -= usize::from(backup.usable().is_some());
-            timeline.details.insert(backup.place.time, details);
+            let Some((backup, details)) = backup else {
+                timeline.unfinished.push(location);
+                continue;
+            };
+            // A backup whose time is still to come may be older than those that follow here.
+            desired -= usize::from(backup.usable().is_some() && !is_future(location.time, timeline.loaded));
+            timeline.details.insert(location.time, details);
             timeline.backups.push(backup);
         }
-        timeline.backups.reverse();
         Ok(())
     }
 
@@ -156,42 +166,6 @@ impl Store {
         self.put_json(&header_key(directory), header).await
     }
 
-    /// Adds to a timeline the part of its change log from `after` to the target `until`, or to the end.
-    pub(crate) async fn load_log(
-        &self,
-        timeline: &mut Timeline,
-        after: Option<Point>,
-        until: Option<RecoveryTarget>,
-    ) -> Result<(), StoreError> {
-        let dir = SegmentName::dir(&timeline.directory);
-        let start = after.map_or(Mark::FIRST, |Point { revision, time }| Mark { revision, time });
-        let (below, offset) = (path(&dir), path(&start.key(&timeline.directory)));
-        let Timeline { log, .. } = timeline;
-        let listed = async {
-            let mut objects = pin!(self.inner.list_with_offset(Some(&below), &offset));
-            let mut covered = start.revision;
-            while let Some(object) = objects.try_next().await? {
-                log.marks.extend(Mark::of(object.location.as_ref()));
-                let Some(name) = SegmentName::of(object.location.as_ref()) else { continue };
-                if object.size <= HASH as u64 {
-                    // An empty segment is lost, but its name still shows how far the cluster had come.
-                    log.marks.push(Mark { revision: name.last, time: name.time });
-                    continue;
-                }
-                let connects = name.first <= covered + 1;
-                covered = if connects { covered.max(name.last) } else { covered };
-                let done = connects && until.is_some_and(|until| name.reaches(until));
-                log.segments.push(name);
-                // Object stores list in the order of the keys, but a directory is listed in any order.
-                if done && self.base != DISK {
-                    break;
-                }
-            }
-            Ok(())
-        };
-        self.bounded(super::LISTING, &dir, listed).await
-    }
-
     /// Returns the keys of the directories immediately below `dir`.
     async fn directories(&self, dir: &str) -> Result<Vec<String>, StoreError> {
         let listed =
@@ -200,7 +174,7 @@ impl Store {
     }
 
     /// Returns the size of an object, or `None` if it does not exist.
-    pub(super) async fn size(&self, key: &str) -> Result<Option<u64>, StoreError> {
+    pub(crate) async fn size(&self, key: &str) -> Result<Option<u64>, StoreError> {
         let path = path(key);
         self.optional(key, async { Ok(self.inner.head(&path).await?.size) }).await
     }

@@ -6,20 +6,34 @@
 use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};
 
 use jiff::Timestamp;
+use object_store::ObjectStoreExt;
 use quorate_util::files::{self, FileError};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{DISK, REQUEST_TIMEOUT, Store, StoreError, mounts, owner};
-use crate::layout::BackupLocation;
+use super::{DISK, REQUEST_TIMEOUT, Store, StoreError, mounts, owner, path};
+use crate::{cloud::is_full, layout::BackupLocation};
 
 impl Store {
     /// Creates a directory if the store is local. Object stores have no directories.
     pub(super) async fn create_dir(&self, dir: &str) -> Result<(), StoreError> {
         let work = |store: &Self, dir: &str| {
-            create(store.named(dir).as_ref())
-                .map_err(|error| store.failed("creating", dir, error.to_string()))
+            create(store.named(dir).as_ref()).map_err(|error| match is_full(&error) {
+                true => store.full(dir, &error.to_string()),
+                false => store.failed("creating", dir, error.to_string()),
+            })
         };
         self.on_disk("creating", dir, work).await
+    }
+
+    /// Returns when a file was written, which on a network share is the time of another machine. An object store needs
+    /// no such comparison, because it rejects the requests of a machine whose clock is far off.
+    pub(crate) async fn written(&self, key: &str) -> Result<Option<Timestamp>, StoreError> {
+        if self.base != DISK {
+            return Ok(None);
+        }
+        let object = self.optional(key, self.inner.head(&path(key))).await?;
+        Ok(object
+            .and_then(|object| Timestamp::from_millisecond(object.last_modified.timestamp_millis()).ok()))
     }
 
     /// Keeps a local store writable for a host's agent after root has taken a backup.

@@ -170,9 +170,19 @@ impl Store {
                 damage.get_or_insert_with(|| format!("{} is missing", self.named(&location.secrets())));
             }
         }
+        // Retention may have deleted the backup since its manifest was read.
+        if damage.is_some() && self.is_deleted(&location).await {
+            return Ok(None);
+        }
+        let revision = Some(manifest.revision);
         let manifest = damage.filter(|_| !manifest.bad).map_or(Ok(manifest), Err);
-        let details = BackupDetails { facts, ..BackupDetails::default() };
+        let details = BackupDetails { facts, revision, ..BackupDetails::default() };
         Ok(Some((Backup { place: location, manifest, recent, encoding }, details)))
+    }
+
+    /// Returns whether a backup is known to be gone.
+    pub(crate) async fn is_deleted(&self, location: &BackupLocation) -> bool {
+        matches!(self.size(&location.manifest()).await, Ok(None))
     }
 
     async fn existing(&self, location: &BackupLocation) -> Result<Stored, StoreError> {

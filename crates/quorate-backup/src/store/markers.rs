@@ -1,11 +1,14 @@
-//! The state of a backup that changes after it was taken: its hold, the result of an audit, and its storage tier.
+//! The state of stored data that changes after it was written: holds, known damage, the choice of a timeline, and the
+//! storage tier.
+
+use std::{collections::BTreeMap, ops::RangeBounds};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStoreExt;
 
 use super::{DISK, READS, Store, StoreError, path};
 use crate::{
-    layout::BackupLocation,
+    layout::{BackupLocation, DAMAGED, drill_key},
     timeline::{Backup, BackupDetails, Hold, StoredTimeline},
 };
 
@@ -36,34 +39,61 @@ impl Store {
     /// # Errors
     /// Returns an error if the store cannot be changed.
     pub async fn record_audit(&self, location: &BackupLocation, failed: bool) -> Result<(), StoreError> {
-        match failed {
-            true => self.put(&location.failed_audit(), Vec::new()).await,
-            false => self.delete(&location.folder, &[location.failed_audit()]).await,
+        self.set_marker(location.failed_audit(), failed).await
+    }
+
+    /// Records whether the snapshot or segment with this key is damaged.
+    pub(crate) async fn record_damage(&self, key: &str, damaged: bool) -> Result<(), StoreError> {
+        self.set_marker(format!("{key}{DAMAGED}"), damaged).await
+    }
+
+    /// Records whether the timeline in `directory` counts as a drill, whatever its header declares.
+    pub(crate) async fn set_aside(&self, directory: &str, aside: bool) -> Result<(), StoreError> {
+        self.set_marker(drill_key(directory), aside).await
+    }
+
+    async fn set_marker(&self, key: String, present: bool) -> Result<(), StoreError> {
+        match (self.size(&key).await?.is_some(), present) {
+            (false, true) => self.put(&key, Vec::new()).await,
+            (true, false) => self.delete(&key, std::slice::from_ref(&key)).await,
+            _ => Ok(()),
         }
     }
 
-    /// Adds the markers and the storage tier to the details of the `newest` backups of a timeline.
-    pub(crate) async fn inspect(&self, stored: &mut StoredTimeline, newest: usize) -> Result<(), StoreError> {
-        let StoredTimeline { timeline, details, .. } = stored;
-        // Both collections are ordered by time.
-        let backups = timeline.backups.iter_mut().zip(details.values_mut()).rev().take(newest);
-        let inspections =
-            Vec::from_iter(backups.map(|(backup, details)| self.inspect_backup(backup, details)));
-        stream::iter(inspections).buffered(READS).try_collect().await
+    /// Adds the markers and the storage tier to the details of the backups at these positions of a timeline.
+    pub(crate) async fn inspect(
+        &self,
+        stored: &mut StoredTimeline,
+        positions: impl RangeBounds<usize>,
+    ) -> Result<(), StoreError> {
+        let StoredTimeline { timeline, details, damaged, .. } = stored;
+        let mut details: BTreeMap<_, _> = details.iter_mut().collect();
+        let backups = timeline.backups.iter_mut().enumerate().filter(|(index, _)| positions.contains(index));
+        let inspections = Vec::from_iter(backups.filter_map(|(_, backup)| {
+            let details = details.remove(&backup.place.time)?;
+            Some(self.inspect_backup(backup, details))
+        }));
+        let found: Vec<_> = stream::iter(inspections).buffered(READS).try_collect().await?;
+        damaged.extend(found.into_iter().flatten());
+        Ok(())
     }
 
+    /// Returns the key of the snapshot if damage was found in it.
     async fn inspect_backup(
         &self,
         backup: &mut Backup,
         details: &mut BackupDetails,
-    ) -> Result<(), StoreError> {
+    ) -> Result<Option<String>, StoreError> {
         details.failed_audit = self.size(&backup.place.failed_audit()).await?.is_some();
+        let snapshot = backup.place.snapshot();
+        let is_damaged = details.failed_audit && self.size(&format!("{snapshot}{DAMAGED}")).await?.is_some();
+        let damaged = is_damaged.then_some(snapshot);
         details.hold = match self.read(&backup.place.hold()).await {
             Err(error) if error.is_archived() => Some(Hold::default()),
             read => read?.map(|bytes| serde_json::from_slice(&bytes).unwrap_or_default()),
         };
         if self.base == DISK || backup.usable().is_none() {
-            return Ok(());
+            return Ok(damaged);
         }
         // Only a read shows the tier. S3 archives no small objects by default, so the manifest may still be readable.
         let key = backup.place.encoded_snapshot(&backup.encoding);
@@ -73,6 +103,6 @@ impl Store {
             }
             read => drop(read?),
         }
-        Ok(())
+        Ok(damaged)
     }
 }

@@ -3,7 +3,7 @@
 mod catalog;
 mod compat;
 mod directory;
-mod extra;
+mod log;
 mod manifests;
 mod markers;
 mod mounts;
@@ -14,14 +14,14 @@ mod snapshots;
 
 use std::{collections::BTreeSet, path::Path as File, sync::Arc, time::Duration};
 
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, future::ready};
 use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 use quorate_util::files::FileError;
 use serde::Serialize;
 
 pub use self::open::environment;
 use super::{
-    cloud::{is_archived, reason},
+    cloud::{is_archived, is_full, reason},
     encoding::{AGE, DecodeError, ZSTD, decode, worker},
     keys::Identities,
     layout::BackupLocation,
@@ -57,7 +57,8 @@ pub enum StoreError {
     /// A request was rejected or timed out.
     #[error("{doing} {place} failed: {why}")]
     Failed {
-        /// `writing`, `reading`, `reading the archived object`, `listing`, `deleting`, `creating` or `decrypting`.
+        /// `writing`, `reading`, `reading the archived object`, `listing`, `deleting`, `creating`, `decrypting` or
+        /// `finding space for`.
         doing: &'static str,
         /// The URL or path of the object or directory.
         place: String,
@@ -81,8 +82,17 @@ pub enum StoreError {
 const LISTING: &str = "listing";
 /// The operation in a [`StoreError::Failed`] for an object in an archive tier.
 const READING_ARCHIVED: &str = "reading the archived object";
+/// The operation in a [`StoreError::Failed`] for a write to a full store.
+const FINDING_SPACE: &str = "finding space for";
+const FULL_ADVICE: &str = "the next backup deletes expired backups first, so shorten spec.backup.keep or run `quorate \
+    backup --keep PERIOD`; the directory of a timeline that you no longer need is also safe to delete";
 
 impl StoreError {
+    /// Returns whether a write failed because the store is full.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Failed { doing: FINDING_SPACE, .. })
+    }
+
     /// Returns whether an object is encrypted and the private key is missing or wrong. The object is not damaged.
     pub fn needs_key(&self) -> bool {
         matches!(self, Self::Failed { doing: DECRYPTING, .. })
@@ -204,7 +214,7 @@ impl Store {
     }
 
     /// Lists the keys of all objects under a directory.
-    pub(super) async fn keys(&self, dir: &str) -> Result<BTreeSet<String>, StoreError> {
+    async fn keys(&self, dir: &str) -> Result<BTreeSet<String>, StoreError> {
         let keys = self.inner.list(Some(&path(dir))).map_ok(|object| object.location.to_string());
         self.bounded(LISTING, dir, keys.try_collect()).await
     }
@@ -213,7 +223,27 @@ impl Store {
     pub(super) async fn delete(&self, dir: &str, keys: &[String]) -> Result<(), StoreError> {
         let paths: Vec<_> = keys.iter().map(|key| Ok(path(key))).collect();
         let deleted = self.inner.delete_stream(futures::stream::iter(paths).boxed());
+        // Another backup may be deleting the same objects.
+        let deleted =
+            deleted.filter(|result| ready(!matches!(result, Err(object_store::Error::NotFound { .. }))));
         self.bounded("deleting", dir, deleted.try_for_each(async |_| Ok(()))).await
+    }
+
+    /// Deletes backups with all their objects.
+    pub(super) async fn delete_backups(&self, locations: &[BackupLocation]) -> Result<(), StoreError> {
+        let deletions = Vec::from_iter(locations.iter().map(async |location| {
+            // The manifest goes first, so that a partially deleted backup never looks complete.
+            self.delete(&location.folder, &[location.manifest()]).await?;
+            self.delete_contents(location).await
+        }));
+        futures::stream::iter(deletions).buffered(READS).try_collect().await
+    }
+
+    /// Deletes the objects of a backup that has no manifest.
+    pub(super) async fn delete_contents(&self, location: &BackupLocation) -> Result<(), StoreError> {
+        let keys = self.keys(&location.folder).await?;
+        self.delete(&location.folder, &Vec::from_iter(location.contents().filter(|key| keys.contains(key))))
+            .await
     }
 
     /// Returns the size of the object that the store's URL itself names, if there is such an object.
@@ -231,6 +261,7 @@ impl Store {
         match tokio::time::timeout(REQUEST_TIMEOUT, work).await {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) if is_archived(&error) => Err(self.failed(READING_ARCHIVED, key, reason(&error))),
+            Ok(Err(error)) if is_full(&error) => Err(self.full(key, &reason(&error))),
             Ok(Err(error)) => Err(self.failed(action, key, reason(&error))),
             Err(_) => Err(self.timed_out(action, key)),
         }
@@ -242,6 +273,10 @@ impl Store {
 
     fn failed(&self, action: &'static str, key: &str, reason: String) -> StoreError {
         StoreError::Failed { doing: action, place: self.named(key), why: reason }
+    }
+
+    fn full(&self, key: &str, reason: &str) -> StoreError {
+        self.failed(FINDING_SPACE, key, format!("{reason}; {FULL_ADVICE}"))
     }
 
     fn damaged(&self, key: &str, reason: impl Into<String>) -> StoreError {

@@ -80,6 +80,18 @@ impl Store {
         Ok(stored.segment)
     }
 
+    /// Returns the one of `names` that an error shows to be damaged, archived or gone.
+    pub(crate) fn unusable_segment<'n>(
+        &self,
+        error: &StoreError,
+        names: &'n [SegmentName],
+    ) -> Option<&'n SegmentName> {
+        let (StoreError::Damaged { place, .. } | StoreError::Failed { place, .. }) = error else {
+            return None;
+        };
+        names.iter().find(|name| error.is_unusable_object() && self.named(&name.key()) == *place)
+    }
+
     /// Reads a segment without decoding it. Also returns whether it is encrypted.
     async fn read_segment(&self, key: &str) -> Result<(Stored, Payload, bool), StoreError> {
         let bytes = self.read(key).await?.ok_or_else(|| self.damaged(key, "it does not exist any more"))?;

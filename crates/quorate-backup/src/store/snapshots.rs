@@ -15,7 +15,7 @@ use super::{DISK, Store, StoreError, path};
 use crate::{
     OnProgress,
     encoding::{
-        DecodeError, decode, is_encoded,
+        DecodeError, decode, foreign_form, is_encoded,
         worker::{self, CHUNK_SIZE, Hashed},
     },
     flush::{STEP, flush},
@@ -176,13 +176,16 @@ impl Store {
         }
     }
 
-    /// Checks that the object which the store's URL names can be decrypted, by reading only its start.
+    /// Checks that the object which the store's URL names can be decoded, by reading only its start.
     pub(crate) async fn check_object_key(&self, size: u64) -> Result<(), StoreError> {
         let (key, range) = (self.prefix(), 0..size.min(DISK_RANGE));
         let (start, identities) = (
             self.bounded("reading", key, self.inner.get_range(&self.prefix, range)).await?,
             self.identities.clone(),
         );
+        if let Some(advice) = foreign_form(&start) {
+            return Err(self.damaged(key, advice));
+        }
         match worker::run(move || decode(&identities, &*start, io::sink())).await {
             Err(error @ (DecodeError::NoKey | DecodeError::WrongKey)) => Err(self.undecodable(key, error)),
             _ => Ok(()),

@@ -32,7 +32,7 @@ impl Intent {
     /// Returns the default intent of a restore in place, given that of the cluster's previous restore. Trying another
     /// point in a scratch cluster must not make that cluster the successor of production.
     pub fn in_place_after(previous: Option<Self>) -> Self {
-        if previous.is_some_and(Self::stands_alone) { Self::Independent } else { Self::Successor }
+        previous.unwrap_or(Self::Successor)
     }
 
     pub(super) fn stands_alone(self) -> bool {
@@ -64,16 +64,25 @@ pub struct Provenance {
     /// What the restore meant. Releases up to 08effe3 do not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub intent: Option<Intent>,
+    /// Whether the user has passed `--supersede`. A restore in place is a successor by default, but only of its own past.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub supersede: bool,
 }
 
 impl Provenance {
     /// Describes a restore whose user has declared nothing. `replaces` is the cluster ID before a restore in place.
     pub fn of_restore(parent: Option<Branch>, replaces: Option<ClusterId>) -> Self {
         let intent = if replaces.is_some() { Intent::Successor } else { Intent::Independent };
-        Self { lineage: Lineage { parent, replaces: replaces.map(Into::into) }, intent: Some(intent) }
+        Self::from(Lineage { parent, replaces: replaces.map(Into::into) }).declaring(Some(intent))
     }
 
-    /// Applies the intent that the user has declared, if any.
+    /// Applies the intent that the flags of the command declare, if any.
+    #[must_use]
+    pub fn requested(self, intent: Option<Intent>) -> Self {
+        Self { supersede: intent == Some(Intent::Successor), ..self.declaring(intent) }
+    }
+
+    /// Applies an intent, if there is one.
     #[must_use]
     pub fn declaring(self, intent: Option<Intent>) -> Self {
         Self { intent: intent.or(self.intent), ..self }
@@ -91,13 +100,14 @@ impl Provenance {
             .flags()
             .into_iter()
             .chain(self.intent.map(|intent| format!("--intent={intent}")))
+            .chain(self.supersede.then(|| "--supersede".to_owned()))
             .collect()
     }
 }
 
 impl From<Lineage> for Provenance {
     fn from(lineage: Lineage) -> Self {
-        Self { lineage, intent: None }
+        Self { lineage, ..Self::default() }
     }
 }
 

@@ -8,9 +8,12 @@
 
 mod compat;
 mod declaration;
+#[cfg(test)]
+pub(crate) mod fixtures;
 mod lineage;
 #[cfg(test)]
 mod model;
+mod moment;
 mod reach;
 mod select;
 mod stored;
@@ -24,7 +27,7 @@ pub use self::{
     declaration::{Declaration, Intent, Provenance, Superseded},
     lineage::{Branch, Lineage},
     reach::{Point, Range},
-    select::{Refusal, route},
+    select::{Refusal, check_version, route},
     stored::{BackupDetails, BackupFacts, Hold, StoredTimeline},
     succession::is_superseded,
 };
@@ -32,7 +35,7 @@ pub(crate) use self::{
     reach::Choice,
     select::{head, select},
     stored::StoredHeader,
-    succession::{new_header, unrelated},
+    succession::{new_header, rivals, unrelated},
 };
 pub use crate::timeline_id::TimelineId;
 use crate::{
@@ -75,7 +78,7 @@ pub struct Timeline {
     pub directory: String,
     /// The header, which a timeline of format 1 lacks.
     pub header: Option<Header>,
-    /// The backups that were loaded, oldest first.
+    /// The backups that were loaded, oldest first. Their revisions give the order, and not their times.
     pub backups: Vec<Backup>,
     /// The part of the change log that was loaded.
     pub log: Log,
@@ -99,6 +102,10 @@ impl Backup {
     /// Returns the manifest, unless the backup is damaged or failed verification.
     pub fn usable(&self) -> Option<&Manifest> {
         self.manifest.as_ref().ok().filter(|manifest| !manifest.bad)
+    }
+
+    pub(crate) fn is_verified(&self) -> bool {
+        self.usable().is_some_and(|manifest| manifest.verified.is_some())
     }
 
     /// Returns whether the backup is encrypted.

@@ -2,7 +2,7 @@
 //!
 //! The model knows what each cluster really held. A restore must produce exactly that, or refuse.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use fastrand::Rng;
 use jiff::Timestamp;
@@ -10,7 +10,7 @@ use quorate_plan::ClusterId;
 
 use super::{
     Backup, Branch, Intent, Lineage, Provenance, Refusal, Selection, StoredTimeline, Timeline, TimelineId,
-    new_header, select,
+    new_header, rivals, route, select,
 };
 use crate::{
     layout::{BackupLocation, Manifest, Owner, RecoveryTarget},
@@ -42,6 +42,8 @@ struct Cluster {
     recorded: Option<i64>,
     /// Whether this is the cluster that a restore after a loss is meant to bring back.
     production: bool,
+    /// Whether the cluster was declared to be a drill.
+    drill: bool,
 }
 
 impl Cluster {
@@ -95,6 +97,7 @@ impl Model {
             past,
             recorded: None,
             production,
+            drill: provenance.intent == Some(Intent::Drill),
         }
     }
 
@@ -140,7 +143,7 @@ impl Model {
                 let lineage = Lineage { parent: Some(Branch { timeline: id, revision }), replaces: Some(id) };
                 self.begin(
                     TimelineId { number: id.number + 1, ..id },
-                    Provenance { lineage, intent: Some(Intent::Independent) },
+                    Provenance::from(lineage).declaring(Some(Intent::Independent)),
                 )
             }
         };
@@ -186,11 +189,14 @@ impl Model {
 
     /// Runs the selection, and replays its result.
     fn restore(&self, at: Option<RecoveryTarget>, selection: &Selection) -> Result<(Data, Branch), Refusal> {
-        let mut choice = select(&self.timelines, at, selection)?;
-        if let Some(last) = choice.segments.last() {
-            let revisions: Vec<_> = self.segments[&last.key()].iter().map(|(one, _)| one.clone()).collect();
-            choice.narrow(&revisions, selection.nearest)?;
+        let mut timelines = Cow::from(&self.timelines);
+        if let Some(RecoveryTarget::Time(time)) = at {
+            let id = route(&timelines, at, selection)?.0.id;
+            let timeline = timelines.to_mut().iter_mut().find(|timeline| timeline.id == id).unwrap();
+            let entries = timeline.segments_at(time).into_iter().flat_map(|name| &self.segments[&name.key()]);
+            timeline.outline = entries.map(|(one, _)| one.clone()).collect();
         }
+        let choice = select(&timelines, at, selection)?;
         let (mut data, mut revision) =
             (self.snapshots[&choice.backup.place.folder].clone(), choice.manifest.revision);
         for (entry, write) in choice.segments.iter().flat_map(|name| &self.segments[&name.key()]) {
@@ -332,18 +338,25 @@ impl Model {
                 self.clusters.extend(trial);
             }
             6 if is_stored => {
+                let mut selection = selection;
+                // The second try in a copy names the timeline that the first one came from.
+                if !cluster.production && self.below(2) == 0 {
+                    selection.timeline = cluster.provenance.lineage.parent.map(|parent| parent.timeline);
+                }
                 let position = self.below(cluster.revisions.len());
                 let at = cluster.revisions.keys().nth(position).copied().map(RecoveryTarget::Revision);
+                let at = at.filter(|_| selection.timeline.is_none());
                 if let Ok((data, parent)) = self.restore(at, &selection) {
                     let intent = Intent::in_place_after(cluster.provenance.intent);
-                    self.undeclared |= !cluster.production;
+                    self.undeclared |= !cluster.production && !cluster.drill;
                     let provenance =
                         Provenance::of_restore(Some(parent), Some(cluster.id)).declaring(Some(intent));
                     let mut restored =
                         self.create(data.clone(), self.now * BUMP, provenance, cluster.production);
+                    restored.drill = cluster.drill;
                     self.begin(restored.id.into(), provenance);
                     if let Ok((latest, _)) =
-                        self.restore(None, &Selection { replaces: Some(restored.id), ..selection })
+                        self.restore(None, &Selection { replaces: Some(restored.id), ..Selection::default() })
                     {
                         assert_eq!(latest, data, "seed {}: the restore was undone", self.seed);
                     }
@@ -358,6 +371,14 @@ impl Model {
                 let data = cluster.current().1.clone();
                 cluster.past.insert(self.tick(), data);
                 (cluster.rolled_back, cluster.recorded) = (Some(revision), None);
+            }
+            // `quorate backup choose` holds even against copies that keep writing.
+            9 if is_stored && cluster.production && self.below(3) == 0 => {
+                for rival in rivals(self.timelines.clone(), cluster.timeline.unwrap()) {
+                    self.timelines.iter_mut().find(|timeline| timeline.id == rival.id).unwrap().set_aside();
+                }
+                self.clusters.iter_mut().for_each(|copy| copy.drill = true);
+                self.undeclared = false;
             }
             8 if is_stored => {
                 self.lost = cluster.production.then_some(cluster).or(self.lost.take());

@@ -4,10 +4,10 @@ use std::fmt;
 
 use jiff::Timestamp;
 
-use super::{Backup, Refusal, Timeline};
+use super::{Backup, Refusal, StoredTimeline, Timeline, moment::Moment};
 use crate::{
     layout::{ChoiceError, Manifest, RecoveryTarget},
-    log::{Gap, Revision, SegmentName, chain},
+    log::{Gap, SegmentName, chain},
 };
 
 /// A state of a cluster.
@@ -42,10 +42,8 @@ pub struct Choice<'t> {
     pub manifest: &'t Manifest,
     /// The segments to replay, in order.
     pub segments: Vec<SegmentName>,
-    /// The state that the restore ends at. Provisional while `within` is set.
+    /// The state that the restore ends at.
     pub end: Point,
-    /// A target time that lies inside the last segment. [`Self::narrow`] resolves it.
-    pub within: Option<Timestamp>,
     /// Why `end` is not the requested state.
     pub shortfall: Option<String>,
     /// Sentences for the user.
@@ -53,30 +51,6 @@ pub struct Choice<'t> {
 }
 
 impl Choice<'_> {
-    /// Resolves a target time to a revision, given the revisions of the last segment.
-    ///
-    /// # Errors
-    /// Returns an error if it is unknown which revisions precede the target, unless `nearest` is set.
-    pub fn narrow(&mut self, revisions: &[Revision], nearest: bool) -> Result<(), Refusal> {
-        let Some(time) = self.within.take() else { return Ok(()) };
-        let is_later =
-            |one: &&Revision| one.revision > self.manifest.revision && one.time > time.as_millisecond();
-        let Some(next) = revisions.iter().find(is_later) else { return Ok(()) };
-        self.end = Point { revision: next.revision - 1, time };
-        if next.late && self.timeline.unchanged_until(self.end.revision).is_none_or(|until| until < time) {
-            let late = revisions
-                .iter()
-                .skip_while(|revision| revision.revision < next.revision)
-                .take_while(|revision| revision.late);
-            let (first, last) = (next.revision, late.last().unwrap_or(next).revision);
-            self.shortfall = Some(format!(
-                "the recorder was down or delayed at {time}, so any of the revisions {first} to {last} may precede \
-                 that time (--at also takes a revision)"
-            ));
-        }
-        self.accept(nearest)
-    }
-
     /// Refuses a choice that falls short of the request, or turns the shortfall into a note.
     pub(super) fn accept(&mut self, nearest: bool) -> Result<(), Refusal> {
         match self.shortfall.take() {
@@ -105,19 +79,6 @@ impl Timeline {
         self.base_point(Some(RecoveryTarget::Revision(base.revision - 1)))
     }
 
-    /// Drops the backups that claim to precede `time`, but hold a revision that the change log shows to be later.
-    /// `revisions` are those of the first segment that ends after that time. Returns whether any backup was dropped.
-    pub(crate) fn drop_misdated(&mut self, time: Timestamp, revisions: &[Revision]) -> bool {
-        let recorded = revisions.iter().filter(|one| !one.late && one.time > time.as_millisecond());
-        let marked = self.log.marks.iter().filter(|mark| mark.time > time).map(|mark| mark.revision + 1);
-        let Some(later) = recorded.map(|one| one.revision).chain(marked).min() else { return false };
-        let count = self.backups.len();
-        self.backups.retain(|backup| {
-            backup.place.time >= time || backup.usable().is_none_or(|manifest| manifest.revision < later)
-        });
-        self.backups.len() < count
-    }
-
     /// Returns why the backup that a target may need cannot be used, if there is such a backup.
     pub(super) fn unusable_base(&self, at: RecoveryTarget) -> Option<Refusal> {
         let earlier = self.backups.iter().filter(|backup| !at.is_before(0, backup.place.time));
@@ -143,64 +104,19 @@ impl Timeline {
         ranges
     }
 
-    /// Returns the way to the target, or to the nearest earlier point. Returns `None` if no backup precedes it.
-    pub(crate) fn reach(&self, at: Option<RecoveryTarget>) -> Option<Choice<'_>> {
-        let (backup, manifest) = self.base(at)?;
-        let base = Point { revision: manifest.revision, time: backup.place.time };
-        // The exact time of a backup selects that backup alone.
-        let named = at == Some(RecoveryTarget::Time(base.time));
-        let at = if named { Some(RecoveryTarget::Revision(base.revision)) } else { at };
-        let found = chain(self.log.segments.clone(), base.revision, at);
-        let mut end = self.end(base, &found.segments);
-        let passed = || {
-            let newer = self.backups.iter().filter(|candidate| candidate.place.time > base.time);
-            newer.filter(|candidate| at.is_none_or(|at| !at.is_before(0, candidate.place.time)))
-        };
-        let mut within = None;
-        let shortfall = match (at, found.gap) {
-            (Some(RecoveryTarget::Revision(revision)), None) => {
-                end.revision = revision;
-                None
+    /// Explains why the change log does not lead from `end` to a target.
+    fn describe_gap(&self, at: RecoveryTarget, end: Point, gap: Gap) -> String {
+        match (gap, self.usable().find(|(_, next)| next.revision > end.revision)) {
+            (Gap::Until(next, _), _) => describe_hole(end, next),
+            (Gap::End, Some((_, next))) => format!(
+                "{} is in a gap: nothing was recorded between {end} and the backup of revision {}",
+                at.describe(),
+                next.revision
+            ),
+            (Gap::End, None) => {
+                format!("{} cannot be reached: nothing was recorded after {end}", at.describe())
             }
-            (Some(RecoveryTarget::Time(time)), None) => {
-                within = Some(time);
-                None
-            }
-            (Some(RecoveryTarget::Time(time)), _) if time <= end.time => None,
-            (_, Some(Gap::Until(next, _))) => {
-                Some(format!("the change log has a gap between revisions {} and {next}", end.revision))
-            }
-            (Some(at), _) => Some(match self.usable().find(|(_, next)| next.revision > end.revision) {
-                Some((_, next)) => format!(
-                    "{} is in a gap: nothing was recorded between {end} and the backup of revision {}",
-                    at.describe(),
-                    next.revision
-                ),
-                None => format!("{} cannot be reached: nothing was recorded after {end}", at.describe()),
-            }),
-            (None, _) => {
-                let lost = passed()
-                    .filter(|candidate| candidate.place.time > end.time)
-                    .find_map(|candidate| candidate.manifest.clone().err());
-                let mark =
-                    self.log.marks.iter().map(|mark| mark.revision).max().filter(|last| *last > end.revision);
-                lost.or(mark
-                    .map(|last| format!("the change log lacks the revisions {} to {last}", end.revision + 1)))
-            }
-        };
-        let skipped = |candidate: &Backup| match &candidate.manifest {
-            Ok(manifest) if !manifest.bad => None,
-            Ok(_) => Some(format!(
-                "skipped the backup of {:.3} because it failed verification",
-                candidate.place.time
-            )),
-            Err(_) => Some(format!(
-                "skipped the backup of {:.3} because it is damaged or archived",
-                candidate.place.time
-            )),
-        };
-        let (segments, notes) = (found.segments, passed().filter_map(skipped).collect());
-        Some(Choice { timeline: self, backup, manifest, segments, end, within, shortfall, notes })
+        }
     }
 
     /// Returns why a timeline without a usable backup cannot be restored.
@@ -219,10 +135,123 @@ impl Timeline {
         Point { revision, time: self.unchanged_until(revision).map_or(time, |until| until.max(time)) }
     }
 
-    /// Returns the last time at which the cluster is known not to have passed a revision.
+    /// Returns the last time at which the cluster was seen at a revision.
     fn unchanged_until(&self, revision: i64) -> Option<Timestamp> {
         let backups = self.usable().map(|(backup, manifest)| (manifest.highest_revision, backup.place.time));
         let marks = self.log.marks.iter().map(|mark| (mark.revision, mark.time));
-        backups.chain(marks).filter(|(highest, _)| *highest <= revision).map(|(_, time)| time).max()
+        backups.chain(marks).filter(|(highest, _)| *highest == revision).map(|(_, time)| time).max()
+    }
+}
+
+fn describe_hole(end: Point, next: i64) -> String {
+    format!("the change log has a gap between revisions {} and {next}", end.revision)
+}
+
+impl StoredTimeline {
+    /// Returns the way to the target, or to the nearest earlier point. Returns `None` if no backup precedes it.
+    pub(crate) fn reach(&self, at: Option<RecoveryTarget>) -> Option<Choice<'_>> {
+        let mut choice = match at {
+            None => self.replay(self.base(at)?, None),
+            Some(RecoveryTarget::Revision(revision)) => self.replay(self.base(at)?, Some(revision)),
+            // The exact time of a backup selects that backup alone.
+            Some(RecoveryTarget::Time(time)) => {
+                match self.usable().find(|(backup, _)| backup.place.time == time) {
+                    Some(base) => self.replay(base, Some(base.1.revision)),
+                    None => self.reach_time(time)?,
+                }
+            }
+        };
+        let passed =
+            self.after(choice.backup).filter(|other| at.is_none_or(|at| !at.is_before(0, other.place.time)));
+        let skipped = passed.filter(|other| other.usable().is_none()).map(|other| {
+            let cause = if other.manifest.is_ok() { "failed verification" } else { "is damaged or archived" };
+            format!("skipped the backup of {:.3} because it {cause}", other.place.time)
+        });
+        choice.notes.extend(skipped);
+        Some(choice)
+    }
+
+    fn reach_time(&self, time: Timestamp) -> Option<Choice<'_>> {
+        let moment = self.moment(time)?;
+        let revision = moment.reached.revision;
+        let bases = || self.usable().rev().filter(|(_, manifest)| manifest.highest_revision <= revision);
+        // Users and roles change without a revision, so a backup from before the time is preferred.
+        let earlier = bases().find(|(backup, _)| backup.place.time <= time);
+        let any = bases().next().filter(|_| self.header.is_some());
+        let choices = earlier.into_iter().chain(any).map(|base| self.replay(base, Some(revision)));
+        let mut choice = choices.min_by_key(|choice| revision - choice.end.revision)?;
+        if choice.shortfall.is_none() {
+            choice.shortfall = self.describe_doubt(time, moment);
+            choice.end.time = if choice.shortfall.is_some() { moment.reached.time } else { time };
+        }
+        Some(choice)
+    }
+
+    /// Explains why a time does not identify one state, if it does not.
+    fn describe_doubt(&self, time: Timestamp, Moment { reached, limit, jumped }: Moment) -> Option<String> {
+        if limit == Some(reached.revision) {
+            return None;
+        }
+        let first = reached.revision + 1;
+        let gap =
+            chain(self.log.segments.clone(), reached.revision, Some(RecoveryTarget::Revision(first))).gap;
+        let last = limit.or(self.highest_revision()).filter(|last| *last >= first);
+        let cause = match gap {
+            Some(gap) if !jumped || last.is_none() => {
+                return Some(self.describe_gap(RecoveryTarget::Time(time), self.end(reached, &[]), gap));
+            }
+            _ if jumped => {
+                format!("a clock has jumped, and the recorded times around {time} are out of order")
+            }
+            _ => format!("the recorder was down or delayed at {time}"),
+        };
+        Some(format!(
+            "{cause}, so any of the revisions {first} to {} may precede that time (--at also takes a revision)",
+            last.unwrap_or(first)
+        ))
+    }
+
+    /// Returns the way from a backup to a revision, or to the end of the timeline.
+    fn replay<'t>(
+        &'t self,
+        (backup, manifest): (&'t Backup, &'t Manifest),
+        until: Option<i64>,
+    ) -> Choice<'t> {
+        let base = Point { revision: manifest.revision, time: backup.place.time };
+        let found = chain(self.log.segments.clone(), base.revision, until.map(RecoveryTarget::Revision));
+        let mut end = self.end(base, &found.segments);
+        let shortfall = match (until, found.gap) {
+            (Some(revision), None) => {
+                end.revision = revision;
+                None
+            }
+            (Some(revision), Some(gap)) => {
+                Some(self.describe_gap(RecoveryTarget::Revision(revision), end, gap))
+            }
+            (None, Some(Gap::Until(next, _))) => Some(describe_hole(end, next)),
+            (None, _) => {
+                let is_later = |other: &&Backup| {
+                    other.place.time > end.time || self.revision_of(other) > Some(end.revision)
+                };
+                let lost = self.after(backup).filter(is_later).find_map(|other| other.manifest.clone().err());
+                let mark =
+                    self.log.marks.iter().map(|mark| mark.revision).max().filter(|last| *last > end.revision);
+                lost.or(mark
+                    .map(|last| format!("the change log lacks the revisions {} to {last}", end.revision + 1)))
+            }
+        };
+        Choice {
+            timeline: self,
+            backup,
+            manifest,
+            segments: found.segments,
+            end,
+            shortfall,
+            notes: Vec::new(),
+        }
+    }
+
+    fn after<'t>(&'t self, backup: &'t Backup) -> impl Iterator<Item = &'t Backup> {
+        self.backups.iter().skip_while(|other| other.place != backup.place).skip(1)
     }
 }

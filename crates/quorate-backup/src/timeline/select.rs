@@ -110,7 +110,8 @@ pub fn select<'t>(
     if candidates(timelines, selection).len() > 1 || !descends_from(timelines, head, timeline.id) {
         choice.notes.push(compat::WARNING.to_owned());
     }
-    if let Some((_, newer)) = head.usable().next_back().filter(|(_, newest)| newest.time > choice.end.time) {
+    let newest = head.usable().next_back().filter(|_| at.is_some());
+    if let Some((_, newer)) = newest.filter(|(_, newest)| newest.time > choice.end.time) {
         choice.notes.push(format!("the store has a newer backup, of revision {}", newer.revision));
     }
     choice.accept(selection.nearest)?;
@@ -259,7 +260,10 @@ fn describe(timelines: &[StoredTimeline]) -> String {
 }
 
 /// etcd 3.5 opens the data of a later version without an error, and fails only at the next upgrade.
-fn check_version(backup: &str, cluster: EtcdVersion) -> Result<(), Refusal> {
+///
+/// # Errors
+/// Returns an error if a cluster with this version cannot be restored from a backup of the version `backup`.
+pub fn check_version(backup: &str, cluster: EtcdVersion) -> Result<(), Refusal> {
     match Minor::of(backup) {
         Some(minor) if minor <= cluster.minor() => Ok(()),
         _ => Err(Refusal::Version { backup: backup.to_owned(), cluster }),

@@ -1,7 +1,7 @@
 //! A timeline with the facts that the store has recorded since 08effe3.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::{Deref, DerefMut},
 };
 
@@ -9,7 +9,11 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Backup, Declaration, Header, Intent, Timeline};
-use crate::log::Mark;
+use crate::{
+    layout::BackupLocation,
+    log::{Mark, Revision},
+    schedule::is_future,
+};
 
 /// The contents of `timeline.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +66,8 @@ pub struct BackupDetails {
     pub hold: Option<Hold>,
     /// Whether the last `quorate backup verify` found damage in the backup or in the change log after it.
     pub failed_audit: bool,
+    /// The revision in the manifest, which is known even if the snapshot is damaged.
+    pub(crate) revision: Option<i64>,
 }
 
 /// Everything that was loaded of one timeline.
@@ -73,12 +79,70 @@ pub struct StoredTimeline {
     pub declaration: Option<Declaration>,
     /// The details of each backup, by its time.
     pub(crate) details: BTreeMap<Timestamp, BackupDetails>,
+    /// The directories of backups that have no manifest.
+    pub(crate) unfinished: Vec<BackupLocation>,
+    /// The keys of the snapshots and segments in which a restore or an audit has found damage.
+    pub(crate) damaged: BTreeSet<String>,
+    /// The revisions of the segments that were read, without their changes.
+    pub(crate) outline: Vec<Revision>,
+    /// When the timeline was loaded.
+    pub(crate) loaded: Timestamp,
 }
 
 impl StoredTimeline {
     /// Returns the details of one of the timeline's backups.
     pub fn details(&self, backup: &Backup) -> BackupDetails {
         self.details.get(&backup.place.time).cloned().unwrap_or_default()
+    }
+
+    /// Returns the revision of one of the timeline's backups, unless its manifest is unreadable.
+    pub(crate) fn revision_of(&self, backup: &Backup) -> Option<i64> {
+        let stored = || self.details.get(&backup.place.time)?.revision;
+        backup.manifest.as_ref().map(|manifest| manifest.revision).ok().or_else(stored)
+    }
+
+    /// Puts the backups in the order of the history. Their times decide only between equal revisions, and in a timeline
+    /// without a header, which can contain a rollback.
+    pub(crate) fn sort_backups(&mut self) {
+        let (mut backups, mut revision) = (std::mem::take(&mut self.timeline.backups), None);
+        backups.sort_by_key(|backup| backup.place.time);
+        if self.header.is_some() {
+            let keyed = backups.into_iter().map(|backup| {
+                revision = self.revision_of(&backup).or(revision);
+                ((revision, !is_future(backup.place.time, self.loaded)), backup)
+            });
+            let mut keyed: Vec<_> = keyed.collect();
+            keyed.sort_by_key(|(key, _)| *key);
+            backups = keyed.into_iter().map(|(_, backup)| backup).collect();
+        }
+        self.backups = backups;
+    }
+
+    /// Treats the snapshots and segments in which damage was found as lost.
+    pub fn exclude_damaged(&mut self) {
+        self.exclude(&self.damaged.clone());
+    }
+
+    /// Treats the snapshots and segments with these keys as lost.
+    pub(crate) fn exclude(&mut self, keys: &BTreeSet<String>) {
+        if keys.is_empty() {
+            return;
+        }
+        for backup in &mut self.backups {
+            if backup.manifest.is_ok() && keys.contains(&backup.place.snapshot()) {
+                backup.manifest =
+                    Err(format!("the backup of {:.3} is damaged or archived", backup.place.time));
+            }
+        }
+        let log = &mut self.timeline.log;
+        // The name of a segment still shows how far the cluster had come.
+        let lost = log.segments.extract_if(.., |name| keys.contains(&name.key()));
+        log.marks.extend(lost.map(|name| Mark { revision: name.last, time: name.time }));
+    }
+
+    /// Makes the timeline a drill, whatever its header declares.
+    pub(crate) fn set_aside(&mut self) {
+        self.declaration = Some(Declaration { intent: Intent::Drill, supersedes: Vec::new() });
     }
 
     /// Returns the purpose of the timeline, if it was recorded.
@@ -133,7 +197,8 @@ impl StoredTimeline {
 
 impl From<Timeline> for StoredTimeline {
     fn from(timeline: Timeline) -> Self {
-        Self { timeline, declaration: None, details: BTreeMap::new() }
+        let (details, unfinished, damaged, outline) = Default::default();
+        Self { timeline, declaration: None, details, unfinished, damaged, outline, loaded: Timestamp::MAX }
     }
 }
 

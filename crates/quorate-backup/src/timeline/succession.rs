@@ -52,12 +52,16 @@ fn stands_alone(timeline: &StoredTimeline) -> bool {
     timeline.intent().is_some_and(Intent::stands_alone)
 }
 
+fn is_drill(timeline: &StoredTimeline) -> bool {
+    timeline.intent() == Some(Intent::Drill)
+}
+
 /// How a new timeline came about, which decides the histories that it ends.
 enum Succession {
-    /// A trial restore, which ends no history.
+    /// A trial restore, which ends no history but that of an earlier try.
     Drill,
-    /// A successor that was restored from another history than its own. The user has chosen among all histories, so
-    /// all of them end.
+    /// A successor that was restored with `--supersede`, or from another history than its own. The user has chosen
+    /// among all histories, so all of them end.
     Choice,
     /// A cluster got other data in place. Its own history ends, which says nothing about other histories.
     Replacement,
@@ -69,12 +73,14 @@ impl Succession {
     /// `former` is the last timeline of the replaced cluster, and `parent` the timeline that the data came from.
     fn of(
         existing: &[StoredTimeline],
-        intent: Intent,
+        (intent, supersede): (Intent, bool),
         former: Option<&StoredTimeline>,
         parent: Option<&StoredTimeline>,
     ) -> Self {
         match (intent, former, parent) {
             (Intent::Drill, ..) => Self::Drill,
+            (_, Some(_), _) if supersede => Self::Choice,
+            (_, Some(former), _) if is_drill(former) => Self::Drill,
             (Intent::Successor, None, Some(_)) => Self::Choice,
             (Intent::Successor, Some(former), Some(parent)) if !is_own_past(existing, former, parent) => {
                 Self::Choice
@@ -95,7 +101,7 @@ fn is_own_past(timelines: &[StoredTimeline], head: &StoredTimeline, past: &Store
 pub(crate) fn new_header(
     existing: &[StoredTimeline],
     id: TimelineId,
-    Provenance { mut lineage, mut intent }: Provenance,
+    Provenance { mut lineage, mut intent, supersede }: Provenance,
     started: Timestamp,
 ) -> StoredHeader {
     if let Some(replaced) = &mut lineage.replaces {
@@ -106,12 +112,17 @@ pub(crate) fn new_header(
     if lineage == Lineage::default() {
         intent.get_or_insert(Intent::Independent);
     }
-    let declaration = intent.map(|intent| declare(existing, id, lineage, intent));
+    let declaration = intent.map(|intent| declare(existing, id, lineage, (intent, supersede)));
     StoredHeader { header: Header { started, lineage }, declaration }
 }
 
 /// Returns the intent of the new timeline `id`, and the histories that it ends.
-fn declare(existing: &[StoredTimeline], id: TimelineId, lineage: Lineage, requested: Intent) -> Declaration {
+fn declare(
+    existing: &[StoredTimeline],
+    id: TimelineId,
+    lineage: Lineage,
+    requested: (Intent, bool),
+) -> Declaration {
     let former = lineage.replaces.and_then(|id| get(existing, id));
     let parent = lineage.parent.and_then(|branch| get(existing, branch.timeline));
     let is_former = |other: TimelineId| former.is_some_and(|former| former.id.cluster_id == other.cluster_id);
@@ -131,13 +142,32 @@ fn declare(existing: &[StoredTimeline], id: TimelineId, lineage: Lineage, reques
         .filter(|ended| !is_former(ended.timeline) && get(existing, ended.timeline).is_some());
 
     let (intent, supersedes) = match Succession::of(existing, requested, former, parent) {
+        Succession::Drill if former.is_some_and(is_drill) => (Intent::Drill, own.chain(earlier).collect()),
         Succession::Drill => (Intent::Drill, earlier.collect()),
         Succession::Choice => (Intent::Successor, all.collect()),
         Succession::Replacement => (Intent::Successor, own.chain(earlier).collect()),
         Succession::Newcomer => (Intent::Independent, Vec::new()),
     };
-    let continues_drill = is_rollback && former.and_then(StoredTimeline::intent) == Some(Intent::Drill);
-    Declaration { intent: if continues_drill { Intent::Drill } else { intent }, supersedes }
+    Declaration { intent, supersedes }
+}
+
+/// Returns the timelines that have to become drills, so that a restore uses the timeline `chosen`.
+pub(crate) fn rivals(mut timelines: Vec<StoredTimeline>, chosen: TimelineId) -> Vec<StoredTimeline> {
+    let mut found = Vec::new();
+    loop {
+        let is_rival = |other: &StoredTimeline| {
+            let ended = other.declaration.iter().flat_map(|declaration| &declaration.supersedes);
+            other.id != chosen
+                && (is_current(&timelines, other) || ended.map(|ended| ended.timeline).any(|id| id == chosen))
+        };
+        // The declarations of a rival end with it, so the timelines that it has superseded count again.
+        let Some(rival) = timelines.iter().position(is_rival).and_then(|index| timelines.get_mut(index))
+        else {
+            return found;
+        };
+        found.push(rival.clone());
+        rival.set_aside();
+    }
 }
 
 /// Returns whether another timeline has declared the end of this one, and nothing was written to it since.
@@ -154,7 +184,7 @@ pub fn is_superseded(timelines: &[StoredTimeline], timeline: &StoredTimeline) ->
 
 /// Returns whether a timeline can be meant by a user who has not named it.
 pub(super) fn is_current(timelines: &[StoredTimeline], timeline: &StoredTimeline) -> bool {
-    timeline.intent() != Some(Intent::Drill) && !is_superseded(timelines, timeline)
+    !is_drill(timeline) && !is_superseded(timelines, timeline)
 }
 
 /// Returns whether the user of the cluster on the timeline `own` could mean another history: that of a lost cluster

@@ -61,7 +61,8 @@ impl Purpose {
                 None,
             ),
         };
-        record.lineage = Some(record.provenance().declaring(intent));
+        let requested = if let Self::Command(intent) = self { intent } else { None };
+        record.lineage = Some(record.provenance().declaring(intent).requested(requested));
         Announcement::new(record.clone(), source)
     }
 }

@@ -51,7 +51,8 @@ pub struct BackupController {
 
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty.
 pub async fn run_backups(controller: BackupController, client: Client, namespaces: Vec<String>) {
-    backup::run::run(state_of(controller.shared), controller.queue, None, client, namespaces).await;
+    backup::run::run(state_of(controller.shared), controller.queue, None, client, namespaces, usize::MAX)
+        .await;
 }
 
 /// The dependencies of the cluster controller.

@@ -134,6 +134,7 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
         Some(events.clone()),
         client,
         context.namespaces,
+        workers,
     );
     spawn("backups", Box::pin(backups));
     let controller = ClusterController { shared, queue, events, metrics, health: Arc::clone(&health) };

@@ -103,7 +103,9 @@ impl KubernetesPlatform {
             let added = self.shared.writer.stores.members.added(&member.identity.key());
             let intent = Some(intent(parsed, added.spec.restores.drill));
             let lineage = guards.lineage(&pod).await.ok_or_else(stale)?;
-            return Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent })));
+            let supersede =
+                parsed.request.as_ref().is_some_and(|request| request.intent == Some(Intent::Successor));
+            return Ok((guard.restored, lineage.map(|lineage| Provenance { lineage, intent, supersede })));
         }
         let adopts = parsed.cluster.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt);
         if !adopts || parsed.record.cluster_id.is_some() {
@@ -114,6 +116,6 @@ impl KubernetesPlatform {
             members.iter().filter_map(|member| self.objects.pod(&member.identity.name)).collect();
         let responses = join_all(pods.iter().map(|pod| guards.lineage(pod))).await;
         let lineage = responses.into_iter().find_map(Option::flatten);
-        Ok((None, lineage.map(|lineage| Provenance { lineage, intent: Some(Intent::Independent) })))
+        Ok((None, lineage.map(|lineage| Provenance::from(lineage).declaring(Some(Intent::Independent)))))
     }
 }

@@ -294,6 +294,8 @@ fn writing_pod(
         format!("--cluster-uid={}", member.spec.cluster_uid),
     ]);
     arguments.extend(policy.into_iter().flat_map(encoding_flags));
+    let keep = policy.filter(|policy| policy.store == *store).and_then(|policy| policy.keep.as_ref());
+    arguments.extend(keep.map(|keep| format!("--keep-when-full={keep}")));
     arguments
         .extend(status.and_then(|status| status.cluster_id.as_ref()).map(|id| format!("--cluster-id={id}")));
     arguments.extend(lineage.flags());

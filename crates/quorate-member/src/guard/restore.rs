@@ -129,6 +129,7 @@ fn is_refusal(error: &(dyn Error + 'static)) -> bool {
         None => error.downcast_ref(),
     };
     matches!(restore, Some(RestoreError::Store(error)) if error.needs_key() || error.is_archived())
+        || matches!(restore, Some(RestoreError::Source(SourceError::Unreadable(_, error))) if error.kind() == std::io::ErrorKind::InvalidData)
         || matches!(
             restore,
             Some(

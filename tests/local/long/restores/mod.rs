@@ -1,8 +1,11 @@
 //! The long suite `restores`.
 
+mod backed_up;
+mod clocks;
 mod confirmation;
 mod continuous;
 mod encryption;
+mod manifests;
 mod recover;
 mod replay;
 mod restorable;

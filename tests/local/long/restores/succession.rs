@@ -182,9 +182,11 @@ fn an_undone_restore_is_not_taken_for_the_successor() {
     wait_for(&up, "BackedUp", "False", &["has superseded it"]);
     with(&up, &policy(store.path()));
     let revived = format!("{}-2", id(&up));
-    wait_for(&up, "BackedUp", "True", &[&revived]);
+    wait_for(&up, "BackedUp", "False", &["needs a choice", &revived]);
     let refusal = assert_exit_code(&restore(&Up::prepare(&up.binary, 3), url, &[]), 3);
     assert_contains_all(&refusal, &["several timelines", &revived]);
+    up.succeed(&["backup", "choose"]);
+    wait_for(&up, "BackedUp", "True", &[&revived]);
 }
 
 #[test]

@@ -106,7 +106,7 @@ fn a_restore_drill_does_not_supersede_the_production_timeline() {
     assert_eq!(with_client(&production, contents::all), orders, "{output}");
     wait_for(&production, "Restored", "True", &[&random]);
     let successor = id(&production);
-    wait_for(&production, "BackedUp", "True", &[&successor]);
+    wait_for(&production, "BackedUp", "False", &["needs a choice", &successor]);
     assert_contains_all(
         &production.succeed(&["backup", "list"]),
         &[&format!("restored from {own} at revision")],
@@ -130,7 +130,8 @@ fn a_recreated_empty_cluster_does_not_hide_the_backups_of_the_lost_one() {
     up.join();
 
     serve(&mut up);
-    wait_for(&up, "BackedUp", "True", &["does not descend from", &lost]);
+    let range = wait_for(&up, "BackedUp", "False", &["needs a choice"]).backup.unwrap().restorable.unwrap();
+    assert_eq!(range.other_timelines, [&*lost]);
     wait_for(&up, "Recording", "True", &[]);
     wait_recorded(&store.path().join("_/demo").join(id(&up)), write(&up, "heartbeat-", 30));
     // Revision 21 exists in both histories.

@@ -1,12 +1,15 @@
 //! The long suite `stores`.
 
 mod archives;
+mod damage;
 mod delays;
 mod deletions;
 mod extra;
+mod growth;
 mod keys_workload;
 mod object_stores;
 mod real_stores;
+mod recorder_check;
 mod replay;
 mod replica;
 mod restorable;

@@ -6,9 +6,9 @@ pub(in crate::hosts) mod secrets;
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_api::{BackupStore, EtcdBackupSpec};
+use quorate_api::{BackupStore, EtcdBackupSpec, validate};
 use quorate_backup::{
-    EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, announce_and_check,
+    CheckRequest, Checked, EtcdBinaries, Job, LiveCluster, OnProgress, Outcome, Periods, announce_and_check,
     layout::Owner,
     run_job,
     store::{Store, environment},
@@ -55,7 +55,9 @@ async fn back_up_as(
         let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let Voters { first, client, others } = voters(cluster, false).await?;
         // Read after the member was chosen, so that the record is not that of a cluster which a restore replaced.
-        let provenance = cluster.read_stored_record().await?.provenance();
+        let record = cluster.read_stored_record().await?;
+        let policy = record.spec.backup.as_ref().filter(|policy| policy.store == spec.store);
+        let periods = Periods { extra, when_full: policy.and_then(|policy| policy.keep.as_deref()) };
         // Look for the binaries first, so that a backup that cannot be verified fails before anything is
         // written.
         let binaries = (!spec.skip_verification).then(|| etcd_binaries(cluster, &first)).transpose()?;
@@ -66,8 +68,8 @@ async fn back_up_as(
             scratch: work.path(),
             keep: spec.keep.as_deref(),
         };
-        let live = LiveCluster { member: &client, others: &others, provenance };
-        run_job(job, extra, live, on_progress).await?.proven().map_err(HostsError::Failed)
+        let live = LiveCluster { member: &client, others: &others, provenance: record.provenance() };
+        run_job(job, periods, live, on_progress).await?.proven().map_err(HostsError::Failed)
     }
     .await;
     if !is_elsewhere(cluster, &spec.store).await
@@ -92,17 +94,27 @@ async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool
 /// # Errors
 /// Returns an error if the cluster cannot be observed. A problem with the store is part of the result.
 pub async fn check(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<StoreCheck, HostsError> {
+    Ok(check_for_repair(cluster, store).await?.status)
+}
+
+/// Like [`check`]. Calls for no backup until a downgrade has reached all members.
+async fn check_for_repair(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<Checked, HostsError> {
     let observed = cluster.observed().await?;
     let expected = observed.backups.and_then(|backups| backups.newest).map(|newest| newest.place);
     let record = cluster.read_stored_record().await?;
-    Ok(match (open(store).await, record.record.cluster_id) {
-        (Ok(store), Some(id)) => {
-            announce_and_check(&store, &Owner::named(&observed.cluster), (id, record.provenance()), expected)
-                .await
+    let version = validate::check(&record.name, &record.spec).ok().map(|desired| desired.version);
+    let mut checked = match (open(store).await, record.record.cluster_id) {
+        (Ok(store), Some(cluster_id)) => {
+            let request = CheckRequest { cluster_id, provenance: record.provenance(), version, expected };
+            announce_and_check(&store, &Owner::named(&observed.cluster), &request).await
         }
-        (Ok(_), None) => StoreCheck::default(),
-        (Err(error), _) => StoreCheck::failed(expected, &error),
-    })
+        (Ok(_), None) => Checked::default(),
+        (Err(error), _) => StoreCheck::failed(expected, &error).into(),
+    };
+    let mut members = observed.incarnations.iter();
+    checked.needs_backup &=
+        version.is_none_or(|version| members.all(|member| member.version.minor() <= version.minor()));
+    Ok(checked)
 }
 
 /// Returns the URL of a backup store.

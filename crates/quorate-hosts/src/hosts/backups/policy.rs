@@ -14,7 +14,7 @@ use quorate_backup::{
     check_interval,
     layout::Owner,
     record::Recorder,
-    schedule::{self, Due},
+    schedule::{self, Due, Repair},
     supervise,
 };
 use quorate_plan::{
@@ -32,7 +32,7 @@ use tracing::{error, info, warn};
 use super::{
     BackupAccess,
     attempts::{self, Attempt},
-    back_up_as, check, open, voters,
+    back_up_as, check_for_repair, open, voters,
 };
 use crate::{
     hosts::HostsError,
@@ -62,6 +62,8 @@ pub fn notify(generation: &watch::Sender<Option<i64>>, status: &ClusterStatus) {
 #[derive(Debug, PartialEq)]
 struct BackupSettings {
     name: String,
+    /// `spec.backup.schedule`, with this cluster's value for each `H`.
+    schedule: String,
     policy: BackupPolicy,
     extra: Option<ExtraBackups>,
     suspended: Option<SuspendReason>,
@@ -91,6 +93,8 @@ pub struct Backups<'b, C> {
     flusher: Mutex<Option<Flusher>>,
     /// Requests a check of the store ahead of time.
     changed: Notify,
+    /// What the last checks of the store call for.
+    repair: watch::Sender<Repair>,
     closed: watch::Sender<bool>,
 }
 
@@ -111,6 +115,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             recent: Mutex::default(),
             flusher: Mutex::default(),
             changed: Notify::new(),
+            repair: watch::Sender::default(),
             closed: watch::Sender::default(),
         }
     }
@@ -177,7 +182,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         loop {
             generation.changed().await?;
             // The reconcile pass already reports an unreadable cluster record.
-            let Ok(StoredRecord { file: RecordFile { name, spec, .. }, added, .. }) =
+            let Ok(StoredRecord { file: RecordFile { name, uid, spec, .. }, added, .. }) =
                 self.cluster.read_stored_record().await
             else {
                 sleep(RETRY_INTERVAL).await;
@@ -195,7 +200,13 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 },
             };
             let extra = added.spec.backup.extra_backups.settings();
-            let desired = spec.backup.map(|policy| BackupSettings { name, policy, extra, suspended: halted });
+            let desired = spec.backup.map(|policy| BackupSettings {
+                name,
+                schedule: schedule::spread(&policy.schedule, &uid),
+                policy,
+                extra,
+                suspended: halted,
+            });
             if desired.as_ref() != current {
                 return Ok(desired);
             }
@@ -203,7 +214,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     }
 
     async fn run(&self, desired: Option<&BackupSettings>) -> Infallible {
-        let Some(BackupSettings { name, policy, extra, suspended: halted }) = desired else {
+        let Some(BackupSettings { name, schedule, policy, extra, suspended: halted }) = desired else {
             return pending().await;
         };
         let attempt = Attempt::begin(self.attempts.clone());
@@ -218,7 +229,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         let scheduled = async {
             let mut closed = self.closed.subscribe();
             tokio::select! {
-                () = self.on_schedule(&policy.schedule, extra.filter(|_| policy.continuous), &spec), if halted.is_none() => {}
+                () = self.on_schedule(schedule, extra.filter(|_| policy.continuous), &spec), if halted.is_none() => {}
                 _ = closed.wait_for(|closed| *closed) => {}
             }
         };
@@ -249,8 +260,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
         loop {
             let start = Instant::now();
             // The reconcile pass already reports a cluster that cannot be observed.
-            if let Ok(checked) = check(self.cluster, &policy.store).await {
-                *self.check.lock() = Some(checked);
+            if let Ok(checked) = check_for_repair(self.cluster, &policy.store).await {
+                *self.check.lock() = Some(checked.status);
+                self.repair.send_modify(|repair| repair.note(checked.needs_backup));
             }
             let _ = timeout(check_interval(start.elapsed()), self.changed.notified()).await;
         }
@@ -266,22 +278,27 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             file.scheduled = Some(last);
         });
         started.await.unwrap_or_else(log_error);
-        let mut retry: Option<Timestamp> = None;
+        let mut retry: Option<Instant> = None;
         loop {
             let now = Timestamp::now();
-            let due = match schedule::due(schedule, last, now) {
+            // The clock may have been set back.
+            last = if schedule::is_future(last, now) { now } else { last };
+            let until_retry = retry.map(|retry| retry.saturating_duration_since(Instant::now()));
+            let wait = match schedule::due(schedule, last, now) {
                 Due::Never => return,
-                Due::At(time) => retry.map_or(time, |retry| retry.min(time)),
-                Due::Since(time) => {
+                Due::At(time) => elapsed(now, time).min(until_retry.unwrap_or(Duration::MAX)),
+                Due::Since(_) => {
                     failures = 0;
-                    time
+                    Duration::ZERO
                 }
             };
-            if now < due {
-                if let Ok((extra, backlog)) =
-                    timeout(elapsed(now, due).min(CLOCK_INTERVAL), self.until_long(extra)).await
-                {
-                    self.take_extra(spec, extra, backlog).await;
+            if !wait.is_zero() {
+                let mut repair = self.repair.subscribe();
+                let needs_repair = async { repair.wait_for(|repair| repair.is_due()).await.is_ok() };
+                tokio::select! {
+                    () = sleep(wait.min(CLOCK_INTERVAL)) => {}
+                    (extra, backlog) = self.until_long(extra) => self.take_extra(spec, extra, backlog).await,
+                    true = needs_repair => self.take_for_repair(spec).await,
                 }
                 continue;
             }
@@ -296,8 +313,7 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
                 }
             }
             last = now;
-            retry =
-                schedule::retry_delay(failures).and_then(|delay| Timestamp::now().checked_add(delay).ok());
+            retry = schedule::retry_delay(failures).map(|delay| Instant::now() + delay.unsigned_abs());
             // Saved only now, so that an interrupted backup or retry is taken up again.
             if retry.is_none() {
                 self.cluster.edit_backups(|file| file.scheduled = Some(last)).await.unwrap_or_else(log_error);
@@ -327,6 +343,16 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
             }
             Err(error) => error!(%error, "extra backup failed"),
         }
+    }
+
+    async fn take_for_repair(&self, spec: &EtcdBackupSpec) {
+        match self.back_up(spec, None).await {
+            Ok(Outcome { place: location, .. }) => {
+                info!(location, "created and verified a backup, because a restore would have failed");
+            }
+            Err(error) => error!(%error, "a restore would fail, and so did a new backup"),
+        }
+        self.repair.send_modify(Repair::begin);
     }
 
     async fn record(&self, spec: &EtcdBackupSpec) {

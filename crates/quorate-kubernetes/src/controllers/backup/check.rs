@@ -4,14 +4,17 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_api::BackupStore;
-use quorate_backup::schedule::retry_delay;
+use quorate_backup::{
+    Checked,
+    schedule::{Repair, is_future, retry_delay},
+};
 use quorate_plan::{
     ClusterId,
-    backups::{Backups, StoreCheck, VerifiedBackup},
+    backups::{Backups, StoreCheck, VerifiedBackup, newest},
     elapsed,
 };
 
-use super::{progress::PodProgress, status::newest};
+use super::progress::PodProgress;
 
 /// The time between two checks without another cause, in seconds.
 const INTERVAL: i64 = 15 * 60;
@@ -25,7 +28,7 @@ const CREATE_INTERVAL: Duration = Duration::from_secs(30);
 pub struct Subject {
     pub cluster_id: ClusterId,
     pub store: BackupStore,
-    /// The fingerprint of the Pod template.
+    /// The fingerprint of the Pod template and of the etcd version.
     pub template: String,
 }
 
@@ -73,6 +76,7 @@ pub struct Checks {
     /// The number of consecutive checks that found a problem.
     problems: u32,
     due: Timestamp,
+    pub repair: Repair,
     attempt: Option<Attempt>,
 }
 
@@ -100,7 +104,17 @@ impl Checks {
             newest: found,
             problem: reported.failure,
         });
-        Self { subject, offset, causes, expected, result, problems: 0, due, attempt: None }
+        Self {
+            subject,
+            offset,
+            causes,
+            expected,
+            result,
+            problems: 0,
+            due,
+            repair: Repair::default(),
+            attempt: None,
+        }
     }
 
     /// Takes note of the cluster's current state, and begins a check if one is due. `taken` is the newest backup
@@ -119,6 +133,7 @@ impl Checks {
                 (self.expected, self.result) = (None, None);
             }
             (self.subject, self.attempt, self.problems, self.due) = (subject, None, 0, now);
+            self.repair = Repair::default();
         }
         // A cause that arises during a check calls for another check after it.
         if self.attempt.is_some() {
@@ -126,7 +141,9 @@ impl Checks {
         }
         let (known, changed) = (self.known(taken), causes.has_changed_since(&self.causes));
         self.causes = causes;
-        if changed || now >= self.due || known != self.expected {
+        // The clock may have been set back.
+        let is_due = now >= self.due || is_future(self.due, next_slot(now, self.offset));
+        if changed || is_due || known != self.expected {
             let found = self.result.as_ref().and_then(|result| result.newest.clone());
             let found = found.map(|backup| VerifiedBackup { restorable: None, ..backup });
             let expected = self.known(newest(known.into_iter().chain(found)).as_ref());
@@ -178,13 +195,13 @@ impl Checks {
     }
 
     /// Ends the check in progress with its result, or with the reason that there is none.
-    pub fn finish(&mut self, result: Result<StoreCheck, String>, now: Timestamp) {
+    pub fn finish(&mut self, result: Result<Checked, String>, now: Timestamp) {
         let Some(Attempt { expected, .. }) = self.attempt.take() else { return };
-        let result = result.unwrap_or_else(|reason| StoreCheck {
-            problem: Some(format!("cannot check the backup store: {reason}")),
-            ..StoreCheck::default()
-        });
-        self.problems = if result.problem.is_some() { self.problems.saturating_add(1) } else { 0 };
+        let Checked { status: result, needs_backup } =
+            result.unwrap_or_else(|reason| StoreCheck::failed(None, &reason).into());
+        self.repair.note(needs_backup);
+        let has_problem = result.problem.is_some() || needs_backup;
+        self.problems = if has_problem { self.problems.saturating_add(1) } else { 0 };
         // A problem is checked again sooner, so that a brief one has cleared before an alert fires.
         let retry = retry_delay(self.problems).and_then(|delay| now.checked_add(delay).ok());
         self.due = retry.unwrap_or(Timestamp::MAX).min(next_slot(now, self.offset));
@@ -275,7 +292,7 @@ mod tests {
         for mut checks in [green(), resumed(reported(&green()))] {
             assert_eq!((checks.pod(), reported(&checks).newest), (None, found("t1", 10).newest));
             assert!(!begins(&mut checks, 99) && begins(&mut checks, 100));
-            checks.finish(Ok(found("t1", 105)), at(105));
+            checks.finish(Ok(found("t1", 105).into()), at(105));
             assert!(!begins(&mut checks, 999) && begins(&mut checks, 1000));
         }
         let (same, none) = (|| subject(1, "s3://a"), Causes::default);
@@ -293,7 +310,7 @@ mod tests {
             checks.observe(subject.clone(), causes.clone(), taken.as_ref(), at(20));
             assert_eq!(checks.needs_pod(at(20)), Some(expected.map(|time| backup(time).place)), "{causes:?}");
             assert_eq!(reported(&checks).newest.is_some(), expected.is_some());
-            checks.finish(Ok(StoreCheck::default()), at(25));
+            checks.finish(Ok(Checked::default()), at(25));
             checks.observe(subject, causes, taken.as_ref(), at(30));
             assert_eq!(checks.needs_pod(at(30)), None, "one cause results in one check");
         }
@@ -303,8 +320,10 @@ mod tests {
     fn a_loss_stays_reported_across_a_restart_until_there_is_a_newer_backup() {
         let mut checks = green();
         assert!(begins(&mut checks, 100));
-        checks
-            .finish(Ok(StoreCheck { problem: Some("it is gone".into()), ..StoreCheck::default() }), at(105));
+        checks.finish(
+            Ok(StoreCheck { problem: Some("it is gone".into()), ..StoreCheck::default() }.into()),
+            at(105),
+        );
         let lost =
             Backups { newest: Some(backup("t1")), failure: Some("it is gone".into()), recording: None };
         assert_eq!(reported(&checks), lost);
@@ -323,10 +342,28 @@ mod tests {
     }
 
     #[test]
+    fn a_second_check_that_needs_a_backup_calls_for_one() {
+        let mut checks = green();
+        for (second, is_due) in [(100, false), (115, true)] {
+            assert!(begins(&mut checks, second));
+            checks.created(Ok("pod".into()), at(second));
+            let message =
+                serde_json::to_string(&Checked { needs_backup: true, ..Checked::default() }).unwrap();
+            checks.follow(Some(PodProgress::Exited { code: 0, message }), at(second));
+            assert_eq!(checks.repair.is_due(), is_due);
+        }
+    }
+
+    #[test]
+    fn checks_continue_after_the_clock_was_set_back() {
+        assert!(begins(&mut green(), -86_400));
+    }
+
+    #[test]
     fn a_problem_is_shown_even_if_the_check_found_a_newer_backup() {
         let mut checks = green();
         assert!(begins(&mut checks, 100));
-        checks.finish(Ok(StoreCheck { problem: Some("a gap".into()), ..found("t2", 105) }), at(105));
+        checks.finish(Ok(StoreCheck { problem: Some("a gap".into()), ..found("t2", 105) }.into()), at(105));
         assert_eq!(reported(&checks).failure.as_deref(), Some("a gap"));
         assert!(begins(&mut checks, 120));
         assert_eq!(reported(&checks).failure.as_deref(), Some("a gap"));

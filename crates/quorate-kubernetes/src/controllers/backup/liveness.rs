@@ -66,6 +66,11 @@ impl Liveness {
         self.report.is_none() && !is_ready(pod)
     }
 
+    /// Returns whether the last request got a response.
+    pub fn responds(&self) -> bool {
+        self.report.is_some() && self.silence.is_none()
+    }
+
     /// Returns the backlog in the last response.
     pub fn backlog(&self) -> Option<Backlog> {
         self.report.as_ref()?.backlog

@@ -10,6 +10,7 @@ mod policy;
 mod recorder;
 pub mod run;
 mod schedule;
+mod slots;
 mod status;
 
 pub use self::progress::{PodProgress, progress};

@@ -10,14 +10,19 @@ use quorate_api::{
     BackupPolicy, EtcdBackup, EtcdCluster,
     added::{self, Extended},
 };
-use quorate_backup::pod::{TASK, TASK_DEADLINE};
-use quorate_backup::schedule;
+use quorate_backup::{
+    CheckRequest,
+    pod::{TASK, TASK_DEADLINE, VOLUME},
+    recorder_state::RecorderCheck,
+    schedule,
+};
 use quorate_plan::{
-    ClusterId,
+    EtcdVersion,
     backlog::{Backlog, Base},
-    backups::{Backups, Recording},
+    backups::{Backups, Recording, newest},
     status::ConditionType,
 };
+use tokio::time::Instant;
 use tracing::info;
 
 use super::{
@@ -25,8 +30,9 @@ use super::{
     check::{Causes, Checks, Subject, same_location},
     credentials,
     recorder::{self, Recorders},
-    schedule::{expired, next, next_extra, superseded},
-    status::{is_scheduled, last_finished, newest, of_backups, verified},
+    schedule::{expired, next, next_extra, next_repair, superseded},
+    slots::Slots,
+    status::{is_scheduled, last_finished, of_backups, unstarted, verified},
 };
 use crate::{
     cache::store::{Identity, Key},
@@ -47,11 +53,13 @@ pub(super) struct Policies<'p> {
     /// The store checks of each cluster that has a policy.
     checks: Mutex<BTreeMap<Key, Checks>>,
     recorders: Recorders,
+    slots: Mutex<Slots>,
 }
 
 impl<'p> Policies<'p> {
-    pub(super) fn new(caches: &'p Caches<'p>, queue: &'p WorkQueue) -> Self {
-        Self { caches, queue, checks: Mutex::default(), recorders: Recorders::new() }
+    pub(super) fn new(caches: &'p Caches<'p>, queue: &'p WorkQueue, slots: usize) -> Self {
+        let slots = Mutex::new(Slots::new(slots));
+        Self { caches, queue, checks: Mutex::default(), recorders: Recorders::new(), slots }
     }
 
     /// Returns the clusters that may need work without an event, and drops the state of deleted clusters.
@@ -60,6 +68,7 @@ impl<'p> Policies<'p> {
         shared.backups.lock().retain(|key, _| self.cluster(key).is_some());
         self.checks.lock().retain(|key, _| self.cluster(key).is_some());
         self.recorders.retain(|key| self.cluster(key).is_some());
+        self.slots.lock().retain(|key| self.cluster(key).is_some());
         shared.backlogs.lock().retain(|key, _| self.cluster(key).is_some());
         let mut keys = shared.writer.stores.clusters.keys();
         keys.retain(|key| {
@@ -94,8 +103,9 @@ impl<'p> Policies<'p> {
             Some(backlog) => backlogs.lock().insert(key.clone(), backlog),
             None => backlogs.lock().remove(&key),
         };
-        if unusable.is_none()
-            && let Err(error) = self.schedule(&cluster, all.clone(), backlog).await
+        let active = cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused && !cluster.spec.asleep);
+        if let Err(error) =
+            self.schedule(&key, (&cluster, active.filter(|_| unusable.is_none())), all.clone(), backlog).await
         {
             known.failure = Some(error.to_string());
         }
@@ -164,32 +174,68 @@ impl<'p> Policies<'p> {
         reported.or_else(|| Some(Backlog { base: base?, until: status.revision?, bytes: None }))
     }
 
-    /// Creates an EtcdBackup if one is due, and deletes the scheduled EtcdBackups that are old or superseded.
+    /// Creates an EtcdBackup if one is due and has a slot, and deletes the scheduled EtcdBackups that are old or
+    /// superseded. Without a policy, no backups are to be taken.
     async fn schedule(
         &self,
-        cluster: &EtcdCluster,
+        key: &Key,
+        (cluster, policy): (&EtcdCluster, Option<&BackupPolicy>),
         mut scheduled: Vec<Arc<EtcdBackup>>,
         backlog: Option<Backlog>,
     ) -> Result<(), CallError> {
-        let Some(policy) =
-            cluster.spec.backup.as_ref().filter(|_| !cluster.spec.paused && !cluster.spec.asleep)
-        else {
+        let Some(policy) = policy else {
+            self.slots.lock().release(key);
             return Ok(());
         };
         let writer = &self.caches.shared.writer;
         scheduled.retain(|backup| is_scheduled(backup));
-        let of_cluster: added::Cluster = writer.stores.clusters.added(&Identity::of(&cluster.metadata).key());
+        let of_cluster: added::Cluster = writer.stores.clusters.added(key);
         let (settings, now) = (of_cluster.spec.backup.extra_backups.settings(), Timestamp::now());
         let extra = || next_extra((cluster, policy, settings?), &backlog?, &scheduled, now);
-        if let Some(backup) = next(cluster, policy, &scheduled, now).or_else(extra) {
+        let needs_repair = self.needs_repair(key, cluster);
+        let repair = || needs_repair.then(|| next_repair(cluster, policy, &scheduled, now)).flatten();
+        let due = next(cluster, policy, &scheduled, now).or_else(repair).or_else(extra);
+        if let Some(backup) = self.admit(key, due, &scheduled) {
             let added =
                 added::Backup { spec: of_cluster.spec.backup.backup_spec(), ..added::Backup::default() };
-            writer.create_backup(&Extended { released: backup, added }).await?;
+            let created = writer.create_backup(&Extended { released: backup, added }).await;
+            created.inspect_err(|_| self.slots.lock().release(key))?;
+            if let Some(checks) = self.checks.lock().get_mut(key).filter(|_| needs_repair) {
+                checks.repair.begin();
+            }
         }
         for backup in [expired(&scheduled), superseded(policy, &scheduled)].concat() {
             writer.delete_of_backups(&*backup).await?;
         }
         Ok(())
+    }
+
+    /// Returns the backup that is `due` if it has a slot, and keeps the cluster's slot up to date.
+    fn admit(&self, key: &Key, due: Option<EtcdBackup>, scheduled: &[Arc<EtcdBackup>]) -> Option<EtcdBackup> {
+        let (mut slots, now) = (self.slots.lock(), Instant::now());
+        if let Some(backup) = due {
+            return slots.acquire(key, &backup.name_any(), now).then_some(backup);
+        }
+        match scheduled.iter().find(|backup| backup.status.as_ref().is_none_or(|status| !status.is_over())) {
+            Some(backup) => {
+                let runs = backup.status.as_ref().is_some_and(|status| unstarted(status).is_none());
+                slots.hold(key, &backup.name_any(), runs, now);
+            }
+            None => slots.release(key),
+        }
+        None
+    }
+
+    /// Returns whether the checks of the store call for a backup. It waits until a downgrade has reached all members.
+    fn needs_repair(&self, key: &Key, cluster: &EtcdCluster) -> bool {
+        let is_readable = |version: EtcdVersion| {
+            self.caches
+                .voters(cluster)
+                .iter()
+                .all(|member| member.object.spec.version.minor() <= version.minor())
+        };
+        self.checks.lock().get(key).is_some_and(|checks| checks.repair.is_due())
+            && version(cluster).is_none_or(is_readable)
     }
 
     /// Advances the checks of a cluster's store. Returns `None` until the cluster has formed.
@@ -203,7 +249,7 @@ impl<'p> Policies<'p> {
         before: Option<Checks>,
     ) -> Option<Checks> {
         let (cluster_id, status, now) = (published_id(cluster)?, cluster.status.as_ref()?, Timestamp::now());
-        let template = render::fingerprint(&policy.pod_template);
+        let template = render::fingerprint(&(&policy.pod_template, &cluster.spec.version));
         let subject = Subject { cluster_id, store: policy.store.clone(), template };
         let causes = Causes {
             finished: last_finished(all).map(|(backup, _)| backup.name_any()),
@@ -234,7 +280,20 @@ impl<'p> Policies<'p> {
         checks.follow(progress, now);
         checks.observe(subject, causes, known.newest.as_ref(), now);
         if let Some(expected) = checks.needs_pod(now) {
-            match self.create_check_pod(cluster, policy, cluster_id, expected.as_deref()).await {
+            let request = CheckRequest {
+                cluster_id,
+                provenance: render::lineage(cluster),
+                version: version(cluster),
+                expected,
+            };
+            let check = RecorderCheck { store: policy.store.address(VOLUME), request };
+            if known.recording == Some(Recording::Works)
+                && let Some(checked) = self.recorders.check(key, &check).await
+            {
+                checks.finish(Ok(checked), now);
+                return Some(checks);
+            }
+            match self.create_check_pod(cluster, policy, &check.request).await {
                 Ok(created) => checks.created(created, now),
                 Err(invalid) => checks.finish(Err(invalid), now),
             }
@@ -247,20 +306,21 @@ impl<'p> Policies<'p> {
         &self,
         cluster: &EtcdCluster,
         policy: &BackupPolicy,
-        cluster_id: ClusterId,
-        expected: Option<&str>,
+        request: &CheckRequest,
     ) -> Result<Result<String, String>, String> {
         let members = self.caches.voters(cluster);
         let members: Vec<_> = members.iter().map(|member| &member.object).collect();
         let around = self.caches.shared.render_context(&cluster.namespace().unwrap_or_default());
-        let task = StoreTask::Check { cluster_id, expected };
+        let task = StoreTask::Check { cluster_id: request.cluster_id, expected: request.expected.as_deref() };
         let Some(pod) =
             render::store_pod(task, &policy.store, policy.pod_template.as_ref(), &members, &around)
         else {
             return Ok(Err("the cluster has no members".to_owned()));
         };
         let mut pod = pod.map_err(|error| error.to_string())?;
-        TaskOptions::announcing(render::lineage(cluster)).apply(&mut pod);
+        let mut options = TaskOptions::announcing(request.provenance);
+        options.arguments.extend(request.version.map(|version| format!("--etcd-version={version}")));
+        options.apply(&mut pod);
         Ok(self
             .caches
             .create_pod(&self.caches.workers, &pod, Some(policy))
@@ -317,4 +377,9 @@ impl<'p> Policies<'p> {
             .annotate_cluster(&Identity::of(&cluster.metadata), labels::OPERATOR_IMAGE, &shared.image)
             .await
     }
+}
+
+/// Returns the etcd version that a restore would run on the data, if the spec names one.
+fn version(cluster: &EtcdCluster) -> Option<EtcdVersion> {
+    cluster.spec.version.as_ref()?.parse().ok()
 }

@@ -7,7 +7,11 @@ use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, Pod,
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::EtcdCluster;
-use quorate_backup::{pod::RECIPIENTS, recorder_state};
+use quorate_backup::{
+    Checked,
+    pod::RECIPIENTS,
+    recorder_state::{self, RecorderCheck},
+};
 use quorate_etcd::http::Http;
 use quorate_plan::{Scheme, backlog::Backlog, backups::Recording, elapsed, status::ConditionType};
 use tracing::{info, warn};
@@ -30,6 +34,8 @@ use crate::{
 const REPLACE_AFTER: Duration = Duration::from_secs(30);
 /// The timeout of a request to a recorder.
 const DEADLINE: Duration = Duration::from_secs(2);
+/// How long a recorder may take to check the store, before a Pod does that instead.
+const CHECK_DEADLINE: Duration = Duration::from_secs(8);
 /// How long a new Pod may be unready without casting doubt on its node.
 const POD_STARTUP: Duration = Duration::from_secs(15);
 
@@ -43,6 +49,8 @@ pub(super) struct Recorders {
 #[derive(Debug, Clone, Default)]
 struct Known {
     liveness: Liveness,
+    /// The URL of the recorder, if it responds and records.
+    url: Option<String>,
     /// The node of the last recorder that was lost, until another recorder works.
     failed_node: Option<String>,
 }
@@ -62,15 +70,24 @@ impl Recorders {
         self.known.lock().get(key)?.liveness.backlog()
     }
 
+    /// Has a cluster's recorder check the store. Returns `None` if it does not, for example because it is of an earlier
+    /// release.
+    pub async fn check(&self, key: &Key, check: &RecorderCheck) -> Option<Checked> {
+        let url = self.known.lock().get(key)?.url.clone()?;
+        let url = url + &recorder_state::check_path(&format!("{}/{}", key.namespace, key.name));
+        let reply = self.http.post(&url, "", serde_json::to_vec(check).ok()?, CHECK_DEADLINE).await.ok()?;
+        serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == 200)
+    }
+
     /// Returns the state of a recorder, or `None` if it is lost.
     async fn observe(&self, caches: &Caches<'_>, key: &Key, view: &WorkerView) -> Option<Recording> {
-        let Known { liveness, failed_node } = self.known.lock().get(key).cloned().unwrap_or_default();
+        let Known { liveness, failed_node, .. } = self.known.lock().get(key).cloned().unwrap_or_default();
         let (pod, now) = (&view.pod, Timestamp::now());
-        let mut liveness = liveness.of(pod);
+        let (mut liveness, url) =
+            (liveness.of(pod), url(Scheme::Http, &pod.status.pod_ip, recorder_state::PORT));
         if liveness.is_due(now) && !pod.status.pod_ip.is_empty() {
             let path = recorder_state::path(&format!("{}/{}", key.namespace, key.name));
-            let url = url(Scheme::Http, &pod.status.pod_ip, recorder_state::PORT) + &path;
-            let reply = self.http.get(&url, DEADLINE).await.ok();
+            let reply = self.http.get(&format!("{url}{path}"), DEADLINE).await.ok();
             liveness.note(reply.and_then(|reply| serde_json::from_slice(&reply.body).ok()), now);
         }
         let is_lost = match &pod.spec.node_name {
@@ -94,7 +111,8 @@ impl Recorders {
             Some(Recording::Works) => None,
             Some(_) => failed_node,
         };
-        self.known.lock().insert(key.clone(), Known { liveness, failed_node });
+        let url = Some(url).filter(|_| recording == Some(Recording::Works) && liveness.responds());
+        self.known.lock().insert(key.clone(), Known { liveness, url, failed_node });
         recording
     }
 }

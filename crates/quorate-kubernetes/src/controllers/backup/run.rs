@@ -48,16 +48,18 @@ const POLICY_WORKERS: usize = 32;
 const BACKUPS: &str = "etcdbackups";
 
 /// Runs the backup controller for these namespaces, or for all namespaces if the list is empty. If the
-/// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying.
+/// EtcdBackup CRD is not installed or the operator may not list EtcdBackups, the controller keeps retrying. `slots` is
+/// the number of scheduled backups that run at a time.
 pub(crate) async fn run(
     shared: Arc<OperatorState>,
     queue: Arc<WorkQueue>,
     events: Option<EventSender>,
     client: Client,
     namespaces: Vec<String>,
+    slots: usize,
 ) {
     let caches = &Caches::new(&shared);
-    let policies = &Policies::new(caches, &queue);
+    let policies = &Policies::new(caches, &queue, slots);
     let (backups_due, backups) = mpsc::unbounded_channel();
     let (clusters_due, clusters) = mpsc::unbounded_channel();
     // The watches that have completed a list, each with its namespace.

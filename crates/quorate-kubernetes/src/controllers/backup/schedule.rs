@@ -5,11 +5,11 @@ use std::{cmp::Reverse, sync::Arc};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
-use quorate_backup::schedule::{self, Due};
+use quorate_backup::schedule::{self, Due, is_future};
 use quorate_plan::backlog::{Attempts, Backlog, ExtraBackups};
 
 use super::status::{last_finished, terminal_condition, unstarted};
-use crate::{labels, render};
+use crate::{cache::store::Identity, labels, render};
 
 /// How many completed scheduled EtcdBackups are kept, and how many failed ones.
 const HISTORY: usize = 3;
@@ -26,15 +26,23 @@ pub fn next(
         return None;
     }
     let backups = &Vec::from_iter(backups.iter().filter(|backup| !is_extra(backup)).cloned());
-    let last = backups.iter().filter_map(|backup| backup.creation_timestamp()).map(|time| time.0).max();
-    let created = cluster.creation_timestamp().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
-    if let Due::Since(time) = schedule::due(&policy.schedule, last.unwrap_or(created), now) {
-        return Some(render::scheduled_backup(cluster, policy, time));
+    let times =
+        backups.iter().filter_map(|backup| backup.creation_timestamp()).chain(cluster.creation_timestamp());
+    let mut last = times.map(|time| time.0).filter(|time| !is_future(*time, now)).max().unwrap_or_default();
+    let schedule = schedule::spread(&policy.schedule, &Identity::of(&cluster.metadata).key().to_string());
+    while let Due::Since(time) = schedule::due(&schedule, last, now) {
+        // The backup of this time exists if the clocks of the operator and the API server have differed.
+        let backup = render::scheduled_backup(cluster, policy, time);
+        let same = backups.iter().find(|other| other.metadata.name == backup.metadata.name);
+        match same.and_then(|other| finished(other)).filter(|end| *end >= time && !is_future(*end, now)) {
+            Some(end) => last = end,
+            None => return Some(with_unused_name(backup, backups)),
+        }
     }
-    let (failed, end) = last_finished(backups).filter(|(_, end)| end.kind == "Failed")?;
+    let (failed, _) = last_finished(backups).filter(|(_, end)| end.kind == "Failed")?;
     let earlier = failed.annotations().get(labels::RETRY).and_then(|count| count.parse::<u32>().ok());
     let failures = earlier.unwrap_or_default().saturating_add(1);
-    let finished: Timestamp = end.last_transition_time.parse().ok()?;
+    let finished = finished(failed)?;
     // A corrected spec is tried at once, even if the retries are used up.
     let due = match is_outdated(failed, policy) {
         true => finished,
@@ -46,6 +54,31 @@ pub fn next(
         retry.annotations_mut().insert(labels::RETRY.to_owned(), failures.to_string());
         retry
     })
+}
+
+/// Returns the EtcdBackup to create because a restore would fail, unless one of `backups` is unfinished.
+pub fn next_repair(
+    cluster: &EtcdCluster,
+    policy: &BackupPolicy,
+    backups: &[Arc<EtcdBackup>],
+    now: Timestamp,
+) -> Option<EtcdBackup> {
+    let mut backup = render::scheduled_backup(cluster, policy, now);
+    backup.metadata.name = Some(format!("{}-repair", backup.name_any()));
+    are_over(backups).then(|| with_unused_name(backup, backups))
+}
+
+fn with_unused_name(mut backup: EtcdBackup, backups: &[Arc<EtcdBackup>]) -> EtcdBackup {
+    let name = backup.name_any();
+    let mut names =
+        [name.clone()].into_iter().chain((2..=backups.len() + 1).map(|number| format!("{name}-{number}")));
+    backup.metadata.name = names.find(|name| backups.iter().all(|other| other.name_any() != *name));
+    backup
+}
+
+/// Returns when a backup finished, by the operator's clock.
+fn finished(backup: &EtcdBackup) -> Option<Timestamp> {
+    terminal_condition(backup.status.as_ref()?)?.last_transition_time.parse().ok()
 }
 
 /// Returns the extra EtcdBackup to create now, if any. `backups` holds the scheduled and the extra EtcdBackups.
@@ -159,8 +192,8 @@ mod tests {
         assert_eq!(due(&[], now).unwrap(), "demo-20261220-0300");
         assert_eq!(due(&[finished_backup("2026-12-20T03:00:05Z", "Complete")], now), None);
         assert_eq!(
-            due(&[finished_backup("2026-12-18T03:00:05Z", "Failed")], now).unwrap(),
-            "demo-20261219-0300"
+            due(&[finished_backup("2026-12-20T03:00:05Z", "Failed")], at("2026-12-22T03:00:10Z")).unwrap(),
+            "demo-20261221-0300"
         );
         assert_eq!(
             due(&[finished_backup("2026-12-18T03:00:05Z", "Running")], now),
@@ -168,6 +201,31 @@ mod tests {
             "a backup is unfinished"
         );
         assert_eq!(next_at(&policy("0 25 * * *", "s3://a"), &[], now), None);
+    }
+
+    #[test]
+    fn the_schedule_continues_after_either_clock_has_jumped() {
+        let (hourly, start) = (policy("0 * * * *", "s3://a"), at("2026-12-20T01:00:00Z"));
+        let [none, day] = [0, 24].map(jiff::SignedDuration::from_hours);
+        for (operator, server) in [(day, none), (-day, none), (none, day), (none, -day), (day, day)] {
+            let (mut all, mut minutes) = (Vec::new(), Vec::new());
+            for minute in 1..=300 {
+                let now = start + jiff::SignedDuration::from_mins(minute);
+                let [operator, server] =
+                    [operator, server].map(|jump| if (60..70).contains(&minute) { now + jump } else { now });
+                if let Some(backup) = next_at(&hourly, &all, operator) {
+                    assert!(all.iter().all(|other: &Arc<EtcdBackup>| other.name_any() != backup.name_any()));
+                    let mut backup = Arc::unwrap_or_clone(reached(backup, operator, "Complete"));
+                    backup.metadata.creation_timestamp = Some(server.into());
+                    all.push(Arc::new(backup));
+                    minutes.push(minute);
+                }
+            }
+            assert!(
+                minutes.ends_with(&[120, 180, 240, 300]) && minutes.len() <= 6,
+                "{operator} {server}: {minutes:?}"
+            );
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 use quorate_api::{EtcdBackup, EtcdBackupStatus};
 use quorate_backup::Outcome;
 use quorate_plan::{
-    backups::{Backups, VerifiedBackup},
+    backups::{Backups, VerifiedBackup, newest},
     elapsed,
     status::{Condition, amount},
 };
@@ -143,11 +143,6 @@ pub fn verified(backup: &EtcdBackup) -> Option<VerifiedBackup> {
         time,
         restorable: None,
     })
-}
-
-/// Returns the most recent of some backups.
-pub fn newest(backups: impl IntoIterator<Item = VerifiedBackup>) -> Option<VerifiedBackup> {
-    backups.into_iter().max_by(|one, other| (&one.time, &one.place).cmp(&(&other.time, &other.place)))
 }
 
 /// Summarizes a cluster's EtcdBackups: the newest verified backup, and the failure if a scheduled backup cannot

@@ -1,0 +1,145 @@
+//! Lists a change log, or as little of it as a question needs.
+
+use futures::{TryStreamExt, stream::BoxStream};
+use object_store::ObjectMeta;
+use quorate_etcd::snapshot::HASH;
+
+use super::{DISK, LISTING, Store, StoreError, path};
+use crate::{
+    layout::{DAMAGED, RecoveryTarget},
+    log::{Mark, SegmentName, chain},
+    timeline::{Point, StoredTimeline},
+};
+
+/// How many objects [`Store::sample_log`] reads between two backups. They fit into one page of a listing.
+const SAMPLE: usize = 900;
+
+impl Store {
+    /// Adds to a timeline the part of its change log from `after` to the revision `until`, or to the end.
+    pub(crate) async fn load_log(
+        &self,
+        timeline: &mut StoredTimeline,
+        after: Option<Point>,
+        until: Option<i64>,
+    ) -> Result<(), StoreError> {
+        let start = after.map_or(Mark::FIRST, |Point { revision, time }| Mark { revision, time });
+        let (dir, offset) = (SegmentName::dir(&timeline.directory), start.key(&timeline.directory));
+        let listed = async {
+            let (mut objects, mut covered) = (self.listing(&dir, &offset), start.revision);
+            while let Some(object) = objects.try_next().await? {
+                let Some((first, last)) = add(timeline, &object) else { continue };
+                covered = if first <= covered + 1 { covered.max(last) } else { covered };
+                if self.is_ordered() && until.is_some_and(|until| covered >= until) {
+                    break;
+                }
+            }
+            if !self.is_ordered() && has_hole(timeline) {
+                // The listing of a directory can miss a file that was written meanwhile, and still have a later one.
+                let (mut objects, end) = (self.listing(&dir, &offset), timeline.log.last_revision());
+                timeline.log.segments.retain(|name| name.last <= start.revision);
+                while let Some(object) = objects.try_next().await? {
+                    if SegmentName::of(object.location.as_ref()).is_some_and(|name| Some(name.first) <= end) {
+                        add(timeline, &object);
+                    }
+                }
+            }
+            Ok(())
+        };
+        self.bounded(LISTING, &dir, listed).await
+    }
+
+    /// Adds to a timeline its change log, at the cost of about one request for each backup.
+    ///
+    /// The log after the newest backup is complete. Before that, the end of a long stretch between two backups is
+    /// skipped and stands as one segment. A gap that the recorder has left still shows, because it ends at a backup.
+    pub(crate) async fn sample_log(&self, timeline: &mut StoredTimeline) -> Result<(), StoreError> {
+        if !self.is_ordered() {
+            return self.load_log(timeline, None, None).await;
+        }
+        let (life, dir) = (timeline.directory.clone(), SegmentName::dir(&timeline.directory));
+        let backups: Vec<_> = timeline.usable().map(|(_, manifest)| manifest.revision).collect();
+        let listed = async {
+            let (mut objects, mut count, mut next) = (self.listing(&dir, &Mark::FIRST.key(&life)), 0, None);
+            while let Some(object) = objects.try_next().await? {
+                let Some((_, last)) = add(timeline, &object) else { continue };
+                let following = backups.iter().copied().find(|revision| *revision > last);
+                (count, next) = (if following == next { count + 1 } else { 0 }, following);
+                if let Some(next) = next.filter(|next| count >= SAMPLE && last + 1 < *next) {
+                    let time = timeline.log.segments.last().map(|name| name.time).unwrap_or_default();
+                    let skipped = SegmentName { life: life.clone(), first: last + 1, last: next - 1, time };
+                    objects = self.listing(&dir, &SegmentName::offset(&life, skipped.last));
+                    timeline.log.segments.push(skipped);
+                }
+            }
+            Ok(())
+        };
+        self.bounded(LISTING, &dir, listed).await
+    }
+
+    /// Lists the keys at the start of a change log, at least up to the first segment that `is_needed`.
+    pub(crate) async fn start_of_log(
+        &self,
+        timeline_dir: &str,
+        is_needed: impl Fn(&SegmentName) -> bool,
+    ) -> Result<Vec<String>, StoreError> {
+        let dir = SegmentName::dir(timeline_dir);
+        let listed = async {
+            let (mut objects, mut keys) = (self.listing(&dir, &Mark::FIRST.key(timeline_dir)), Vec::new());
+            while let Some(object) = objects.try_next().await? {
+                keys.push(object.location.to_string());
+                if self.is_ordered()
+                    && SegmentName::of(object.location.as_ref()).is_some_and(|name| is_needed(&name))
+                {
+                    break;
+                }
+            }
+            Ok(keys)
+        };
+        self.bounded(LISTING, &dir, listed).await
+    }
+
+    /// Lists the segments with changes after a revision, each with its size in the store.
+    pub(crate) async fn segment_sizes(
+        &self,
+        timeline_dir: &str,
+        after: i64,
+    ) -> Result<Vec<(SegmentName, u64)>, StoreError> {
+        let dir = SegmentName::dir(timeline_dir);
+        let sizes =
+            self.listing(&dir, &SegmentName::offset(timeline_dir, after)).try_filter_map(async |object| {
+                Ok(SegmentName::of(object.location.as_ref()).map(|name| (name, object.size)))
+            });
+        self.bounded(LISTING, &dir, sizes.try_collect()).await
+    }
+
+    fn listing(&self, dir: &str, offset: &str) -> BoxStream<'static, object_store::Result<ObjectMeta>> {
+        self.inner.list_with_offset(Some(&path(dir)), &path(offset))
+    }
+
+    /// Object stores list in the order of the keys, but a directory is listed in any order.
+    fn is_ordered(&self) -> bool {
+        self.base != DISK
+    }
+}
+
+/// Adds an object of a change log to its timeline. Returns the first and the last revision if it is a segment.
+fn add(timeline: &mut StoredTimeline, object: &ObjectMeta) -> Option<(i64, i64)> {
+    let key: &str = object.location.as_ref();
+    timeline.damaged.extend(key.strip_suffix(DAMAGED).map(str::to_owned));
+    timeline.log.marks.extend(Mark::of(key));
+    let name = SegmentName::of(key)?;
+    if object.size <= HASH as u64 {
+        // An empty segment is lost, but its name still shows how far the cluster had come.
+        timeline.log.marks.push(Mark { revision: name.last, time: name.time });
+        return None;
+    }
+    let revisions = (name.first, name.last);
+    timeline.log.segments.push(name);
+    Some(revisions)
+}
+
+/// Returns whether the change log names a revision that it does not connect to the newest backup.
+fn has_hole(timeline: &StoredTimeline) -> bool {
+    let Some((base, end)) = timeline.base_point(None).zip(timeline.log.last_revision()) else { return false };
+    chain(timeline.log.segments.clone(), base.revision, Some(RecoveryTarget::Revision(end))).gap.is_some()
+}

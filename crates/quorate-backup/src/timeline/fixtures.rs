@@ -1,0 +1,33 @@
+//! Timelines for tests.
+
+use jiff::Timestamp;
+use quorate_plan::ClusterId;
+
+use super::{Backup, Header, Lineage, StoredTimeline, Timeline};
+use crate::{
+    layout::{BackupLocation, Owner},
+    log::Log,
+};
+
+pub(crate) fn at(second: i64) -> Timestamp {
+    Timestamp::from_second(1_800_000_000 + second).unwrap()
+}
+
+/// Returns a timeline with verified backups, each given by its revision and its time.
+pub(crate) fn timeline(backups: &[(i64, i64)]) -> StoredTimeline {
+    let backup = |&(revision, second): &(i64, i64)| {
+        let manifest = serde_json::json!({
+            "format": 2, "time": at(second), "sha256": "", "size": 1, "revision": revision,
+            "highestRevision": revision, "etcdVersion": "3.6.16", "clusterId": "1", "verified": at(second),
+        });
+        Backup {
+            place: BackupLocation::new("", Owner::named("demo"), ClusterId(1), at(second)),
+            manifest: Ok(serde_json::from_value(manifest).unwrap()),
+            recent: [].into(),
+            encoding: Vec::new(),
+        }
+    };
+    let header = Some(Header { started: at(0), lineage: Lineage::default() });
+    let (id, backups) = (ClusterId(1).into(), backups.iter().map(backup).collect());
+    Timeline { id, directory: "_/demo/1".into(), header, backups, log: Log::default() }.into()
+}

@@ -1,0 +1,122 @@
+//! Limits the scheduled backups that run at a time. Does no I/O.
+//!
+//! Clusters get their turn in the order in which they asked. Restores and requested backups need no slot.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use crate::cache::store::Key;
+
+/// How long a backup keeps its slot while its Pod is not running. The backup continues without the slot.
+const START_LIMIT: Duration = Duration::from_secs(60);
+/// The same for a backup whose Pod is running.
+const RUN_LIMIT: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+struct Holder {
+    backup: String,
+    since: Instant,
+    limit: Duration,
+}
+
+/// The clusters that run a scheduled backup, and those that wait for a slot.
+#[derive(Debug, Default)]
+pub(super) struct Slots {
+    count: usize,
+    holders: BTreeMap<Key, Holder>,
+    tickets: BTreeMap<Key, u64>,
+    queue: BTreeSet<u64>,
+}
+
+impl Slots {
+    pub fn new(count: usize) -> Self {
+        Self { count, ..Self::default() }
+    }
+
+    /// Returns whether a cluster may create this backup now. Otherwise the cluster waits, and has to ask again.
+    pub fn acquire(&mut self, cluster: &Key, backup: &str, now: Instant) -> bool {
+        // The cache may not have the backup yet.
+        if self.holders.get(cluster).is_some_and(|holder| holder.backup == backup) {
+            return true;
+        }
+        self.holders.remove(cluster);
+        let last = self.queue.last().copied().unwrap_or_default();
+        let ticket = *self.tickets.entry(cluster.clone()).or_insert(last + 1);
+        self.queue.insert(ticket);
+        let taken = self.holders.values().filter(|holder| now - holder.since < holder.limit).count();
+        let is_next = self.queue.iter().take(self.count.saturating_sub(taken)).any(|first| *first == ticket);
+        if is_next {
+            self.hold(cluster, backup, false, now);
+        }
+        is_next
+    }
+
+    /// Notes that a cluster has an unfinished backup, which an earlier operator process may have created.
+    pub fn hold(&mut self, cluster: &Key, backup: &str, runs: bool, now: Instant) {
+        let same = self.holders.get(cluster).filter(|holder| holder.backup == backup);
+        let (since, limit) =
+            (same.map_or(now, |holder| holder.since), if runs { RUN_LIMIT } else { START_LIMIT });
+        self.release(cluster);
+        self.holders.insert(cluster.clone(), Holder { backup: backup.to_owned(), since, limit });
+    }
+
+    /// Gives up the slot of a cluster, or its place in the queue.
+    pub fn release(&mut self, cluster: &Key) {
+        self.holders.remove(cluster);
+        if let Some(ticket) = self.tickets.remove(cluster) {
+            self.queue.remove(&ticket);
+        }
+    }
+
+    /// Releases the clusters that no longer exist.
+    pub fn retain(&mut self, exists: impl Fn(&Key) -> bool) {
+        let all = self.holders.keys().chain(self.tickets.keys());
+        for cluster in Vec::from_iter(all.filter(|cluster| !exists(cluster)).cloned()) {
+            self.release(&cluster);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(number: usize) -> Key {
+        Key::new("fleet", &number.to_string())
+    }
+
+    #[test]
+    fn clusters_that_are_always_due_take_turns_within_the_limit() {
+        let (mut slots, now) = (Slots::new(8), Instant::now());
+        let (mut turns, mut running) = (vec![0; 1000], Vec::new());
+        for round in 0..500 {
+            // The clusters whose backups have just finished ask first, for their next backup.
+            let order = Vec::from_iter(running.drain(..).chain(0..1000));
+            for number in order {
+                if !running.contains(&number) && slots.acquire(&key(number), &round.to_string(), now) {
+                    running.push(number);
+                    turns[number] += 1;
+                }
+            }
+            assert_eq!(running.len(), 8);
+        }
+        assert!(turns.iter().all(|turns| *turns == 4), "{turns:?}");
+    }
+
+    #[test]
+    fn neither_a_stuck_backup_nor_a_deleted_cluster_blocks_the_others() {
+        for (runs, limit) in [(false, START_LIMIT), (true, RUN_LIMIT)] {
+            let (mut slots, start) = (Slots::new(1), Instant::now());
+            assert!(slots.acquire(&key(0), "a", start) && slots.acquire(&key(0), "a", start));
+            slots.hold(&key(0), "a", runs, start + limit / 2);
+            assert!(!slots.acquire(&key(1), "a", start + limit / 2));
+            assert!(!slots.acquire(&key(2), "a", start + limit), "it is the turn of cluster 1");
+            slots.retain(|cluster| *cluster != key(1));
+            assert!(slots.acquire(&key(2), "a", start + limit));
+        }
+    }
+}
