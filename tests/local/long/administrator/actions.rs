@@ -46,6 +46,23 @@ pub enum Action {
     },
     Sleep,
     Kill(Victim),
+    /// Writes and backs up while Quorate's clock is off by this many hours.
+    JumpClock(i64),
+    /// Changes one byte of the last segment, or else of the newest snapshot.
+    Damage {
+        segment: bool,
+    },
+    /// Takes a backup while expired backups fill the store.
+    FillStore,
+    /// Moves to the previous minor version of etcd.
+    Downgrade,
+    /// Starts a drill from a manifest. With `again`, restores it in place from production's timeline.
+    DrillFromManifest {
+        at: Target,
+        again: bool,
+    },
+    /// Chooses production's timeline.
+    Choose,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,8 +134,11 @@ pub fn draw(seed: u64, length: usize) -> Vec<Action> {
     ];
     let mut actions: Vec<_> = edits.into_iter().filter(|_| flip(rng)).map(Action::Set).collect();
     actions.extend([Action::Write(20), Action::Backup]);
+    // A generator of their own leaves the other actions of the fixed seeds as they were chosen.
+    let bad_days = &mut Rng::new(!seed);
     for _ in 0..length {
         let next = action(rng, &actions);
+        actions.extend((bad_days.below(3) == 0).then(|| bad_day(bad_days)));
         actions.push(next);
         // A wrong history shows only if the histories differ.
         if flip(rng) {
@@ -168,6 +188,20 @@ fn action(rng: &mut Rng, earlier: &[Action]) -> Action {
         (3, Action::Kill(pick(rng, &victims))),
     ];
     pick(rng, &weighted.map(|(weight, action)| vec![action; weight]).concat())
+}
+
+fn bad_day(rng: &mut Rng) -> Action {
+    let at = pick(rng, &[Target::Latest, Target::Stored(1), Target::Time(1)]);
+    let all = [
+        Action::JumpClock(pick(rng, &[2, 24, 87_600])),
+        Action::JumpClock(pick(rng, &[-2, -24])),
+        Action::Damage { segment: flip(rng) },
+        Action::FillStore,
+        Action::Downgrade,
+        Action::DrillFromManifest { at, again: flip(rng) },
+        Action::Choose,
+    ];
+    pick(rng, &all)
 }
 
 fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {

@@ -16,6 +16,7 @@ use super::{
     restores::newest_timeline,
     site::{Manifest, PREFIX, Site, VERSIONS, copy},
 };
+use crate::bad_input::message;
 
 impl Administrator {
     pub fn check(&mut self) -> Checked {
@@ -62,11 +63,15 @@ impl Administrator {
         Ok(())
     }
 
-    /// Under `BackedUp`, a restore of the latest state into a new directory returns production's data.
+    /// Under `BackedUp`, a restore of the latest state into a new directory returns production's data, without a choice.
     fn check_backed_up(&mut self) -> Checked {
         // Quorate learns of a lost store only at its next check.
         let backed_up = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
-            match self.production.status().is("BackedUp") {
+            let status = self.production.status();
+            match status.is("BackedUp") {
+                false if !self.model.has_rival && message(&status, "BackedUp").contains("backup choose") => {
+                    Err("the status asks for a choice that was declared".to_owned())
+                }
                 true if !self.model.protected && !self.listing().contains("restorable") => {
                     Err("the store has no backup".to_owned())
                 }
@@ -79,7 +84,16 @@ impl Administrator {
         let mut meant = self.model.meant(Target::Latest);
         meant.in_store = true;
         let site = self.copy_site(Manifest { store: None, ..self.production.manifest.clone() });
-        let outcome = self.restore_new(&site, &meant, None)?.expect("a reachable state is restored");
+        // Nor does it learn of a rival any sooner.
+        let restored = Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
+            match self.restore_from_store(&site, &meant, None, false) {
+                Err(failure) if self.model.has_rival && failure.kind == Kind::Refused => {
+                    if self.production.status().is("BackedUp") { Err(failure.details) } else { Ok(Ok(None)) }
+                }
+                result => Ok(result),
+            }
+        })??;
+        let Some(outcome) = restored else { return Ok(()) };
         self.identify(&meant, &read_stopped(&site), &outcome).map(drop)
     }
 

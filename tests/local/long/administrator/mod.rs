@@ -2,6 +2,7 @@
 //! model of what the administrator meant. See docs/development/administrator.md.
 
 mod actions;
+mod bad_days;
 mod checks;
 mod clients;
 mod failure;

@@ -116,6 +116,12 @@ impl Model {
         (self.has_rival, self.in_doubt) = (false, false);
     }
 
+    /// Notes that the store may not be able to return the states from this revision on.
+    pub fn lost_from(&mut self, revision: i64) {
+        self.states.iter_mut().for_each(|state| state.stored &= state.revision < revision);
+        self.logged = None;
+    }
+
     pub fn meant(&self, target: Target) -> Meant {
         let all = || self.states.iter().enumerate();
         let choose = |back: usize, fits: fn(&State) -> bool| {

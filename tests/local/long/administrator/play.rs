@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Instant};
 
 use etcd_client::{DeleteOptions, Error, PutOptions, Txn, TxnOp};
-use quorate_test::{HANG_TIMEOUT, tree};
+use quorate_test::{HANG_TIMEOUT, clock::Clock, tree};
 use quorate_util::files;
 use rustix::process::Signal;
 use tempfile::TempDir;
@@ -11,11 +11,13 @@ use tonic::Code;
 
 use super::{
     actions::{Action, Edit, Tls, Victim},
+    bad_days::ROOMY,
     clients::Caller,
     failure::{Checked, Failure, Kind},
     model::{Data, Model},
     site::{Manifest, PREFIX, Site, VERSIONS, copy},
 };
+use crate::bad_input::Mounted;
 
 pub struct Administrator {
     pub production: Site,
@@ -29,16 +31,22 @@ pub struct Administrator {
     /// The files with the private keys, and the public keys.
     pub keys: [(String, String); 2],
     /// The manifest, the model's state and the cluster ID of the disk image.
-    disk: Option<(Manifest, usize, Option<String>)>,
+    pub disk: Option<(Manifest, usize, Option<String>)>,
     /// Makes each value and password unique.
     counter: usize,
+    /// Whether an object in the store was damaged.
+    pub has_damage: bool,
+    /// Production's clock, if it is to jump.
+    clock: Option<Clock>,
+    /// The file system of `safe`, if it is to fill up.
+    _mounted: Option<Mounted>,
     /// What outlives a total loss.
     safe: TempDir,
 }
 
 /// Plays a sequence on a new cluster. A failure comes with the number of actions that led to it.
 pub fn run(actions: &[Action]) -> Result<(), (usize, Failure)> {
-    let (mut admin, start) = (Administrator::new(), Instant::now());
+    let (mut admin, start) = (Administrator::new(actions), Instant::now());
     let mut played = 0;
     while let Some(Action::Set(edit)) = actions.get(played) {
         admin.edit(*edit);
@@ -65,8 +73,10 @@ pub fn run(actions: &[Action]) -> Result<(), (usize, Failure)> {
 }
 
 impl Administrator {
-    fn new() -> Self {
+    fn new(actions: &[Action]) -> Self {
         let (safe, keygen) = (tempfile::tempdir().unwrap(), tree::tool("age").with_file_name("age-keygen"));
+        let _mounted = actions.contains(&Action::FillStore).then(|| Mounted::new(safe.path(), ROOMY));
+        let clock = actions.iter().any(|action| matches!(action, Action::JumpClock(_))).then(Clock::find);
         let keys = ["first.key", "second.key"].map(|name| {
             let file = safe.path().join(name).display().to_string();
             assert!(tree::run(&keygen, &["-o", &file]).status.success());
@@ -74,11 +84,29 @@ impl Administrator {
             (file, recipient.trim().to_owned())
         });
         fs::create_dir(safe.path().join("store")).unwrap();
-        let production =
+        let mut production =
             Site::new(Manifest { store: Some(safe.path().join("store")), ..Manifest::default() });
+        production.up.environment.extend(clock.iter().flat_map(Clock::environment));
         let declares_intent = production.run(&["restore", "--help"]).stdout.contains("--supersede");
         let (model, cluster_ids, running) = Default::default();
-        Self { production, model, cluster_ids, running, declares_intent, keys, disk: None, counter: 0, safe }
+        Self {
+            production,
+            model,
+            cluster_ids,
+            running,
+            declares_intent,
+            keys,
+            disk: None,
+            counter: 0,
+            has_damage: false,
+            clock,
+            _mounted,
+            safe,
+        }
+    }
+
+    pub fn set_clock(&self, offset: i64) {
+        self.clock.as_ref().unwrap().set(offset);
     }
 
     pub fn safe(&self, name: &str) -> PathBuf {
@@ -157,6 +185,14 @@ impl Administrator {
                 .map(drop)
             }),
             Action::Kill(victim) => self.kill(victim),
+            Action::JumpClock(hours) => self.jump_clock(hours),
+            Action::Damage { segment } => self.damage(segment),
+            Action::FillStore => self.fill_store(),
+            Action::Downgrade => self.downgrade(),
+            Action::DrillFromManifest { at, again } => {
+                self.catch_up().and_then(|()| self.drill_from_manifest(at, again))
+            }
+            Action::Choose => self.choose(),
         }
     }
 
@@ -218,7 +254,7 @@ impl Administrator {
         Ok(())
     }
 
-    fn write(&mut self) -> Checked {
+    pub fn write(&mut self) -> Checked {
         let key = |number: usize| format!("{PREFIX}{}/{:02}", ["config", "orders"][number % 2], number % 23);
         if self.counter % 5 == 4 {
             self.delete(&key(self.counter - 3))?;
@@ -271,7 +307,7 @@ impl Administrator {
         if self.production.manifest.change_log { self.catch_up() } else { self.back_up() }
     }
 
-    fn back_up(&mut self) -> Checked {
+    pub fn back_up(&mut self) -> Checked {
         self.production.succeed(&["backup"])?;
         self.model.stored(false);
         Ok(())

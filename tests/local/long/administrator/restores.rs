@@ -31,6 +31,8 @@ fn insist(
         }
         match outcome.code {
             Some(0) => return Ok(Some(outcome)),
+            // Damage inside an object shows only while it is read.
+            Some(1) if outcome.transcript.contains("Without it, ") => refusals += &outcome.to_string(),
             Some(3 | 4) => refusals += &outcome.to_string(),
             _ => return Kind::Command.fail(outcome),
         }
@@ -65,10 +67,21 @@ impl Administrator {
 
     /// Restores into a directory that has no cluster. `intent` is `--drill` or `--supersede`.
     pub fn restore_new(&self, site: &Site, meant: &Meant, intent: Option<&str>) -> Checked<Option<Outcome>> {
+        self.restore_from_store(site, meant, intent, self.model.has_rival)
+    }
+
+    /// Like [`Self::restore_new`]. Names a timeline after a refusal only if the store may be `ambiguous`.
+    pub fn restore_from_store(
+        &self,
+        site: &Site,
+        meant: &Meant,
+        intent: Option<&str>,
+        ambiguous: bool,
+    ) -> Checked<Option<Outcome>> {
         let (store, port) = (self.safe("store"), site.up.port.to_string());
         let mut flags = vec!["--from", store.to_str().unwrap(), "--port", &port];
         flags.extend(intent.filter(|_| self.declares_intent));
-        self.restore(site, meant, self.model.has_rival, &flags)
+        self.restore(site, meant, ambiguous, &flags)
     }
 
     /// Returns the index of the meant state that has this data.
@@ -100,6 +113,34 @@ impl Administrator {
         self.identify(&meant, &site.settle()?.1, &outcome)?;
         self.model.has_rival |= !(marked && self.declares_intent);
         write_and_back_up(&mut site, "drill")
+    }
+
+    pub fn drill_from_manifest(&mut self, at: Target, again: bool) -> Checked {
+        if !self.model.protected {
+            return Ok(());
+        }
+        let (meant, mut site) = (self.model.meant(at), self.copy_site(self.production.manifest.clone()));
+        let (files, port) = (self.keys.each_ref().map(|(file, _)| file), site.up.port.to_string());
+        let outcome = insist(&meant, self.model.has_rival.then_some(&self.cluster_ids), |at, timeline| {
+            site.manifest.bootstrap = Some(json!({
+                "store": {"url": self.safe("store")}, "at": at, "timeline": timeline, "drill": true,
+                "identity": {"files": files},
+            }));
+            site.write_manifest();
+            Ok(site.run(&["restore", "--port", &port]))
+        })?;
+        let Some(outcome) = outcome else { return Ok(()) };
+        site.start()?;
+        self.identify(&meant, &site.settle()?.1, &outcome)?;
+        write_and_back_up(&mut site, "drill")?;
+        if again {
+            let timeline = newest_timeline(&self.cluster_ids, &self.listing()).unwrap();
+            let latest = self.model.meant(Target::Latest);
+            let outcome = self.restore(&site, &latest, false, &["--timeline", &timeline])?;
+            self.identify(&latest, &site.settle()?.1, &outcome.expect("a reachable state is restored"))?;
+            write_and_back_up(&mut site, "second try")?;
+        }
+        Ok(())
     }
 
     pub fn restore_in_place(&mut self, at: Target, stopped: bool) -> Checked {

@@ -1,0 +1,160 @@
+//! The actions in which a clock, the store or the etcd version gets in the way of the backups.
+
+use std::{fs, path::Path, process::Command};
+
+use quorate_backup::layout::BackupLocation;
+use quorate_test::{HANG_TIMEOUT, history::files_below};
+
+use super::{
+    actions::Tls,
+    failure::{Checked, Kind},
+    play::Administrator,
+};
+use crate::backup::{continuous::log, manifests, retention::backdated_copy};
+
+/// The size of the file system with the store, while it is not full.
+pub const ROOMY: &str = "size=2g";
+
+impl Administrator {
+    pub fn jump_clock(&mut self, hours: i64) -> Checked {
+        // To that clock, certificates would have expired or not be valid yet.
+        if self.production.manifest.tls != Tls::Off && !(0..=24).contains(&hours) {
+            return Ok(());
+        }
+        self.set_clock(hours * 3600);
+        (0..3).try_for_each(|_| self.write())?;
+        self.model.action_ended();
+        self.catch_up()?;
+        let (before, output) = (self.count_backups(), self.production.up.command(&["backup"]));
+        self.set_clock(0);
+        if !output.status.success() {
+            return Kind::Command.fail(String::from_utf8_lossy(&output.stderr));
+        }
+        self.model.stored(false);
+        self.write()?;
+        self.production.succeed(&["backup", "--keep", "1h"])?;
+        self.model.stored(false);
+        match self.count_backups() >= before + 2 {
+            true => Ok(()),
+            false => Kind::Refused.fail("retention has deleted a backup that is not an hour old"),
+        }
+    }
+
+    /// Counts the backups, without the expired ones of [`Self::fill_store`].
+    fn count_backups(&self) -> usize {
+        let files = files_below(&self.safe("store")).into_iter().map(|file| file.display().to_string());
+        files.filter(|file| file.ends_with("/manifest.json") && !file.contains("/2020-")).count()
+    }
+
+    pub fn damage(&mut self, segment: bool) -> Checked {
+        self.catch_up()?;
+        let Some((newest, revision)) = self.newest_backup()? else { return Ok(()) };
+        let last = log(newest.timeline_dir().as_ref()).into_iter().max_by_key(|name| name.last);
+        let (file, first) = match last.filter(|name| segment && name.last > revision) {
+            Some(name) => (name.key().into(), name.first),
+            None => {
+                let is_snapshot =
+                    |file: &Path| file.file_name().unwrap().to_str().unwrap().starts_with("snapshot");
+                (
+                    files_below(newest.folder.as_ref()).into_iter().find(|file| is_snapshot(file)).unwrap(),
+                    revision,
+                )
+            }
+        };
+        let mut bytes = fs::read(&file).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(&file, bytes).unwrap();
+        self.model.lost_from(first);
+        self.has_damage = true;
+        let keys = self.keys.iter().flat_map(|(file, _)| ["--identity", file]);
+        let outcome =
+            self.production.run(&Vec::from_iter(["backup", "verify", "--latest"].into_iter().chain(keys)));
+        if outcome.code != Some(1) {
+            return Kind::FalselyBackedUp.fail(outcome);
+        }
+        self.wait_for_repair(&newest)
+    }
+
+    pub fn fill_store(&mut self) -> Checked {
+        let Some((newest, _)) = self.newest_backup()?.filter(|_| !self.has_damage) else { return Ok(()) };
+        let own = manifests(newest.timeline_dir().as_ref()).into_iter();
+        let verified = own.filter(|(_, manifest)| manifest.verified.is_some());
+        let (oldest, _) =
+            verified.min_by_key(|(location, manifest)| (manifest.revision, location.time)).unwrap();
+        if oldest.time.as_second() < 1_600_000_000 {
+            return Ok(());
+        }
+        let expired = [1, 2].map(|day| backdated_copy(&oldest, day));
+        fs::write(format!("{}.zst", expired[0].snapshot()), vec![1; 64 << 20]).unwrap();
+        let usage = rustix::fs::statvfs(self.safe("store")).unwrap();
+        self.remount(&format!("size={}", (usage.f_blocks - usage.f_bfree + 2) * usage.f_frsize));
+        let result = self.write().and_then(|()| self.production.succeed(&["backup", "--keep", "14d"]));
+        self.remount(ROOMY);
+        result?;
+        self.model.stored(false);
+        Ok(())
+    }
+
+    fn remount(&self, size: &str) {
+        let mut mount = Command::new("mount");
+        assert!(
+            mount.args(["-o", &format!("remount,{size}")]).arg(self.safe("")).status().unwrap().success()
+        );
+    }
+
+    pub fn downgrade(&mut self) -> Checked {
+        let Some(version) = self.production.manifest.version.checked_sub(1) else { return Ok(()) };
+        let (newest, generation) = (self.newest_backup()?, self.production.status().observed_generation);
+        (self.production.manifest.version, self.disk) = (version, None);
+        self.production.write_manifest();
+        self.production.wait("the edit is accepted", |status| status.observed_generation > generation)?;
+        self.production.settle()?;
+        self.model.lost_from(0);
+        let is_readable = |location: &BackupLocation| {
+            let (_, manifest) = manifests(location.folder.as_ref()).remove(0);
+            quorate_plan::version::Minor::of(&manifest.etcd_version) <= Some(super::site::VERSIONS[version])
+        };
+        match newest.filter(|(location, _)| !is_readable(location)) {
+            Some((newest, _)) => self.wait_for_repair(&newest),
+            None => self.back_up(),
+        }
+    }
+
+    pub fn choose(&mut self) -> Checked {
+        self.back_up()?;
+        self.production.succeed(&["backup", "choose"])?;
+        (self.model.has_rival, self.model.in_doubt) = (false, false);
+        Ok(())
+    }
+
+    /// Returns the backup that a restore would use, with its revision, if the model expects `BackedUp` to be True.
+    fn newest_backup(&self) -> Checked<Option<(BackupLocation, i64)>> {
+        if self.model.has_rival || !self.model.protected || !self.production.status().is("BackedUp") {
+            return Ok(None);
+        }
+        // The status learns of a rollback or of a backup by the recorder only at its next check.
+        let since = jiff::Timestamp::now().to_string();
+        Kind::FalselyBackedUp.unless_within(HANG_TIMEOUT, || {
+            let status = self.production.status();
+            let backup = status.backup.clone().filter(|_| status.is("BackedUp"));
+            match backup {
+                Some(backup) if backup.restorable.as_ref().is_none_or(|range| range.checked <= since) => {
+                    Err("the store was not checked".to_owned())
+                }
+                backup => {
+                    Ok(backup.map(|backup| (BackupLocation::of_dir(&backup.place).unwrap(), backup.revision)))
+                }
+            }
+        })
+    }
+
+    /// Waits until Quorate has taken a backup in place of one that no restore can use.
+    fn wait_for_repair(&mut self, unusable: &BackupLocation) -> Checked {
+        self.production.wait("Quorate has taken a new backup", |status| {
+            status.is("BackedUp")
+                && status.backup.as_ref().is_some_and(|backup| backup.place != unusable.folder)
+        })?;
+        self.model.stored(false);
+        Ok(())
+    }
+}
