@@ -70,6 +70,7 @@ fn uses_cluster(args: &BackupArgs) -> bool {
         Some(BackupCommand::Verify(args)) => args.direct().is_none(),
         Some(BackupCommand::Keep(args)) => args.backup.direct().is_none(),
         Some(BackupCommand::Release(args)) => args.direct().is_none(),
+        Some(BackupCommand::Choose(args)) => args.direct().is_none(),
         Some(_) => false,
     }
 }

@@ -64,7 +64,7 @@ pub(super) fn current(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
 pub(super) fn read(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
     let status = files::read_yaml(&dir.status())?;
     status.ok_or_else(|| {
-        let root = dir.root().display();
+        let root = quorate_util::subprocess::quoted(dir.root().display());
         if Lock::is_held(dir) {
             return CommandError::failed(match heartbeat::obstacle(dir) {
                 Some(obstacle) => format!("there is no status, because {obstacle}"),
