@@ -34,7 +34,7 @@ pub(super) async fn serve(task: PodTask<'_>, state: &Arc<RecorderState>) -> Infa
     let checking = async {
         while let Some((request, mut reply)) = requests.recv().await {
             tokio::select! {
-                checked = task.check(request) => drop(checked.map(|checked| reply.send(checked))),
+                checked = task.check(request) => drop(checked.map(|checked| drop(reply.send(checked)))),
                 () = reply.closed() => {}
             }
         }

@@ -18,6 +18,10 @@ pub mod cluster_dir;
 mod error;
 mod failures;
 pub mod handover;
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the age is only displayed, and an unknown age justifies no step"
+)]
 pub mod heartbeat;
 mod launch;
 pub mod lock;

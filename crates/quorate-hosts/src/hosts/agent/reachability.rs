@@ -30,7 +30,7 @@ async fn is_reached(agents: &Agents, state: &StoredState, own_id: &AgentId) -> b
     let Some(own) = state.host_of(own_id) else { return true };
     let dial = Request::Dial(vec![socket(&own.spec)]);
     for host in state.hosts.iter().filter(|host| host.agent != *own_id && !agents.is_silent(&host.spec)) {
-        if agents.request::<Vec<String>>(&host.spec, &dial).await.is_ok_and(|closed| closed.is_empty()) {
+        if matches!(agents.request::<Vec<String>>(&host.spec, &dial).await, Ok(closed) if closed.is_empty()) {
             return true;
         }
     }
