@@ -293,6 +293,7 @@ impl<V: View> Store<V> {
         let key = identity.key();
         if inner.objects.get(&key).is_some_and(|known| known.identity().uid == identity.uid) {
             inner.remove(&key);
+            inner.written.remove(&key);
         }
         inner.deleted.entry(identity.uid.clone()).or_default();
     }
@@ -363,6 +364,14 @@ mod tests {
             cluster: Some("demo".into()),
             ..Identity::default()
         })
+    }
+
+    #[test]
+    fn short_lived_objects_leave_no_names_behind() {
+        let (store, pod) = (Store::default(), test_object("demo-check-x7k2p", "u", 1));
+        store.wrote(pod.clone());
+        store.deleted(&pod.0);
+        assert!(store.inner.lock().written.is_empty());
     }
 
     #[test]

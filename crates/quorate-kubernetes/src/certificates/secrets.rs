@@ -71,12 +71,14 @@ pub struct Secrets {
     pub(super) writer: ApiWriter,
     /// The result of each read or write, with its time. `None` records that the Secret does not exist.
     cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
+    /// When old entries were last evicted.
+    evicted: Mutex<Instant>,
 }
 
 impl Secrets {
     /// Creates an empty cache.
     pub fn new(writer: ApiWriter) -> Self {
-        Self { writer, cache: Mutex::default() }
+        Self { writer, cache: Mutex::default(), evicted: Mutex::new(Instant::now()) }
     }
 
     /// Returns the named Secret, from the cache if it was read less than `age` ago.
@@ -189,9 +191,13 @@ impl Secrets {
     }
 
     fn cache_result(&self, key: Key, secret: Option<SecretView>) {
-        let mut all = self.cache.lock();
-        all.retain(|_, (at, _)| at.elapsed() < CACHE_TTL);
-        all.insert(key, (Instant::now(), secret));
+        let (mut all, mut evicted, now) = (self.cache.lock(), self.evicted.lock(), Instant::now());
+        // A fleet has thousands of entries, which are too many to scan after each read.
+        if now - *evicted > PASS_MAX_AGE {
+            all.retain(|_, (at, _)| now - *at < CACHE_TTL);
+            *evicted = now;
+        }
+        all.insert(key, (now, secret));
     }
 }
 

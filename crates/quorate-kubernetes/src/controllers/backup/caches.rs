@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1;
-use kube::ResourceExt;
+use kube::{Resource, ResourceExt};
 use quorate_api::{BackupPolicy, EtcdBackup, EtcdCluster};
 use quorate_plan::{ClusterId, elapsed};
 
@@ -12,6 +12,7 @@ use crate::{
     cache::{
         cached::{BackupView, MemberView},
         partial_types::Pod,
+        pod_progress::has_terminated,
         store::{Identity, Key, Store, View},
     },
     error::CallError,
@@ -31,7 +32,14 @@ impl WorkerView {
     pub fn of(mut pod: Pod) -> Self {
         pod.metadata.managed_fields = None;
         let cluster = [labels::RECORDS, labels::BACKUP_OF].iter().find_map(|label| pod.labels().get(*label));
-        Self { identity: Identity { cluster: cluster.cloned(), ..Identity::of(&pod.metadata) }, pod }
+        let identity = Identity { cluster: cluster.cloned(), ..Identity::of(&pod.metadata) };
+        // Each cluster keeps several such Pods for their logs, and their EtcdBackups never read them from the cache.
+        if has_terminated(&pod)
+            && pod.owner_references().iter().any(|owner| owner.kind == EtcdBackup::kind(&()))
+        {
+            pod = Pod::default();
+        }
+        Self { identity, pod }
     }
 
     pub fn is_older_than(&self, age: Duration, now: Timestamp) -> bool {
