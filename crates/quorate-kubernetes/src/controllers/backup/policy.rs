@@ -82,6 +82,13 @@ impl<'p> Policies<'p> {
         keys
     }
 
+    /// Returns the clusters whose backups no longer have to wait for a slot.
+    pub(super) fn admissible(&self) -> Vec<Key> {
+        let mut next = Vec::from_iter(self.slots.lock().admissible(Instant::now()).cloned());
+        next.retain(|key| self.cluster(key).is_some());
+        next
+    }
+
     /// Returns a cluster unless it is being deleted or cannot be parsed.
     fn cluster(&self, key: &Key) -> Option<Arc<EtcdCluster>> {
         let view = self.caches.shared.writer.stores.clusters.get(&key.namespace, &key.name)?;

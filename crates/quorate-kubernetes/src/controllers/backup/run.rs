@@ -114,7 +114,15 @@ pub(crate) async fn run(
         if !ready && started.elapsed() > LIST_TIMEOUT {
             policies.report_unlisted(&key);
         }
-        async move { if ready { policies.reconcile(key).await } else { Ok(None) } }.boxed()
+        let clusters_due = &clusters_due;
+        let work = async move {
+            let result = if ready { policies.reconcile(key).await } else { Ok(None) };
+            for next in policies.admissible() {
+                let _ = clusters_due.send(next);
+            }
+            result
+        };
+        work.boxed()
     };
     tokio::select! {
         _ = watches => {}

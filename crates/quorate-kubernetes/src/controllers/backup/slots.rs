@@ -2,10 +2,7 @@
 //!
 //! Clusters get their turn in the order in which they asked. Restores and requested backups need no slot.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
@@ -29,7 +26,7 @@ pub(super) struct Slots {
     count: usize,
     holders: BTreeMap<Key, Holder>,
     tickets: BTreeMap<Key, u64>,
-    queue: BTreeSet<u64>,
+    queue: BTreeMap<u64, Key>,
 }
 
 impl Slots {
@@ -44,15 +41,20 @@ impl Slots {
             return true;
         }
         self.holders.remove(cluster);
-        let last = self.queue.last().copied().unwrap_or_default();
+        let last = self.queue.keys().next_back().copied().unwrap_or_default();
         let ticket = *self.tickets.entry(cluster.clone()).or_insert(last + 1);
-        self.queue.insert(ticket);
-        let taken = self.holders.values().filter(|holder| now - holder.since < holder.limit).count();
-        let is_next = self.queue.iter().take(self.count.saturating_sub(taken)).any(|first| *first == ticket);
+        self.queue.insert(ticket, cluster.clone());
+        let is_next = self.admissible(now).any(|next| next == cluster);
         if is_next {
             self.hold(cluster, backup, false, now);
         }
         is_next
+    }
+
+    /// Returns the waiting clusters for which a slot is free.
+    pub fn admissible(&self, now: Instant) -> impl Iterator<Item = &Key> {
+        let taken = self.holders.values().filter(|holder| now - holder.since < holder.limit).count();
+        self.queue.values().take(self.count.saturating_sub(taken))
     }
 
     /// Notes that a cluster has an unfinished backup, which an earlier operator process may have created.
@@ -116,6 +118,7 @@ mod tests {
             assert!(!slots.acquire(&key(1), "a", start + limit / 2));
             assert!(!slots.acquire(&key(2), "a", start + limit), "it is the turn of cluster 1");
             slots.retain(|cluster| *cluster != key(1));
+            assert_eq!(Vec::from_iter(slots.admissible(start + limit)), [&key(2)]);
             assert!(slots.acquire(&key(2), "a", start + limit));
         }
     }
