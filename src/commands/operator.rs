@@ -7,7 +7,10 @@ use std::{future::Future, net::SocketAddr, sync::Arc};
 
 use clap::Args;
 use quorate_kubernetes::{
-    Context, api_server::client, controllers::run::run_with_image_pull, leader_election::Elector,
+    Context,
+    api_server::client,
+    controllers::run::run_with_image_pull,
+    leader_election::{self, Elector},
     render::ImagePull,
 };
 use quorate_telemetry::{
@@ -90,7 +93,8 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let context = context(args, client, metrics, health);
     let elector = lease.map(|(namespace, name)| {
         let metrics = Arc::clone(&context.metrics);
-        Elector::new(context.client.clone(), &namespace, &name, &context.identity, metrics)
+        let elector = Elector::new(context.client.clone(), &namespace, &name, &context.identity, metrics);
+        leader_election::reporting(elector, Arc::clone(&context.health))
     });
     info!(
         version = env!("CARGO_PKG_VERSION"),

@@ -46,6 +46,9 @@ pub const REPLACE_DATA: &str = "quorate.dev/replace-data";
 pub const REPLACE_DATA_REFUSED: &str = "quorate.dev/replace-data-refused";
 /// Annotation on an EtcdCluster: a copy of the decision in the status, for older commands and CRDs.
 pub const DECISION: &str = "quorate.dev/decision";
+/// Annotation on the operator's Lease: the clusters whose status cannot be written, as a JSON map from `NAMESPACE/NAME` to the
+/// age of the status in seconds.
+pub const OUTDATED: &str = "quorate.dev/outdated";
 /// Annotation on an EtcdMember that restores in place: the ID of the etcd cluster whose data it replaces.
 pub const REPLACES: &str = "quorate.dev/replaces";
 /// Annotation on an EtcdCluster that was restored: the etcd cluster ID, a slash, and the message of the `Restored`

@@ -20,6 +20,8 @@ struct State {
     stopped_tasks: Vec<&'static str>,
     passes: BTreeMap<u64, (String, Instant)>,
     started: u64,
+    /// Since when the status of each of these objects cannot be written.
+    unpublished: BTreeMap<String, Instant>,
 }
 
 /// The startup stage of a process.
@@ -59,6 +61,38 @@ pub struct PassGuard {
 impl Drop for PassGuard {
     fn drop(&mut self) {
         self.health.state.lock().passes.remove(&self.number);
+    }
+}
+
+/// Held while the status of an object cannot be written.
+#[derive(Debug)]
+pub struct Unpublished {
+    health: Arc<Health>,
+    object: String,
+}
+
+impl Unpublished {
+    /// Notes that the stored status of `object` has been outdated since this time.
+    pub fn new(health: &Arc<Health>, object: String, since: Instant) -> Self {
+        health.state.lock().unpublished.insert(object.clone(), since);
+        Self { health: Arc::clone(health), object }
+    }
+
+    /// Returns these objects, each with the time for which its status has been outdated.
+    pub fn all(health: &Health) -> Vec<(String, Duration)> {
+        health
+            .state
+            .lock()
+            .unpublished
+            .iter()
+            .map(|(object, since)| (object.clone(), since.elapsed()))
+            .collect()
+    }
+}
+
+impl Drop for Unpublished {
+    fn drop(&mut self) {
+        self.health.state.lock().unpublished.remove(&self.object);
     }
 }
 

@@ -53,9 +53,10 @@ impl Client for KubernetesClient {
     }
 
     async fn status(&mut self) -> Result<ClusterStatus, CommandError> {
-        let mut status = current_status(&self.cluster().await?)?.clone();
-        with_operator(&self.server, [&mut status]).await;
-        Ok(status)
+        let mut cluster = self.cluster().await?;
+        current_status(&cluster)?;
+        with_operator(&self.server, [&mut cluster]).await;
+        Ok(cluster.status.unwrap_or_default().released)
     }
 
     async fn situation(&mut self, request: &Request) -> Result<Situation, CommandError> {
@@ -113,8 +114,8 @@ impl Client for KubernetesClient {
         let pending = member_remains || self.restarts.are_pending(&self.server).await?;
         let cluster = self.cluster().await?;
         let mut status = cluster.status.unwrap_or_default().released;
-        if let Some(reason) = &self.operator.outage {
-            status = unobserved(Some(&status), reason, jiff::Timestamp::now());
+        if let Some(reason) = self.operator.health.why_outdated(&cluster.metadata) {
+            status = unobserved(Some(&status), &reason, jiff::Timestamp::now());
         }
         Ok(Poll { current: status.observed_generation >= cluster.metadata.generation, status, pending })
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
-use quorate_kubernetes::admin::{self, Cluster, Server, flags};
+use quorate_kubernetes::admin::{self, Cluster, OperatorHealth, Server, flags};
 use quorate_plan::status::ClusterStatus;
 
 use super::status::current_status;
@@ -23,9 +23,10 @@ pub(in crate::commands) async fn explain(
 ) -> Result<(), CommandError> {
     let server = target.server().await?;
     let cluster = server.cluster(name).await?;
-    quorate_kubernetes::admin::OperatorHealth::of(&server)
-        .await
-        .warning()
+    let operator = OperatorHealth::of(&server).await;
+    operator
+        .why_outdated(&cluster.metadata)
+        .or_else(|| operator.warning())
         .iter()
         .for_each(|warning| exit::warn(warning));
     exit::print(&explained(&server, &cluster).await?.text(output))

@@ -19,20 +19,26 @@ pub(super) struct OperatorWatch {
     trusted: Instant,
     is_picked_up: bool,
     has_warned: bool,
-    /// Why the status is outdated, as of the last check.
-    pub outage: Option<String>,
+    /// The result of the last check.
+    pub health: OperatorHealth,
 }
 
 impl OperatorWatch {
     pub fn new() -> Self {
-        Self { checked: None, trusted: Instant::now(), is_picked_up: false, has_warned: false, outage: None }
+        Self {
+            checked: None,
+            trusted: Instant::now(),
+            is_picked_up: false,
+            has_warned: false,
+            health: OperatorState::Unknown.into(),
+        }
     }
 
     /// Warns if no operator is running. A command that `waits` fails if the operator cannot start by itself, so that
     /// no request is left behind to take effect at an unexpected time.
     pub async fn before_request(&mut self, server: &Server, waits: bool) -> Result<(), CommandError> {
         let health = OperatorHealth::of(server).await;
-        self.outage = health.outage();
+        self.health.clone_from(&health);
         let Some(problem) = health.warning() else { return Ok(()) };
         if waits && matches!(health.state, OperatorState::ScaledToZero(_)) {
             return Err(CommandError::new(ExitCode::NotFound, format!("{problem}\nnothing was changed")));
@@ -56,7 +62,7 @@ impl OperatorWatch {
     }
 
     fn judge(&mut self, health: &OperatorHealth) -> Result<(), CommandError> {
-        self.outage = health.outage();
+        self.health.clone_from(health);
         let is_overdue = self.trusted.elapsed() >= GRACE_PERIOD;
         // An operator that picks up a request without a Deployment runs outside Kubernetes.
         match if self.is_picked_up { health.outage() } else { health.warning() } {
@@ -99,10 +105,7 @@ mod tests {
             let (mut watch, mut failure) = (OperatorWatch { is_picked_up, ..OperatorWatch::new() }, None);
             for state in &states {
                 tokio::time::sleep(GRACE_PERIOD / 2).await;
-                failure = failure.or(watch
-                    .judge(&OperatorHealth { state: state.clone(), lease_age: None })
-                    .err()
-                    .map(|error| error.code));
+                failure = failure.or(watch.judge(&state.clone().into()).err().map(|error| error.code));
             }
             assert_eq!(
                 (failure, watch.has_warned),

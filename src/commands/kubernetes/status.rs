@@ -17,11 +17,7 @@ use crate::commands::{
 pub(in crate::commands) async fn status_of_all(target: &Target, output: Output) -> Result<(), CommandError> {
     let server = target.server().await?;
     let mut all = server.all().await?;
-    with_operator(
-        &server,
-        all.iter_mut().flat_map(|cluster| &mut cluster.status).map(|status| &mut status.released),
-    )
-    .await;
+    with_operator(&server, &mut all).await;
     all.sort_by_key(|cluster| (cluster.namespace(), cluster.name_any()));
     let text = match output {
         Output::Json => serde_json::to_string_pretty(&list(&all))? + "\n",
@@ -52,14 +48,17 @@ pub(super) fn current_status(cluster: &Cluster) -> Result<&ClusterStatus, Comman
     Ok(status)
 }
 
-/// Marks statuses as unobserved if no operator is running or leading, because the stored status may still be healthy.
-pub(super) async fn with_operator(server: &Server, statuses: impl IntoIterator<Item = &mut ClusterStatus>) {
+/// Marks the statuses that no operator keeps up to date as unobserved, because they may still look healthy.
+pub(super) async fn with_operator(server: &Server, clusters: impl IntoIterator<Item = &mut Cluster>) {
     let operator = OperatorHealth::of(server).await;
-    match operator.outage() {
-        Some(reason) => statuses
-            .into_iter()
-            .for_each(|status| *status = unobserved(Some(status), &reason, Timestamp::now())),
-        None => operator.warning().iter().for_each(|warning| exit::warn(warning)),
+    for cluster in clusters {
+        if let Some((status, reason)) = cluster.status.as_mut().zip(operator.why_outdated(&cluster.metadata))
+        {
+            status.released = unobserved(Some(&status.released), &reason, Timestamp::now());
+        }
+    }
+    if operator.outage().is_none() {
+        operator.warning().iter().for_each(|warning| exit::warn(warning));
     }
 }
 

@@ -1,6 +1,6 @@
 //! An API server whose admission webhooks delay or block the operator's writes.
 
-use std::{cell::RefCell, net::TcpListener};
+use std::{net::TcpListener, thread::sleep, time::Instant};
 
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
@@ -67,6 +67,24 @@ fn operator_restarts(namespace: &TestNamespace) -> String {
     namespace.kubectl.must(&["get", "pods", "--namespace", SYSTEM, output], "")
 }
 
+fn shown(namespace: &TestNamespace) -> ClusterStatus {
+    serde_json::from_str(&namespace.quorate(&["status", "demo", "-o", "json"])).unwrap()
+}
+
+fn wait_until_outdated(namespace: &TestNamespace, cause: &str) {
+    // A pass may wait for several writes in turn before the operator tries to write the status.
+    let deadline = Instant::now() + SECONDS(300);
+    loop {
+        let status = shown(namespace);
+        let message = &status.condition("Ready").unwrap().message;
+        if !status.is("Available") && message.contains(cause) {
+            return assert_contains_all(message, &["API server", "last observed"]);
+        }
+        assert!(Instant::now() < deadline, "the status is still shown as current: {message}");
+        sleep(SECONDS(1));
+    }
+}
+
 #[test]
 fn every_operation_with_4_s_for_each_write() {
     let mut namespace = TestNamespace::new("quorate-slow");
@@ -86,14 +104,7 @@ fn a_status_is_outdated_while_no_operator_can_renew_the_lease() {
     let namespace = TestNamespace::with_cluster("quorate-leaderless", 3);
     let (names, flag) = (namespace.names(), format!("--namespace={}", namespace.kubectl.name()));
     let webhook = Webhook::install(&[SYSTEM], 30, "Fail");
-    let message = RefCell::default();
-    wait_until("the status is outdated", || {
-        let status: ClusterStatus =
-            serde_json::from_str(&namespace.quorate(&["status", "-o", "json"])).unwrap();
-        message.replace(status.condition("Ready").unwrap().message.clone());
-        !status.is("Available") && message.borrow().contains("no operator has renewed its Lease")
-    });
-    assert_contains_all(&message.borrow(), &["API server", "last observed"]);
+    wait_until_outdated(&namespace, "no operator has renewed its Lease");
     let waited = command(&["scale", "3", "--wait", "--timeout=1", &flag], None);
     assert_contains_all(&assert_exit_code(&waited, TIMED_OUT), &["no operator has renewed its Lease"]);
 
@@ -113,6 +124,8 @@ fn a_hung_webhook_holds_up_only_its_own_clusters() {
     waiting.iter().for_each(|name| hung.apply(name, "size: 3"));
     other.apply("demo", "size: 3");
     other.wait_ready("demo", 3);
+    wait_until_outdated(&hung, "the operator cannot write the status");
+    assert!(shown(&other).is("Available"));
 
     let names_to_delete = waiting.iter().map(String::as_str);
     hung.kubectl.must(&Vec::from_iter(["delete", "etcdcluster"].into_iter().chain(names_to_delete)), "");
@@ -120,5 +133,6 @@ fn a_hung_webhook_holds_up_only_its_own_clusters() {
     hung.wait("demo", "the restart is done", SECONDS(120), |status| {
         status.is("Ready") && status.operation.is_none()
     });
+    wait_until("the status is current again", || shown(&hung).is("Ready"));
     assert_eq!(hung.names(), names);
 }

@@ -1,6 +1,6 @@
 //! Finds out whether the operator is running, from its Deployment, and whether it leads, from its Lease.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use jiff::fmt::rfc2822;
@@ -9,13 +9,13 @@ use kube::{
     Api, ResourceExt,
     api::ListParams,
     client::Body,
-    core::{ApiResource, GroupVersionKind, Object},
+    core::{ApiResource, GroupVersionKind, Object, ObjectMeta},
 };
 use quorate_plan::status::{MAX_AGE, with_age};
 use serde_json::Value;
 
 use super::server::Server;
-use crate::labels;
+use crate::{cache::store::Identity, labels};
 
 /// The state of the operator's Deployments.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,17 +64,37 @@ pub struct OperatorHealth {
     pub state: OperatorState,
     /// The time since any operator last renewed its Lease, if that is known. An idle operator writes nothing else, so this is
     /// the age of every status.
-    pub lease_age: Option<Duration>,
+    lease_age: Option<Duration>,
+    /// See [`labels::OUTDATED`].
+    outdated: BTreeMap<String, u64>,
+}
+
+impl From<OperatorState> for OperatorHealth {
+    fn from(state: OperatorState) -> Self {
+        Self { state, lease_age: None, outdated: BTreeMap::new() }
+    }
 }
 
 impl OperatorHealth {
     /// Reads the operator's Deployments and their Leases.
     pub async fn of(server: &Server) -> Self {
         let deployments = server.deployments().await;
-        let ages =
-            join_all(deployments.iter().flatten().map(|deployment| server.lease_age(deployment))).await;
+        let leases = join_all(deployments.iter().flatten().map(|deployment| server.lease(deployment))).await;
         // `None` sorts first: an operator whose Lease is unknown may be the one that works.
-        Self { state: state(deployments.as_deref()), lease_age: ages.into_iter().min().flatten() }
+        let lease_age = leases.iter().map(|lease| lease.as_ref().map(|(_, age)| *age)).min().flatten();
+        let held = leases.iter().flatten().filter(|(_, age)| *age <= MAX_AGE);
+        let outdated = held.filter_map(|(lease, _)| {
+            serde_json::from_str::<BTreeMap<_, _>>(lease.annotations().get(labels::OUTDATED)?).ok()
+        });
+        Self { state: state(deployments.as_deref()), lease_age, outdated: outdated.flatten().collect() }
+    }
+
+    /// Returns why the stored status of a cluster is outdated, if it is.
+    pub fn why_outdated(&self, cluster: &ObjectMeta) -> Option<String> {
+        let blocked = "the operator cannot write the status; a webhook or the API server may reject or delay its writes, \
+                       so check the operator's log";
+        let age = self.outdated.get(&Identity::of(cluster).key().to_string());
+        self.outage().or_else(|| Some(with_age(blocked, Duration::from_secs(*age?))))
     }
 
     /// Returns the problem and what to do about it, if no operator is running or leading.
@@ -105,15 +125,15 @@ impl Server {
         Some(api.list(&selector).await.ok()?.items)
     }
 
-    /// Both times come from the API server, so the clocks of this machine and of the operator do not matter.
-    async fn lease_age(&self, deployment: &Deployment) -> Option<Duration> {
+    /// Returns a Lease and its age by the API server's clock, so the clocks of this machine and of the operator do not matter.
+    async fn lease(&self, deployment: &Deployment) -> Option<(Lease, Duration)> {
         let (namespace, name) = (deployment.namespace()?, lease_name(deployment)?);
         let path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
         let response = self.client.send(hyper::Request::get(path).body(Body::empty()).ok()?).await.ok()?;
         let now = rfc2822::parse(response.headers().get("date")?.to_str().ok()?).ok()?.timestamp();
         let lease: Lease = serde_json::from_slice(&response.into_body().collect_bytes().await.ok()?).ok()?;
         let written = lease.managed_fields().iter().filter_map(|entry| Some(entry.time.as_ref()?.0)).max()?;
-        Some(now.duration_since(written).try_into().unwrap_or_default())
+        Some((lease, now.duration_since(written).try_into().unwrap_or_default()))
     }
 }
 

@@ -7,12 +7,13 @@ use quorate_api::{API_VERSION, KIND};
 use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
 use quorate_plan::{Policy, status::ClusterStatus};
 use quorate_telemetry::{
-    health::{Health, PassGuard},
+    health::{Health, PassGuard, Unpublished},
     metrics::Metrics,
 };
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinSet},
+    time::Instant,
 };
 use tracing::{Instrument, error, info, info_span, warn};
 
@@ -151,7 +152,14 @@ impl Task {
             .sharing(self.connected.clone());
         let recorder = EventRecorder::new(events.clone(), self.regarding());
         info!("started reconciling cluster");
-        let mut driver = TaskDriver { task: self, recorder, before: None };
+        let mut driver = TaskDriver {
+            task: self,
+            recorder,
+            before: None,
+            began: Instant::now(),
+            is_published: true,
+            unpublished: None,
+        };
         engine.run(&mut driver).await;
         driver.task.key
     }
@@ -162,6 +170,11 @@ struct TaskDriver {
     recorder: EventRecorder,
     /// The status before the pass in progress. Boxed, so that an idle cluster reserves no memory for it.
     before: Option<Box<ClusterStatus>>,
+    /// When the pass in progress began.
+    began: Instant,
+    /// Whether the EtcdCluster shows the result of that pass.
+    is_published: bool,
+    unpublished: Option<Unpublished>,
 }
 
 impl Driver<KubernetesPlatform> for TaskDriver {
@@ -181,6 +194,7 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         let _waiting = metrics.operator().waiting(NAME);
         let slot = slots.acquire().await;
         self.before = engine.status().cloned().map(Box::new);
+        (self.began, self.is_published) = (Instant::now(), true);
         Turn::Run((slot, controller.health.pass(key.to_string())))
     }
 
@@ -195,10 +209,17 @@ impl Driver<KubernetesPlatform> for TaskDriver {
 
     fn unpublished(&mut self, _: &KubernetesPlatform, error: KubernetesError) -> bool {
         warn!(%error, "failed to update the EtcdCluster status");
+        let Task { controller, key, .. } = &self.task;
+        self.unpublished
+            .get_or_insert_with(|| Unpublished::new(&controller.health, key.to_string(), self.began));
+        self.is_published = false;
         false
     }
 
     fn end(&mut self, _: &KubernetesPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
+        if self.is_published {
+            self.unpublished = None;
+        }
         let before = self.before.take();
         if let Ok(pass) = result {
             self.task.metrics.operator().reconciled(NAME, "done");

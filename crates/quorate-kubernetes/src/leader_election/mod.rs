@@ -36,7 +36,12 @@ pub use self::{
     error::LeadershipLost,
     verdict::{Record, Verdict, evaluate},
 };
-use quorate_telemetry::{last_error::LastError, metrics::Metrics};
+use crate::labels;
+use quorate_telemetry::{
+    health::{Health, Unpublished},
+    last_error::LastError,
+    metrics::Metrics,
+};
 
 /// How long a Lease is valid after its last renewal.
 pub const TERM: Duration = Duration::from_secs(15);
@@ -61,6 +66,7 @@ pub struct Elector {
     name: String,
     identity: String,
     metrics: Arc<Metrics>,
+    health: Arc<Health>,
     seen: Option<ObservedLease>,
     /// Whether `seen` may be outdated, so that the Lease must be read before the next write.
     stale: bool,
@@ -81,6 +87,11 @@ struct ObservedLease {
     version: Option<String>,
 }
 
+/// Makes each renewal list the clusters whose status cannot be written, so that the commands do not show it as current.
+pub fn reporting(elector: Elector, health: Arc<Health>) -> Elector {
+    Elector { health, ..elector }
+}
+
 impl Elector {
     /// Creates a candidate for the Lease with this name. `identity` must be unique among the candidates.
     pub fn new(client: Client, namespace: &str, name: &str, identity: &str, metrics: Arc<Metrics>) -> Self {
@@ -90,6 +101,7 @@ impl Elector {
             name: name.to_owned(),
             identity: identity.to_owned(),
             metrics,
+            health: Arc::default(),
             seen: None,
             stale: true,
             renewed: None,
@@ -282,7 +294,9 @@ impl Elector {
 
     /// Patches the Lease, provided that it still has this resourceVersion.
     async fn patch(&self, spec: &LeaseSpec, version: &str) -> Result<Lease, CallError> {
-        let patch = Patch::Merge(json!({ "metadata": { "resourceVersion": version }, "spec": spec }));
+        let outdated = write::outdated(Unpublished::all(&self.health));
+        let metadata = json!({ "resourceVersion": version, "annotations": { labels::OUTDATED: outdated } });
+        let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec }));
         let params = PatchParams::default();
         match call(|| self.api.patch(&self.name, &params, &patch)).await {
             // The Lease was deleted after it was read. The next read detects that.

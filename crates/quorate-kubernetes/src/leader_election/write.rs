@@ -1,9 +1,23 @@
 //! The Lease specs that are written to acquire, renew and release the Lease.
 
+use std::time::Duration;
+
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{api::coordination::v1::LeaseSpec, apimachinery::pkg::apis::meta::v1::MicroTime};
+use quorate_plan::status::MAX_AGE;
+use serde_json::{Map, Value};
 
 use super::{TERM, verdict::Record};
+
+/// How many clusters fit into the 256 KiB of a Lease's annotations, with the longest names.
+const MAX_OUTDATED: usize = 1500;
+
+/// Returns the value of [`OUTDATED`](crate::labels::OUTDATED), or `None` to remove that annotation.
+pub(super) fn outdated(unpublished: Vec<(String, Duration)>) -> Option<String> {
+    let old = unpublished.into_iter().filter(|(_, age)| *age > MAX_AGE).take(MAX_OUTDATED);
+    let ages: Map<_, _> = old.map(|(cluster, age)| (cluster, age.as_secs().into())).collect();
+    (!ages.is_empty()).then(|| Value::from(ages).to_string())
+}
 
 /// Returns the spec with which `identity` acquires the Lease, or renews it if `identity` is already the holder.
 pub(super) fn claim(before: Option<&Record>, identity: &str, now: Timestamp) -> LeaseSpec {
