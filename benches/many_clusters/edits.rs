@@ -63,7 +63,7 @@ impl Edits<'_> {
     /// Measures the time from deleting a Pod until it is recreated.
     pub async fn pod_deleted(&self) -> Vec<Duration> {
         let api = self.api::<Pod>();
-        let pods = self.watches.names("Pod");
+        let pods = self.watches.names("EtcdMember");
         let mut times = Vec::new();
         for count in 0..EDITS {
             tokio::time::sleep(PAUSE).await;
@@ -159,7 +159,8 @@ fn meta(name: &str) -> kube::core::ObjectMeta {
     kube::core::ObjectMeta { name: Some(name.to_owned()), ..Default::default() }
 }
 
-async fn merge<K>(api: &Api<K>, name: &str, change: Value) -> kube::Result<()>
+/// Applies a merge patch.
+pub async fn merge<K>(api: &Api<K>, name: &str, change: Value) -> kube::Result<()>
 where
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {

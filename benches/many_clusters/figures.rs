@@ -6,10 +6,9 @@ use quorate_test::bench::report::{Report, ms, process::mib, quantile, s};
 
 use crate::scale::{IDLE, Measured};
 
-/// The operator's memory targets, each as a maximum number of clusters and a limit in KiB.
-const MEMORY: [(usize, u64); 2] = [(1, 16 * 1024), (300, 40 * 1024)];
-/// The p99 target for the time from an edit to the first write, with up to 300 clusters.
-const REACTION_TARGET: Duration = Duration::from_millis(250);
+/// For each number of clusters, the targets for the memory in MiB, and for the p99 of the milliseconds from an edit to the
+/// first write.
+const TARGETS: [(usize, u64, u64); 3] = [(1, 16, 250), (300, 40, 250), (1000, 128, 1000)];
 
 /// Writes all tables to the report.
 pub fn write_tables(report: &mut Report, all: &[Measured]) {
@@ -45,7 +44,8 @@ fn operator(all: &[Measured]) -> Vec<Vec<String>> {
         row("creation: CPU", &|result| format!("{:.2} s", result.creation.cpu)),
         row("creation: CPU of the API server and its etcd", &|result| format!("{:.2} s", result.server_cpu)),
         row("creation: VmHWM", &|result| mib(result.created_kib)),
-        row("idle: writes", &|result| result.idle.writes.to_string()),
+        row("all backups due at once, until all are complete", &|result| s(result.backups)),
+        row("idle: writes, for the store checks", &|result| result.idle.writes.to_string()),
         row("idle: reads", &|result| result.idle.reads.to_string()),
         row("idle: reconciles", &|result| result.idle.passes.to_string()),
         row("idle: etcd requests", &|result| result.idle.etcd_calls.to_string()),
@@ -82,17 +82,16 @@ fn budget(all: &[Measured]) -> Vec<Vec<String>> {
     };
     for result in all {
         let clusters = result.clusters;
-        if let Some((_, bound)) = MEMORY.iter().find(|(most, _)| clusters <= *most) {
-            let ratio = result.edited_kib as f64 / *bound as f64;
-            row(format!("memory (VmHWM), {clusters} cluster(s)"), mib(*bound), mib(result.edited_kib), ratio);
-        }
-        let writes = result.idle.writes;
-        let ratio = if writes == 0 { 0.0 } else { f64::INFINITY };
-        row(format!("writes while idle, {clusters} cluster(s)"), "0".into(), writes.to_string(), ratio);
+        let Some((_, memory, reaction)) = TARGETS.into_iter().find(|(most, ..)| clusters <= *most) else {
+            continue;
+        };
+        let (memory, reaction) = (memory * 1024, Duration::from_millis(reaction));
+        let ratio = result.edited_kib as f64 / memory as f64;
+        row(format!("memory (VmHWM), {clusters} cluster(s)"), mib(memory), mib(result.edited_kib), ratio);
         for (name, times) in &result.edits[1..] {
             let slow = quantile(times, 0.99);
-            let ratio = slow.as_secs_f64() / REACTION_TARGET.as_secs_f64();
-            row(format!("{name}, p99, {clusters} cluster(s)"), ms(REACTION_TARGET), ms(slow), ratio);
+            let ratio = slow.as_secs_f64() / reaction.as_secs_f64();
+            row(format!("{name}, p99, {clusters} cluster(s)"), ms(reaction), ms(slow), ratio);
         }
     }
     rows

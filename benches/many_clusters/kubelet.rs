@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
-    NAMESPACE,
+    NAMESPACE, backups,
     pods::Pods,
-    serve,
+    serve, tls,
     watches::{WatchEvent, uid},
 };
 
@@ -51,16 +51,21 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>
                     simulated.stop(pod.address);
                 }
             }
+            ("Pod", false) if seen.object.labels().contains_key(labels::BACKUP_OF) => {
+                if seen.field("/status/phase").is_some_and(|phase| phase == "Pending") {
+                    writes.spawn(status(pods.clone(), name, backups::finished_status(&seen)));
+                }
+            }
             ("Pod", false) => match running.get_mut(&uid) {
                 None => {
                     allocated += 1;
                     let [high, low] = allocated.to_be_bytes();
                     let address = Ipv4Addr::new(NETWORK[0], NETWORK[1], high, low);
                     let (cluster, assignment) = assignment(&seen);
-                    let serving = serve::pod(&simulated, address).await;
                     simulated.begin(address, &cluster, assignment);
+                    let mut serving = JoinSet::new();
+                    serving.spawn(run_pod(client.clone(), Arc::clone(&simulated), name, address));
                     running.insert(uid, RunningPod { address, ready: false, _serving: serving });
-                    writes.spawn(start(pods.clone(), name, address));
                 }
                 // The readiness gate may be set before the phase is Running, so check both.
                 Some(pod)
@@ -111,13 +116,16 @@ fn assignment(seen: &WatchEvent) -> (String, Assignment) {
     (seen.object.labels()[labels::CLUSTER].clone(), assignment)
 }
 
-/// Binds a Pod to the node and reports it as running. The operator ignores the guard of a Pod without a node.
-async fn start(pods: Api<Pod>, name: String, address: Ipv4Addr) {
+/// Binds a Pod to the node, reports it as running and serves its ports. The operator ignores a Pod without a node.
+async fn run_pod(client: Client, simulated: Arc<Pods>, name: String, address: Ipv4Addr) {
+    let pods = api::<Pod>(&client);
+    let serving = serve::pod(&simulated, address, &tls::secret(&api(&client), &name).await).await;
     let binding = json!({ "metadata": { "name": name }, "target": { "name": NODE } });
     match pods.create_subresource::<_, Value>("binding", &name, &PostParams::default(), &binding).await {
         Ok(_) => status(pods, name, running_status(address)).await,
         Err(error) => eprintln!("cannot bind {name}: {error}"),
     }
+    serving.join_all().await;
 }
 
 /// Returns the status of a running Pod whose readiness gate is not set yet.

@@ -1,11 +1,11 @@
 //! Measures the operator's resource usage and reaction time when it manages many clusters on Kubernetes.
 //!
 //! The benchmark starts a real operator, kube-apiserver and backing etcd. It simulates the kubelet, the
-//! volume provisioner, the guards and the etcd members. As a result, 300 three-member clusters do not need
-//! 900 processes, and every response is immediate, so that only the operator's own work is measured.
+//! volume provisioner, the guards, the etcd members and the backup Pods, so that only the operator's own work is
+//! measured. Each cluster has three members, TLS and a daily backup.
 //!
 //! ```text
-//! cargo bench --bench many_clusters             # 1, 100 and 300 clusters: about eight minutes
+//! cargo bench --bench many_clusters             # 1, 300 and 1,000 clusters
 //! cargo bench --bench many_clusters -- 1 50     # other numbers of clusters
 //! QUORATE_BENCH_REPORT=report.md                # also append the output to this file
 //! QUORATE_BENCH_PROGRAM=…/quorate               # measure a different binary, such as the one in an image
@@ -19,6 +19,7 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
+mod backups;
 mod edits;
 mod etcd;
 mod figures;
@@ -29,6 +30,7 @@ mod pods;
 mod scale;
 mod serve;
 mod server;
+mod tls;
 mod watches;
 
 use quorate_test::bench::report::{Report, busy::busy};
@@ -39,7 +41,7 @@ use self::server::ServerBinaries;
 /// The namespace of all objects.
 const NAMESPACE: &str = "many";
 /// The default numbers of clusters to measure.
-const SCALES: [usize; 3] = [1, 100, 300];
+const SCALES: [usize; 3] = [1, 300, 1000];
 
 fn main() {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
@@ -60,7 +62,7 @@ fn main() {
     allow_many_connections();
     report.paragraph(&format!(
         "One operator, kube-apiserver and its etcd (without fsync) run on the same machine. The kubelet, the \
-         guards and the three members of each cluster are simulated. Before: {}.",
+         guards, the backup Pods and the three members of each cluster are simulated. Before: {}.",
         busy()
     ));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
+use jiff::SignedDuration;
 use k8s_openapi::{
     api::core::v1::Namespace, apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
 };
@@ -13,7 +14,7 @@ use serde_json::json;
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
-    NAMESPACE,
+    NAMESPACE, backups,
     edits::Edits,
     kubelet,
     operator::{self, Operator, Reading},
@@ -41,6 +42,8 @@ pub struct Measured {
     /// The CPU time of the API server and its etcd meanwhile, in seconds.
     pub server_cpu: f64,
     pub created_kib: u64,
+    /// The longest time until all clusters had the backup that was due for all at once.
+    pub backups: Duration,
     /// The operator's activity during the idle minute.
     pub idle: Reading,
     pub resident_kib: u64,
@@ -69,15 +72,26 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
     let start = Instant::now();
     let applied = stream::iter(&names).map(|name| apply(&client, name)).buffer_unordered(CONCURRENT_APPLIES);
     applied.collect::<Vec<_>>().await;
-    let until = async |condition| match watches.until(condition, count).await {
+    let until = async |condition| match watches.until("EtcdCluster", condition, count).await {
         Some(at) => at.saturating_duration_since(start),
-        None => panic!("{} of {count} are {condition}; {}", watches.count(condition), operator.log()),
+        None => panic!(
+            "{} of {count} are {condition}; {}",
+            watches.count("EtcdCluster", condition),
+            operator.log()
+        ),
     };
     let available = until("Available").await;
     let ready = until("Ready").await;
     let creation = operator.reading().await.since(before);
     let (created_kib, server_cpu) = (operator.peak_kib(), server.cpu() - server_before);
     eprintln!("ready after {ready:.1?}, {created_kib} KiB, {creation:?}, API server: {server_cpu:.1} s");
+
+    let mut backups = Duration::ZERO;
+    for day in 1..=backups::DAYS {
+        backups = backups.max(backups::take_all(&client, &watches, &names).await);
+        eprintln!("backups of day {day}: at most {backups:.1?}, {} KiB", operator.peak_kib());
+    }
+    until("BackedUp").await;
 
     tokio::time::sleep(SETTLE).await;
     let before = operator.reading().await;
@@ -104,6 +118,7 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
         creation,
         server_cpu,
         created_kib,
+        backups,
         idle,
         resident_kib,
         peak_kib,
@@ -138,8 +153,7 @@ async fn apply(client: &Client, name: &str) {
         "apiVersion": "quorate.dev/v1alpha1",
         "kind": "EtcdCluster",
         "metadata": { "name": name, "namespace": NAMESPACE },
-        // The simulated members do not support TLS.
-        "spec": { "size": 3, "tls": { "peer": { "mode": "Disabled" }, "client": { "mode": "Disabled" } } },
+        "spec": { "size": 3, "backup": backups::policy(SignedDuration::from_hours(12)) },
     }))
     .unwrap();
     Api::namespaced(client.clone(), NAMESPACE).create(&PostParams::default(), &cluster).await.unwrap();

@@ -17,13 +17,16 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
-use quorate_member::guard::protocol::{CLIENT_PORT, GUARD_PORT, METRICS_PORT, PEER_PORT};
+use k8s_openapi::api::core::v1::Secret;
+use quorate_member::guard::protocol::{CLIENT_TLS_PORT, GUARD_PORT, METRICS_PORT, PEER_TLS_PORT};
+use quorate_plan::Side;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
+use tokio_rustls::TlsAcceptor;
 
-use crate::{etcd::GrpcError, pods::Pods};
+use crate::{etcd::GrpcError, pods::Pods, tls::acceptor};
 
 type Reply = Response<BoxBody<Bytes, Infallible>>;
 
@@ -31,29 +34,41 @@ type Reply = Response<BoxBody<Bytes, Infallible>>;
 const PREFIX: usize = 5;
 
 /// Serves a Pod's address until the tasks are dropped.
-pub async fn pod(pods: &Arc<Pods>, address: Ipv4Addr) -> JoinSet<()> {
+pub async fn pod(pods: &Arc<Pods>, address: Ipv4Addr, secret: &Secret) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    for port in [GUARD_PORT, CLIENT_PORT, METRICS_PORT, PEER_PORT] {
+    for (port, side) in [
+        (GUARD_PORT, None),
+        (METRICS_PORT, None),
+        (CLIENT_TLS_PORT, Some(Side::Client)),
+        (PEER_TLS_PORT, Some(Side::Peer)),
+    ] {
         let listener = TcpListener::bind(SocketAddr::from((address, port))).await.unwrap();
-        tasks.spawn(accept(listener, Arc::clone(pods), address));
+        tasks.spawn(accept(listener, side.map(|side| acceptor(secret, side)), Arc::clone(pods), address));
     }
     tasks
 }
 
-async fn accept(listener: TcpListener, pods: Arc<Pods>, address: Ipv4Addr) {
+async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, pods: Arc<Pods>, address: Ipv4Addr) {
     let mut connections = JoinSet::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
         while connections.try_join_next().is_some() {}
         let _ = stream.set_nodelay(true);
-        connections.spawn(connection(stream, Arc::clone(&pods), address));
+        connections.spawn(connection(stream, tls.clone(), Arc::clone(&pods), address));
     }
 }
 
-async fn connection(stream: TcpStream, pods: Arc<Pods>, address: Ipv4Addr) {
+async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, pods: Arc<Pods>, address: Ipv4Addr) {
     let service = service_fn(move |request| handle(Arc::clone(&pods), address, request));
+    let server = auto::Builder::new(TokioExecutor::new());
     // Connection errors do not affect the measurement.
-    let _ = auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
+    let _ = match tls {
+        None => server.serve_connection(TokioIo::new(stream), service).await,
+        Some(tls) => {
+            let Ok(stream) = tls.accept(stream).await else { return };
+            server.serve_connection(TokioIo::new(stream), service).await
+        }
+    };
 }
 
 /// Handles a request. An error closes the connection.

@@ -13,7 +13,7 @@ use kube::{
     api::{ApiResource, DynamicObject},
     runtime::{WatchStreamExt, watcher},
 };
-use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_api::{EtcdBackup, EtcdCluster, EtcdMember};
 use tokio::{
     sync::{broadcast, mpsc},
     task::JoinSet,
@@ -23,8 +23,8 @@ use crate::NAMESPACE;
 
 /// The number of events that a slow reader may lag behind. Events are normally processed as they arrive.
 const BACKLOG: usize = 65_536;
-/// The time allowed for creating all clusters.
-const CREATE_TIMEOUT: Duration = Duration::from_secs(400);
+/// The time allowed for creating or backing up all clusters.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(1200);
 /// The time allowed for the operator to react to an edit. Only an overloaded machine comes close to it.
 const EDIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -75,6 +75,7 @@ impl Watches {
         let watches = Arc::new(Self { events: broadcast::channel(BACKLOG).0, latest: Mutex::default() });
         for kind in [
             ApiResource::erase::<EtcdCluster>(&()),
+            ApiResource::erase::<EtcdBackup>(&()),
             ApiResource::erase::<EtcdMember>(&()),
             ApiResource::erase::<Pod>(&()),
             ApiResource::erase::<PersistentVolumeClaim>(&()),
@@ -124,21 +125,22 @@ impl Watches {
         names
     }
 
-    /// Returns the number of EtcdClusters for which a condition is True.
-    pub fn count(&self, condition: &str) -> usize {
+    /// Returns the number of objects of a kind for which a condition is True.
+    pub fn count(&self, kind: &str, condition: &str) -> usize {
         let latest = self.latest.lock().unwrap();
-        let clusters = latest.iter().filter(|((kind, _), _)| kind == "EtcdCluster");
-        clusters.filter(|(_, object)| has_condition(object, condition)).count()
+        let objects = latest.iter().filter(|((one, _), _)| one == kind);
+        objects.filter(|(_, object)| has_condition(object, condition)).count()
     }
 
-    /// Waits until a condition is True for `count` EtcdClusters. Returns `None` on timeout.
-    pub async fn until(&self, condition: &str, count: usize) -> Option<Instant> {
+    /// Waits until a condition is True for `count` objects of a kind. Returns `None` on timeout.
+    pub async fn until(&self, kind: &str, condition: &str, count: usize) -> Option<Instant> {
         let start = Instant::now();
-        while self.count(condition) < count {
+        while self.count(kind, condition) < count {
             if start.elapsed() > CREATE_TIMEOUT {
                 return None;
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            // Counting thousands of objects takes CPU time from the operator.
+            tokio::time::sleep(start.elapsed().div_f32(100.0).max(Duration::from_millis(20))).await;
         }
         Some(Instant::now())
     }
