@@ -20,7 +20,7 @@ Examples:
   quorate backup choose demo -n prod
 
   # Choose the history of a cluster that is lost
-  quorate backup choose --store s3://my-bucket/etcd --of prod/demo --timeline 5ec4d3e1a294645";
+  quorate backup choose --store s3://etcd --of demo --timeline 5ec4d3e1a294645";
 
 /// The arguments of `quorate backup choose`.
 #[derive(Debug, Args)]
