@@ -19,13 +19,13 @@ use quorate_util::{files, subprocess::quoted};
 
 use super::{
     restore as command,
-    restore::{Bootstrap, MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
+    restore::{MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
 };
 use crate::commands::{
     client::{
         Client,
         local::check_running,
-        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable, serves_clients},
+        restorer::{AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, note_unusable, serves_clients},
         wait,
     },
     cluster_dir,

@@ -2,13 +2,13 @@
 
 use std::{
     io::{IsTerminal, stdin},
-    path::{Path, PathBuf},
+    path::PathBuf,
     time::Duration,
 };
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, manifest::Manifest, validate};
+use quorate_api::{BackupPolicy, BackupSource, BackupStore, EtcdClusterSpec, validate};
 use quorate_backup::{
     Origin, RestoreError, SelectError, Source,
     layout::RecoveryTarget,
@@ -25,9 +25,8 @@ use super::{
 };
 use crate::commands::{
     ClusterArgs,
-    client::restorer::Restorer,
+    client::restorer::{Bootstrap, Restorer},
     exit::{self, CommandError, ExitCode},
-    manifest::added_fields,
     timeout::{AlwaysWaits, Deadline, duration},
 };
 
@@ -151,27 +150,6 @@ impl RestoreArgs {
             optional: false,
             identity: self.identity.spec(),
         })
-    }
-}
-
-/// The `spec.bootstrap.from` of a manifest.
-pub(in crate::commands) struct Bootstrap {
-    from: BackupSource,
-    drill: bool,
-    /// Whether the cluster does not exist yet.
-    is_new: bool,
-}
-
-impl Bootstrap {
-    pub fn of(
-        (text, manifest): &(String, Manifest),
-        file: &Path,
-        is_new: bool,
-    ) -> Result<Option<Self>, CommandError> {
-        let Some(from) = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.clone()) else {
-            return Ok(None);
-        };
-        Ok(Some(Self { from, drill: added_fields(text, file)?.spec.bootstrap.from.drill, is_new }))
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Unlike the requests of [`Client`](super::Client), these carry data, and must work without a reconciler.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use quorate_api::{BackupPolicy, BackupSource};
+use quorate_api::{BackupPolicy, BackupSource, manifest::Manifest};
 use quorate_backup::survivors::Survivors;
 use quorate_hosts::restorer::{Purpose, RestorerError};
 use quorate_plan::{
@@ -13,8 +13,8 @@ use quorate_plan::{
 };
 
 use crate::commands::{
-    backup::restore::Bootstrap,
     exit::{self, CommandError},
+    manifest::added_fields,
     timeout::Deadline,
 };
 
@@ -75,4 +75,25 @@ pub(in crate::commands) struct Subject {
 /// Warns about a survivor that is not a candidate.
 pub(in crate::commands) fn note_unusable(name: &MemberName, error: &RestorerError) {
     exit::note(&format!("cannot use the data of member {name}: {error}"));
+}
+
+/// The `spec.bootstrap.from` of a manifest.
+pub(in crate::commands) struct Bootstrap {
+    pub from: BackupSource,
+    pub drill: bool,
+    /// Whether the cluster does not exist yet.
+    pub is_new: bool,
+}
+
+impl Bootstrap {
+    pub fn of(
+        (text, manifest): &(String, Manifest),
+        file: &Path,
+        is_new: bool,
+    ) -> Result<Option<Self>, CommandError> {
+        let Some(from) = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.clone()) else {
+            return Ok(None);
+        };
+        Ok(Some(Self { from, drill: added_fields(text, file)?.spec.bootstrap.from.drill, is_new }))
+    }
 }

@@ -23,8 +23,8 @@ use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
 use super::{create::Creation, refused, setup::inspect, update::update};
 use crate::commands::{
     Dir, UpArgs,
-    backup::restore::{Bootstrap, RestoreArgs},
-    client::hosts::until,
+    backup::restore::RestoreArgs,
+    client::{hosts::until, restorer::Bootstrap},
     exit::{self, CommandError},
     manifest,
     timeout::Deadline,
