@@ -39,8 +39,9 @@ pub struct Etcd {
 impl Etcd {
     /// Starts a bootstrap member and returns its ID. The first member to start sets the initial member list.
     pub fn bootstrap(&mut self, id: u64, name: &str, list: impl Iterator<Item = (String, String)>) -> u64 {
-        if self.members.is_empty() {
-            self.id = id;
+        // The operator may have started over with new members.
+        if self.members.iter().all(|member| member.name != name) {
+            *self = Self { id, allocated: self.allocated, ..Self::default() };
             for (name, url) in list {
                 let member = self.new_member(name, url, false);
                 self.members.push(member);
