@@ -31,10 +31,12 @@ fn power_cycle_after(
     let mut left: BTreeSet<_> = steps.iter().copied().collect();
     begin();
     let start = Instant::now();
-    while !hosts.leader_status().is_some_and(|(_, status)| status.is("Ready") && done(&status)) {
+    while !left.is_empty()
+        || !hosts.leader_status().is_some_and(|(_, status)| status.is("Ready") && done(&status))
+    {
         assert!(start.elapsed() < SECONDS(400), "steps {left:?} remain: {:#?}", hosts.leader_status());
         sleep(MILLIS(500));
-        for host in (1..=count).filter(|_| hosts.leader_status().is_none()) {
+        for host in 1..=count {
             let step = hosts.sh(host, "cat /run/halted || true");
             if left.remove(&*step) {
                 ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[host]));
@@ -43,7 +45,6 @@ fn power_cycle_after(
             }
         }
     }
-    assert!(left.is_empty(), "the leading agent was never killed after {left:?}");
 }
 
 #[test]
