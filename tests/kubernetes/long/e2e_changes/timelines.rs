@@ -47,6 +47,9 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
         let output = refused(&namespace, &[command, &["--claim=backups"]].concat());
         assert!(output.contains("several timelines") && output.contains(&lost), "{output}");
     }
+    let chosen = namespace.quorate(&["backup", "choose", "demo", "--claim=backups"]);
+    assert!(chosen.contains(&lost), "the other history is named: {chosen}");
+    namespace.quorate(&["backup", "verify", "demo", "--latest", "--claim=backups"]);
     namespace.wait_ready("demo", 3);
     namespace.quorate(&["restore", "demo", "--claim=backups", "--timeline", &lost, "--yes"]);
     assert_eq!(etcdctl(&namespace, &["get", "key", "--print-value-only"]), "kept");
