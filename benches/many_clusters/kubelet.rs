@@ -45,18 +45,19 @@ pub async fn run(client: Client, mut events: mpsc::UnboundedReceiver<WatchEvent>
     while let Some(seen) = events.recv().await {
         while writes.try_join_next().is_some() {}
         let (name, uid) = (seen.object.name_any(), uid(&seen.object).to_owned());
+        let is_member = seen.object.labels().contains_key(labels::MEMBER);
         match (seen.kind(), seen.deleted) {
             ("Pod", true) => {
                 if let Some(pod) = running.remove(&uid) {
                     simulated.stop(pod.address);
                 }
             }
-            ("Pod", false) if seen.object.labels().contains_key(labels::BACKUP_OF) => {
-                if seen.field("/status/phase").is_some_and(|phase| phase == "Pending") {
-                    writes.spawn(status(pods.clone(), name, backups::finished_status(&seen)));
-                }
+            ("Pod", false)
+                if !is_member && seen.field("/status/phase").is_some_and(|phase| phase == "Pending") =>
+            {
+                writes.spawn(status(pods.clone(), name, backups::finished_status(&seen)));
             }
-            ("Pod", false) => match running.get_mut(&uid) {
+            ("Pod", false) if is_member => match running.get_mut(&uid) {
                 None => {
                     allocated += 1;
                     let [high, low] = allocated.to_be_bytes();
