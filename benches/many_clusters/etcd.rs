@@ -99,6 +99,14 @@ impl Etcd {
         self.members.iter().map(member).collect()
     }
 
+    /// Returns the metrics of a member, which is connected to all running peers.
+    pub fn metrics(&self, id: u64) -> String {
+        let peers = self.running.iter().filter(|peer| **peer != id);
+        peers
+            .map(|peer| format!("etcd_network_active_peers{{Local=\"{id:x}\",Remote=\"{peer:x}\"}} 1\n"))
+            .collect()
+    }
+
     /// Updates the leader. A running leader stays in place, and there is no leader without a quorum.
     fn elect(&mut self) {
         let voters = || self.members.iter().filter(|member| !member.learner);

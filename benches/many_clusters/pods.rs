@@ -111,6 +111,11 @@ impl Pods {
         self.with_etcd(address, |etcd, _| etcd.peer_members())
     }
 
+    /// Handles `GET /metrics`.
+    pub fn metrics(&self, address: Ipv4Addr) -> String {
+        self.with_etcd(address, |etcd, id| etcd.metrics(id)).unwrap_or_default()
+    }
+
     /// Handles a gRPC request. Returns `None` if etcd is not running in the Pod.
     pub fn call(&self, address: Ipv4Addr, path: &str, request: &[u8]) -> Option<Result<Vec<u8>, GrpcError>> {
         self.with_etcd(address, |etcd, id| etcd.handle(id, path, request))

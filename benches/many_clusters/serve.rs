@@ -82,6 +82,7 @@ async fn handle(
     Ok(match (&head.method, head.uri.path()) {
         (&Method::GET, "/state") => json(serde_json::to_vec(&pods.guard(address)).unwrap()),
         (&Method::GET, "/members") => json(serde_json::to_vec(&pods.peer_members(address)).unwrap()),
+        (&Method::GET, "/metrics") => Response::new(Full::from(pods.metrics(address)).boxed()),
         (&Method::POST, "/start") if pods.start(address, &body) => plain(200, "ok"),
         (&Method::POST, "/start") => plain(409, "etcd is already running"),
         (&Method::GET, "/readyz") if pods.ready(address) => plain(200, "ok"),
