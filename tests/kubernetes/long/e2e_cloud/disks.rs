@@ -107,7 +107,10 @@ fn small_volumes_are_reported_before_and_after_they_are_full() {
     reported(namespace, "AtRisk", "True FillingUp", "expand the volumes");
     assert!(namespace.status("demo").is("Ready"));
 
-    assert!(write_values(namespace, 400, 1_000_000) < 400);
+    // A write can fail while a quorum still has room.
+    namespace.wait("demo", "the volumes are full", SECONDS(120), |status| {
+        write_values(namespace, 100, 1_000_000) == 0 && status.is("QuorumLost")
+    });
     assert!(!reported(namespace, "QuorumLost", "True MajorityDown", "expand the volumes").contains("revert"));
     let names = namespace.names();
     apply("3Gi");
