@@ -9,7 +9,7 @@ use quorate_member::guard::protocol::SnapshotCredentials;
 use quorate_pki::{Password, Request};
 use quorate_plan::{OPERATOR, Side, auth::ADMIN};
 
-use super::{CLIENT_ENTRIES, ClusterCertificates, EntryNames, PASS_MAX_AGE};
+use super::{CLIENT_ENTRIES, ClusterCertificates, EntryNames};
 use crate::{error::KubernetesError, labels, render};
 
 /// The lifetime of a certificate that a guard borrows. It is checked only when the snapshot starts.
@@ -23,14 +23,12 @@ impl ClusterCertificates<'_> {
         password: Option<Password>,
     ) -> Result<String, KubernetesError> {
         let read = async |name: String, entries: EntryNames| {
-            Ok::<_, KubernetesError>(
-                self.secret(&name, PASS_MAX_AGE).await?.and_then(|secret| entries.of(&secret.held)),
-            )
+            Ok::<_, KubernetesError>(self.secret(&name).await?.and_then(|secret| entries.of(&secret.held)))
         };
         let member_certificate =
             read(labels::member_secret(member), EntryNames::of_member(Side::Client)).await?;
         let stored = read(labels::client_secret(&self.cluster.name_any()), CLIENT_ENTRIES).await?;
-        let credentials = match self.source(Side::Client, PASS_MAX_AGE).await.operator_identity(stored) {
+        let credentials = match self.source(Side::Client).await.operator_identity(stored) {
             OperatorIdentity::Signed(authorities) => authorities.issuer().and_then(|issuer| {
                 let request = Request { common_name: OPERATOR.into(), names: Vec::new() };
                 issuer
@@ -56,7 +54,7 @@ impl ClusterCertificates<'_> {
 
     /// Reads the admin password. Returns `None` if the Secret is missing or holds no admin credentials.
     pub(crate) async fn password(&self) -> Result<Option<Password>, KubernetesError> {
-        let found = self.secret(&labels::login_secret(&self.cluster.name_any()), PASS_MAX_AGE).await?;
+        let found = self.secret(&labels::login_secret(&self.cluster.name_any())).await?;
         Ok(found
             .and_then(|secret| Password::of_login(secret.held.get("username"), secret.held.get("password"))))
     }
@@ -68,7 +66,7 @@ impl ClusterCertificates<'_> {
             return Ok(password);
         }
         let name = labels::login_secret(&self.cluster.name_any());
-        if self.secret(&name, PASS_MAX_AGE).await?.is_some() {
+        if self.secret(&name).await?.is_some() {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }
         let password = known.unwrap_or_else(Password::generate);

@@ -1,13 +1,11 @@
 //! Reads and updates the Secrets in which a cluster keeps its peer CAs and its client CAs.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{Policy, Side};
 
-use super::{ClusterCertificates, SecretView, foreign_secret_message, is_owned, secrets::PASS_MAX_AGE};
+use super::{ClusterCertificates, SecretView, foreign_secret_message, is_owned};
 use crate::{
     error::{KubernetesError, LeafError},
     labels, render,
@@ -15,13 +13,9 @@ use crate::{
 
 impl ClusterCertificates<'_> {
     /// Reads the managed peer or client CAs.
-    pub(super) async fn authorities(
-        &self,
-        side: Side,
-        age: Duration,
-    ) -> Result<Authorities, KubernetesError> {
+    pub(super) async fn authorities(&self, side: Side) -> Result<Authorities, KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
-        Ok(match self.secret(&name, age).await? {
+        Ok(match self.secret(&name).await? {
             None => Authorities::default(),
             Some(secret) if !is_owned(&secret, &self.uid()) => {
                 Authorities::unusable(foreign_secret_message(&name))
@@ -72,7 +66,7 @@ impl ClusterCertificates<'_> {
         side: Side,
     ) -> Result<(String, Option<SecretView>), KubernetesError> {
         let name = labels::authority_secret(&self.cluster.name_any(), side);
-        match self.secret(&name, PASS_MAX_AGE).await? {
+        match self.secret(&name).await? {
             Some(secret) if !is_owned(&secret, &self.uid()) => {
                 Err(KubernetesError::Foreign { kind: "Secret", name })
             }

@@ -13,7 +13,7 @@ use quorate_pki as pki;
 use quorate_plan::{Side, certificates::renewal};
 use tracing::debug;
 
-use super::{ClusterCertificates, secrets::PASS_MAX_AGE};
+use super::{ClusterCertificates, secrets::MAX_AGE};
 use crate::{
     error::KubernetesError,
     labels,
@@ -97,7 +97,7 @@ impl CertificateRequests {
                 }
                 Some(found) => writer.update_certificate(&found, certificate).await?,
             }
-            recheck_after = PASS_MAX_AGE;
+            recheck_after = MAX_AGE;
         }
         self.0.lock().verified = Some((Instant::now() + recheck_after, generation));
         Ok(())
@@ -106,11 +106,10 @@ impl CertificateRequests {
 
 /// Returns whether a certificate must be renewed now, because of its CA.
 async fn needs_new_ca(certificates: &ClusterCertificates<'_>, side: Side, certificate: &Certificate) -> bool {
-    let Ok(Some(files)) = certificates.external_secret(&certificate.spec.secret_name, PASS_MAX_AGE).await
-    else {
+    let Ok(Some(files)) = certificates.external_secret(&certificate.spec.secret_name).await else {
         return false;
     };
-    let given = certificates.ca_bundle(side, PASS_MAX_AGE).await.unwrap_or_default();
+    let given = certificates.ca_bundle(side).await.unwrap_or_default();
     let cas: Vec<_> =
         files.get("ca.crt").into_iter().chain(&given).flat_map(|pem| pki::bundle(pem)).flatten().collect();
     let due = files.get("tls.crt").and_then(|pem| {
@@ -138,7 +137,7 @@ async fn set_secret_owner(
     certificates: &ClusterCertificates<'_>,
     certificate: &Certificate,
 ) -> Result<bool, KubernetesError> {
-    let found = certificates.secret(&certificate.spec.secret_name, PASS_MAX_AGE).await?;
+    let found = certificates.secret(&certificate.spec.secret_name).await?;
     let Some(secret) = found else { return Ok(false) };
     if secret.owner.is_some() {
         return Ok(true);

@@ -1,7 +1,5 @@
 //! Reads and validates externally issued certificates (the TLS modes `Secret` and `CertManager`).
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::ExternalCertificates as Place;
@@ -15,22 +13,20 @@ use crate::{
 };
 
 impl ClusterCertificates<'_> {
-    /// Reads the external peer or client certificates from Secrets that were cached at most `age` ago. Returns them with a
+    /// Reads the external peer or client certificates from their Secrets. Returns them with a
     /// warning about features that do not work with them, or the reason why they are unusable.
     pub(super) async fn external(
         &self,
         side: Side,
         location: &Place,
-        age: Duration,
     ) -> Result<(ExternalFiles, Option<String>), String> {
         let name = self.cluster.name_any();
         let (members, clients) = match location {
             Place::Secrets { members, clients } => (members.clone(), clients.clone()),
             Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_client_secret(&name)),
         };
-        let mut files =
-            ExternalFiles { members: self.key_pair(&members, location, age).await?, clients: None };
-        add_cas(&mut files.members, self.ca_bundle(side, age).await?);
+        let mut files = ExternalFiles { members: self.key_pair(&members, location).await?, clients: None };
+        add_cas(&mut files.members, self.ca_bundle(side).await?);
         let is_issued = matches!(location, Place::Issuer(_));
         if is_issued && files.members.get("ca.crt").is_none_or(String::is_empty) {
             return Err(format!(
@@ -51,7 +47,7 @@ impl ClusterCertificates<'_> {
             .and_then(|certificate| pki::verify(&certificate, &found.authorities.bundle(), usages, now))
             .map_err(|rejection| format!("Secret {members}: {rejection}"))?;
         if side == Side::Client && !(members == clients && found.authorities.issuer().is_some()) {
-            let mut pair = self.key_pair(&clients, location, age).await?;
+            let mut pair = self.key_pair(&clients, location).await?;
             // cert-manager renews each certificate separately, so they can have different CAs for weeks. Of the user's
             // Secrets, only the members' defines which CAs are trusted.
             add_cas(&mut files.members, pair.remove("ca.crt").filter(|_| is_issued));
@@ -69,8 +65,8 @@ impl ClusterCertificates<'_> {
     }
 
     /// Reads `ca.crt`, `tls.crt` and `tls.key` from an external Secret.
-    async fn key_pair(&self, name: &str, location: &Place, age: Duration) -> Result<SecretData, String> {
-        let mut data = self.external_secret(name, age).await?.ok_or_else(|| match location {
+    async fn key_pair(&self, name: &str, location: &Place) -> Result<SecretData, String> {
+        let mut data = self.external_secret(name).await?.ok_or_else(|| match location {
             Place::Secrets { .. } => format!("Secret {name} is missing: create it with the keys ca.crt, tls.crt and tls.key"),
             Place::Issuer(_) => format!("Secret {name} is missing: cert-manager creates it; check `kubectl describe certificate {name}`"),
         })?;
@@ -79,10 +75,10 @@ impl ClusterCertificates<'_> {
     }
 
     /// Reads the CAs that `caBundle` refers to, if it is set.
-    pub(super) async fn ca_bundle(&self, side: Side, age: Duration) -> Result<Option<String>, String> {
+    pub(super) async fn ca_bundle(&self, side: Side) -> Result<Option<String>, String> {
         let Some(bundle) = self.added_tls().side(side).ca_bundle.clone() else { return Ok(None) };
         let (name, key) = (&bundle.secret_name, bundle.key.as_deref().unwrap_or("ca.crt"));
-        let pem = self.external_secret(name, age).await?.and_then(|mut data| data.remove(key));
+        let pem = self.external_secret(name).await?.and_then(|mut data| data.remove(key));
         let pem = pem.ok_or_else(|| {
             format!("spec.tls.{side}.caBundle: Secret {name} is missing, or lacks the key {key}")
         })?;
@@ -91,17 +87,13 @@ impl ClusterCertificates<'_> {
     }
 
     /// Returns the entries of an external Secret. A Secret that the operator manages is an error.
-    pub(super) async fn external_secret(
-        &self,
-        name: &str,
-        age: Duration,
-    ) -> Result<Option<SecretData>, String> {
+    pub(super) async fn external_secret(&self, name: &str) -> Result<Option<SecretData>, String> {
         let cluster = self.cluster.name_any();
         let issued = Side::ALL.map(|side| labels::issued_secret(&cluster, side));
         // The Secrets that cert-manager issues carry the cluster's UID label too.
         let external =
             issued.iter().any(|secret| secret == name) || name == labels::issued_client_secret(&cluster);
-        match self.secret(name, age).await {
+        match self.secret(name).await {
             // Only the label counts. Users may make the cluster the owner of their own Secrets, so that
             // they are deleted with it.
             Ok(Some(secret))

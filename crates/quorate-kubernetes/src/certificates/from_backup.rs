@@ -4,7 +4,7 @@ use kube::ResourceExt;
 use quorate_backup::{ClusterCredentials, pod::FROM_BACKUP};
 use quorate_plan::{Desired, Side, certificates::Source};
 
-use super::{ClusterCertificates, PASS_MAX_AGE, foreign_secret_message, is_owned};
+use super::{ClusterCertificates, foreign_secret_message, is_owned};
 use crate::{error::KubernetesError, labels, render};
 
 fn is_managed(desired: &Desired, side: Side) -> bool {
@@ -23,7 +23,7 @@ impl ClusterCertificates<'_> {
                 continue;
             }
             let name = labels::authority_secret(&self.cluster.name_any(), side);
-            match self.secret(&name, PASS_MAX_AGE).await.map_err(|error| error.to_string())? {
+            match self.secret(&name).await.map_err(|error| error.to_string())? {
                 Some(secret) if !is_owned(&secret, &self.uid()) && !is_owned(&secret, FROM_BACKUP) => {
                     return Err(foreign_secret_message(&name));
                 }
@@ -46,12 +46,12 @@ impl ClusterCertificates<'_> {
         let authorities: Vec<_> =
             credentials.sides().filter(|(side, _)| is_managed(desired, *side)).collect();
         let login = labels::login_secret(&self.cluster.name_any());
-        if credentials.password.is_some() && self.secret(&login, PASS_MAX_AGE).await?.is_none() {
+        if credentials.password.is_some() && self.secret(&login).await?.is_none() {
             self.ensure_password(credentials.password).await?;
         }
         for (side, entries) in authorities {
             let name = labels::authority_secret(&self.cluster.name_any(), side);
-            if self.secret(&name, PASS_MAX_AGE).await?.is_none() {
+            if self.secret(&name).await?.is_none() {
                 self.secrets.create(&render::authority_secret(self.cluster, name, entries)).await?;
             }
         }

@@ -11,7 +11,7 @@ use quorate_plan::{Policy, Side, Sides, Transport, transport::Listen};
 use serde_json::json;
 
 use super::{
-    CACHE_TTL, ClusterCertificates, EntryNames, PASS_MAX_AGE, is_of_member, leaves,
+    ClusterCertificates, EntryNames, is_of_member, leaves,
     trial::{self, Inputs, Verdict},
 };
 use crate::{
@@ -34,7 +34,7 @@ impl ClusterCertificates<'_> {
             self.rejected.lock().remove(&member.identity.key());
             return Ok(None);
         }
-        let inputs = self.inputs(member, CACHE_TTL).await?;
+        let inputs = self.inputs(member).await?;
         let (mut kept, mut rejected, mut delay) = (Vec::new(), Sides::default(), None);
         for side in leaves::sides(&member.object) {
             match Box::pin(self.trial(member, side, &inputs)).await? {
@@ -75,7 +75,7 @@ impl ClusterCertificates<'_> {
         if sides.is_empty() {
             return Ok(());
         }
-        let (inputs, now) = (self.inputs(member, PASS_MAX_AGE).await?, Timestamp::now());
+        let (inputs, now) = (self.inputs(member).await?, Timestamp::now());
         let is_in_use = |side: Side| member.object.spec.transport.get(side).listen != Listen::Plain;
         let works = |side: &Side| {
             let authorities = &inputs.sources.get(*side).authorities;
@@ -128,10 +128,10 @@ impl ClusterCertificates<'_> {
         Request { common_name: holder.to_owned(), names }
     }
 
-    async fn inputs(&self, member: &MemberView, age: Duration) -> Result<Inputs, KubernetesError> {
-        let (peer, client) = futures::join!(self.source(Side::Peer, age), self.source(Side::Client, age));
+    async fn inputs(&self, member: &MemberView) -> Result<Inputs, KubernetesError> {
+        let (peer, client) = futures::join!(self.source(Side::Peer), self.source(Side::Client));
         let name = labels::member_secret(&member.identity.name);
-        let found = self.secret(&name, age).await?;
+        let found = self.secret(&name).await?;
         if found.as_ref().is_some_and(|secret| !is_of_member(secret, member)) {
             return Err(KubernetesError::Foreign { kind: "Secret", name });
         }

@@ -29,7 +29,7 @@ mod transition;
 mod trial;
 mod users;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -38,7 +38,6 @@ use parking_lot::Mutex;
 
 pub(super) use cert_manager::CertificateRequests;
 use entries::{CLIENT_ENTRIES, EntryNames};
-use secrets::{CACHE_TTL, PASS_MAX_AGE};
 pub use secrets::{SecretView, Secrets};
 pub(super) use users::UserSource;
 
@@ -125,9 +124,9 @@ impl ClusterCertificates<'_> {
         self.secrets.writer.stores.clusters.added(&key).spec.tls
     }
 
-    /// Returns a Secret in the cluster's namespace, from the cache if it was read less than `age` ago.
-    async fn secret(&self, name: &str, age: Duration) -> Result<Option<SecretView>, KubernetesError> {
-        Ok(self.secrets.get(&self.namespace(), name, age).await?)
+    /// Returns a Secret in the cluster's namespace, from the cache if it was just read.
+    async fn secret(&self, name: &str) -> Result<Option<SecretView>, KubernetesError> {
+        Ok(self.secrets.get(&self.namespace(), name, secrets::MAX_AGE).await?)
     }
 
     /// Creates or updates the client Secret if client TLS is enabled.
@@ -135,9 +134,9 @@ impl ClusterCertificates<'_> {
         if desired.tls.client == Source::None {
             return Ok(());
         }
-        let source = self.source(Side::Client, PASS_MAX_AGE).await;
+        let source = self.source(Side::Client).await;
         let name = labels::client_secret(&self.cluster.name_any());
-        let found = self.secret(&name, PASS_MAX_AGE).await?;
+        let found = self.secret(&name).await?;
         // A status condition reports both cases, and the members keep running.
         let no_certificate = source.authorities.issuer().is_none() && source.clients.is_none();
         if no_certificate || found.as_ref().is_some_and(|secret| !is_owned(secret, &self.uid())) {
@@ -202,7 +201,7 @@ impl ClusterCertificates<'_> {
         if *desired.tls.get(side) == Source::None && listening.is_empty() {
             return;
         }
-        let source = self.source(side, PASS_MAX_AGE).await;
+        let source = self.source(side).await;
         let mut certificates = source.authorities.observed();
         certificates.shortcoming.clone_from(&source.warning);
         known.ca_changes.get_mut(side).clone_from(&source.change);
@@ -217,7 +216,7 @@ impl ClusterCertificates<'_> {
             {
                 certificates.problem.get_or_insert(cause);
             }
-            match self.secret(&name, PASS_MAX_AGE).await {
+            match self.secret(&name).await {
                 Ok(Some(secret)) if !is_of_member(&secret, member) => {
                     certificates.problem.get_or_insert_with(|| foreign_secret_message(&name));
                 }
@@ -239,7 +238,7 @@ impl ClusterCertificates<'_> {
         }
         if side == Side::Client {
             let name = labels::client_secret(&self.cluster.name_any());
-            match self.secret(&name, PASS_MAX_AGE).await {
+            match self.secret(&name).await {
                 Ok(None) => {}
                 Ok(Some(secret)) if is_owned(&secret, &self.uid()) => {
                     certificates

@@ -22,14 +22,11 @@ use crate::{
     render::SecretData,
 };
 
-/// The maximum age of a cached Secret in a cluster's reconcile pass.
-pub(super) const PASS_MAX_AGE: Duration = Duration::from_secs(5);
-/// The maximum age of a cached Secret in the member controller. Older entries are evicted.
-///
-/// This exceeds the interval between the reconcile passes of an idle cluster, so only those passes read its
-/// Secrets. Stale entries are safe: the API server rejects a write that is based on one, and a pass that
-/// finds an outdated Secret queues the member.
-pub(super) const CACHE_TTL: Duration = Duration::from_secs(75);
+/// How long a Secret is cached: for a reconcile pass, and for the members that are reconciled after it. An idle cluster thus
+/// needs no memory for its Secrets. The API server rejects a write that is based on a stale entry.
+pub(super) const MAX_AGE: Duration = Duration::from_secs(5);
+/// A fleet has too many entries to scan after each read.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The parts of a Secret that the operator reads. The `Debug` output omits the values.
 #[derive(Clone)]
@@ -66,11 +63,18 @@ impl SecretView {
     }
 }
 
+/// The result of a read or write.
+struct Cached {
+    at: Instant,
+    ttl: Duration,
+    /// `None` if the Secret does not exist.
+    secret: Option<SecretView>,
+}
+
 /// Reads and writes Secrets through a cache.
 pub struct Secrets {
     pub(super) writer: ApiWriter,
-    /// The result of each read or write, with its time. `None` records that the Secret does not exist.
-    cache: Mutex<BTreeMap<Key, (Instant, Option<SecretView>)>>,
+    cache: Mutex<BTreeMap<Key, Cached>>,
     /// When old entries were last evicted.
     evicted: Mutex<Instant>,
 }
@@ -92,15 +96,12 @@ impl Secrets {
         age: Duration,
     ) -> Result<Option<SecretView>, CallError> {
         let key = Key::new(namespace, name);
-        let known = self.cache.lock().get(&key).cloned();
-        match known {
-            Some((at, secret)) if at.elapsed() < age => Ok(secret),
-            _ => {
-                let found = self.writer.secret(namespace, name).await?.map(SecretView::of);
-                self.cache_result(key, found.clone());
-                Ok(found)
-            }
+        if let Some(cached) = self.cache.lock().get(&key).filter(|cached| cached.at.elapsed() < age) {
+            return Ok(cached.secret.clone());
         }
+        let sent = Instant::now();
+        let found = self.writer.secret(namespace, name).await?.map(SecretView::of);
+        Ok(self.cache_result(key, sent, found, age))
     }
 
     /// Creates a Secret.
@@ -158,7 +159,7 @@ impl Secrets {
             let is_intended = from.is_none() || from == secret.cluster_uid.as_deref();
             free && is_intended && secret.identity.cluster == cluster.metadata.name && !is_owned(secret, &uid)
         };
-        match self.get(&namespace, name, PASS_MAX_AGE).await?.filter(orphaned) {
+        match self.get(&namespace, name, MAX_AGE).await?.filter(orphaned) {
             Some(secret) => self.set_owner(&secret.identity, &uid, owner).await,
             None => Ok(()),
         }
@@ -180,7 +181,7 @@ impl Secrets {
     fn cache_write(&self, key: Key, written: Result<Secret, CallError>) -> Result<(), CallError> {
         match written {
             Ok(secret) => {
-                self.cache_result(key, Some(SecretView::of(secret)));
+                self.cache_result(key, Instant::now(), Some(SecretView::of(secret)), MAX_AGE);
                 Ok(())
             }
             Err(error) => {
@@ -190,14 +191,29 @@ impl Secrets {
         }
     }
 
-    fn cache_result(&self, key: Key, secret: Option<SecretView>) {
+    /// Caches the result of a request that was sent at `sent`, and returns the newest known state of the Secret.
+    fn cache_result(
+        &self,
+        key: Key,
+        sent: Instant,
+        secret: Option<SecretView>,
+        ttl: Duration,
+    ) -> Option<SecretView> {
         let (mut all, mut evicted, now) = (self.cache.lock(), self.evicted.lock(), Instant::now());
-        // A fleet has thousands of entries, which are too many to scan after each read.
-        if now - *evicted > PASS_MAX_AGE {
-            all.retain(|_, (at, _)| now - *at < CACHE_TTL);
+        // A write may have overtaken the request.
+        let version = |secret: &Option<SecretView>| secret.as_ref().map(|secret| secret.identity.version);
+        if let Some(cached) = all.get(&key)
+            && cached.at > sent
+            && version(&cached.secret) > version(&secret)
+        {
+            return cached.secret.clone();
+        }
+        if now - *evicted > EVICTION_INTERVAL {
+            all.retain(|_, cached| now - cached.at < cached.ttl);
             *evicted = now;
         }
-        all.insert(key, (now, secret));
+        all.insert(key, Cached { at: now, ttl, secret: secret.clone() });
+        secret
     }
 }
 
@@ -206,6 +222,34 @@ mod tests {
     use k8s_openapi::ByteString;
 
     use super::*;
+
+    fn secrets() -> Secrets {
+        let server = tower::service_fn(|_| {
+            std::future::pending::<kube::Result<axum::http::Response<kube::client::Body>>>()
+        });
+        Secrets::new(ApiWriter::new(kube::Client::new(server, "ns"), Default::default()))
+    }
+
+    fn version(version: u64) -> SecretView {
+        SecretView {
+            identity: Identity { version, ..Identity::default() },
+            ..SecretView::of(Secret::default())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_slow_read_does_not_undo_a_write() {
+        let (secrets, earlier) = (secrets(), Instant::now().checked_sub(MAX_AGE).unwrap());
+        let cache = |sent, secret| {
+            secrets
+                .cache_result(Key::new("ns", "ca"), sent, secret, MAX_AGE)
+                .map(|secret| secret.identity.version)
+        };
+        assert_eq!(cache(Instant::now(), Some(version(2))), Some(2));
+        assert_eq!(cache(earlier, Some(version(1))), Some(2));
+        assert_eq!(cache(earlier, None), Some(2));
+        assert_eq!(cache(Instant::now(), None), None, "a later read finds that the Secret was deleted");
+    }
 
     #[test]
     fn debug_output_omits_the_values() {

@@ -1,6 +1,6 @@
 //! Determines the certificate source that is in use, and stores its [`SourceRecord`] in a Secret.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -9,7 +9,7 @@ use quorate_pki::{self as pki, Authorities, Entries};
 use quorate_plan::{Desired, Side, certificates::Source, transport::AuthorityId};
 
 use super::{
-    CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames, PASS_MAX_AGE, SecretView, is_owned, leaves,
+    CLIENT_ENTRIES, ClusterCertificates, EntryNames, SecretView, is_owned, leaves,
     source::{CertificateSource, MemberTrust},
     transition::{Candidate, Cas, SourceRecord},
 };
@@ -53,10 +53,10 @@ struct Findings {
 }
 
 impl ClusterCertificates<'_> {
-    /// Returns the peer or client certificate source, from Secrets that were cached at most `age` ago. A failure is
-    /// recorded as a problem instead of being returned, because running members do not depend on the source.
-    pub(super) async fn source(&self, side: Side, age: Duration) -> CertificateSource {
-        let source = match Box::pin(self.resolve(side, age)).await {
+    /// Returns the peer or client certificate source. A failure is recorded as a problem instead of being returned,
+    /// because running members do not depend on the source.
+    pub(super) async fn source(&self, side: Side) -> CertificateSource {
+        let source = match Box::pin(self.resolve(side)).await {
             Ok(resolved) => resolved.source,
             Err(error) => CertificateSource::of(Authorities::unusable(error.to_string())),
         };
@@ -67,7 +67,7 @@ impl ClusterCertificates<'_> {
     pub(crate) async fn ensure_sources(&self, desired: &Desired) -> Result<(), KubernetesError> {
         for side in Side::ALL {
             if desired.tls.get(side).under_tls() || self.member_trust(side).by_all.is_some() {
-                let resolved = Box::pin(self.resolve(side, PASS_MAX_AGE)).await?;
+                let resolved = Box::pin(self.resolve(side)).await?;
                 self.store_record(side, resolved.record.as_ref()).await?;
                 if matches!(resolved.requested, Requested::NewManagedCa) {
                     self.add_authority(side).await?;
@@ -79,7 +79,7 @@ impl ClusterCertificates<'_> {
 
     /// Lets the CA `id` issue the certificates from now on.
     pub(crate) async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        let Resolved { record, current, requested, .. } = Box::pin(self.resolve(side, CACHE_TTL)).await?;
+        let Resolved { record, current, requested, .. } = Box::pin(self.resolve(side)).await?;
         let Some(mut record) = record else {
             return self.change_authorities(side, Authorities::appointing(id)).await;
         };
@@ -96,7 +96,7 @@ impl ClusterCertificates<'_> {
 
     /// Stops trusting the CA `id`. The key of a managed CA is deleted.
     pub(crate) async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<(), KubernetesError> {
-        let Resolved { record, source, .. } = Box::pin(self.resolve(side, CACHE_TTL)).await?;
+        let Resolved { record, source, .. } = Box::pin(self.resolve(side)).await?;
         let Some(mut record) = record else {
             return self.change_authorities(side, Authorities::without(id)).await;
         };
@@ -112,11 +112,10 @@ impl ClusterCertificates<'_> {
         self.store_record(side, Some(&record)).await
     }
 
-    async fn resolve(&self, side: Side, age: Duration) -> Result<Resolved, KubernetesError> {
+    async fn resolve(&self, side: Side) -> Result<Resolved, KubernetesError> {
         let (now, trust) = (Timestamp::now(), self.member_trust(side));
-        let in_use = self.in_use(side, &trust, age, now).await?;
-        let (requested, Findings { problem, warning }) =
-            self.requested(side, &in_use, &trust, age, now).await?;
+        let in_use = self.in_use(side, &trust, now).await?;
+        let (requested, Findings { problem, warning }) = self.requested(side, &in_use, &trust, now).await?;
         let InUse { record, managed, candidate: current, .. } = in_use;
         let follow = |mut record: SourceRecord, desired: &Candidate| {
             let change = if trust.by_all.is_some() {
@@ -164,7 +163,6 @@ impl ClusterCertificates<'_> {
         &self,
         side: Side,
         trust: &MemberTrust,
-        age: Duration,
         now: Timestamp,
     ) -> Result<InUse, KubernetesError> {
         let mut record = match Tls::requested_source(self.cluster.spec.tls.as_ref(), side) {
@@ -180,7 +178,7 @@ impl ClusterCertificates<'_> {
         let managed = if is_external && self.requests_external(side) {
             Authorities::default()
         } else {
-            self.authorities(side, age).await?
+            self.authorities(side).await?
         };
         let mut candidate = match copy {
             Some(files) => Candidate::external(side, files, now),
@@ -197,7 +195,6 @@ impl ClusterCertificates<'_> {
         side: Side,
         in_use: &InUse,
         trust: &MemberTrust,
-        age: Duration,
         now: Timestamp,
     ) -> Result<(Requested, Findings), KubernetesError> {
         let Some(location) = Tls::external_source(self.cluster.spec.tls.as_ref(), side) else {
@@ -210,7 +207,7 @@ impl ClusterCertificates<'_> {
             return Ok((requested, Findings { problem: observed.problem, warning: None }));
         };
         let unusable = |problem, warning| Ok((Requested::Unusable, Findings { problem, warning }));
-        let (files, warning) = match self.external(side, &location, age).await {
+        let (files, warning) = match self.external(side, &location).await {
             Ok(found) => found,
             Err(reason) => return unusable(Some(reason), None),
         };
@@ -252,7 +249,7 @@ impl ClusterCertificates<'_> {
         if !self.enables_authentication() || self.lacks_role {
             return Ok(None);
         }
-        let secret = self.secret(&labels::client_secret(&self.cluster.name_any()), CACHE_TTL).await?;
+        let secret = self.secret(&labels::client_secret(&self.cluster.name_any())).await?;
         let stored = secret
             .and_then(|secret| pki::Certificate::read(secret.held.get(CLIENT_ENTRIES.certificate)?).ok());
         Ok(stored.filter(|stored| stored.until > now && stored.common_name != next.operator).map(|stored| {
@@ -273,7 +270,7 @@ impl ClusterCertificates<'_> {
         let mut issuers = BTreeSet::new();
         for member in self.members().iter().filter(|member| !member.object.spec.discarded) {
             let name = &member.identity.name;
-            let secret = self.secret(&labels::member_secret(name), CACHE_TTL).await?;
+            let secret = self.secret(&labels::member_secret(name)).await?;
             let leaf =
                 secret.and_then(|secret| leaves::observe_member_leaf(name, &secret.held, side, authorities));
             issuers.extend(leaf.map(|leaf| leaf.issuer));
@@ -294,7 +291,7 @@ impl ClusterCertificates<'_> {
     ) -> Result<Cas, KubernetesError> {
         let mut bundles = vec![managed.bundle()];
         for member in self.members() {
-            let secret = self.secret(&labels::member_secret(&member.identity.name), CACHE_TTL).await?;
+            let secret = self.secret(&labels::member_secret(&member.identity.name)).await?;
             bundles.extend(
                 secret.and_then(|mut secret| secret.held.remove(EntryNames::of_member(side).authorities)),
             );
@@ -304,9 +301,8 @@ impl ClusterCertificates<'_> {
         Ok(all.filter(|(id, _)| trust.all_accept(id)).collect())
     }
 
-    /// Only the operator writes this Secret, so the cache is up to date.
     async fn record_secret(&self) -> Result<Option<SecretView>, KubernetesError> {
-        self.secret(&labels::source_secret(&self.cluster.name_any()), CACHE_TTL).await
+        self.secret(&labels::source_secret(&self.cluster.name_any())).await
     }
 
     async fn stored_record(&self, side: Side) -> Result<Option<SourceRecord>, KubernetesError> {

@@ -17,7 +17,7 @@ use quorate_plan::{
 };
 
 use super::{
-    CACHE_TTL, CLIENT_ENTRIES, ClusterCertificates, EntryNames, SecretView,
+    CLIENT_ENTRIES, ClusterCertificates, EntryNames, SecretView,
     handshake::{Handshake, handshake},
     leaves,
     source::CertificateSource,
@@ -166,16 +166,13 @@ impl ClusterCertificates<'_> {
         let (name, source, files) =
             (&member.identity.name, inputs.sources.get(side), EntryNames::of_member(side));
         let Some(pod) = self.running_pod(member) else { return Ok(None) };
-        let data = self
-            .secret(&labels::member_secret(name), CACHE_TTL)
-            .await?
-            .map(|secret| secret.held)
-            .unwrap_or_default();
+        let data =
+            self.secret(&labels::member_secret(name)).await?.map(|secret| secret.held).unwrap_or_default();
         let (Some(address), Some(own)) = (&pod.address, files.of(&data)) else { return Ok(None) };
         // Peers also connect with their certificates, so etcd is asked to accept its own.
         let client = match side {
             Side::Peer => None,
-            Side::Client => self.secret(&labels::client_secret(&self.cluster.name_any()), CACHE_TTL).await?,
+            Side::Client => self.secret(&labels::client_secret(&self.cluster.name_any())).await?,
         };
         let client = client.and_then(|secret| CLIENT_ENTRIES.of(&secret.held));
         let stored = leaves::stored_certificate(&data, files, &source.authorities);

@@ -12,7 +12,7 @@ use quorate_pki::{
 };
 use quorate_plan::{Policy, Scheme, Side};
 
-use super::{CACHE_TTL, ClusterCertificates, SecretView, Secrets};
+use super::{ClusterCertificates, SecretView, Secrets};
 use crate::{
     cache::users::UserView,
     labels::{self, restore_of},
@@ -100,7 +100,7 @@ impl ClusterCertificates<'_> {
     /// Returns the inputs for user Secrets. Returns `None` if some member does not trust the signing CA yet,
     /// the password cannot be read, or the cluster has no status.
     pub(crate) async fn of_users(&self, with_passwords: bool) -> Option<UserSource> {
-        let source = self.source(Side::Client, CACHE_TTL).await;
+        let source = self.source(Side::Client).await;
         let password = if with_passwords { Some(self.password().await.ok()??) } else { None };
         let members = &self.cluster.status.as_ref()?.members;
         let plain = with_passwords

@@ -33,6 +33,9 @@ use crate::{
 const NAME: &str = "clusters";
 /// The retry delays after failed passes.
 const BACKOFF: BackOff = BackOff { first: Duration::from_millis(500), longest: Duration::from_secs(30) };
+/// How often at most a pass is followed by a reconciliation of all members, which renews their certificates. The members
+/// then use the Secrets that the pass has read, and need no requests if nothing is missing.
+const MEMBER_RESYNC: Duration = Duration::from_secs(20);
 /// How many busy clusters keep their member connections open between passes. When hundreds of clusters are
 /// created at once, keeping all connections would use most of the operator's memory.
 const MAX_CONNECTED_BUSY: usize = 8;
@@ -53,6 +56,14 @@ pub(crate) struct ClusterController {
     pub metrics: Arc<Metrics>,
     /// The state behind `/healthz`.
     pub health: Arc<Health>,
+}
+
+impl ClusterController {
+    fn enqueue_members(&self, cluster: &Key) {
+        for member in self.shared.writer.stores.members.of_cluster(&cluster.namespace, &cluster.name) {
+            self.queue.enqueue_member(member.identity.key());
+        }
+    }
 }
 
 /// Runs the cluster controller. Returns only if `events` is closed or a cluster's task panics.
@@ -88,9 +99,7 @@ pub(crate) async fn run(
             .clusters
             .get(&key.namespace, &key.name)
             .filter(|view| !view.identity.deleting);
-        for member in shared.writer.stores.members.of_cluster(&key.namespace, &key.name) {
-            queue.enqueue_member(member.identity.key());
-        }
+        controller.enqueue_members(&key);
         let uid = existing.map(|view| view.identity.uid.clone());
         if let Some((old, task)) = known.get(&key) {
             if uid.as_ref() == Some(old) && !task.is_finished() {
@@ -157,6 +166,7 @@ impl Task {
             recorder,
             before: None,
             began: Instant::now(),
+            resynced: Instant::now(),
             is_published: true,
             unpublished: None,
         };
@@ -175,6 +185,8 @@ struct TaskDriver {
     /// Whether the EtcdCluster shows the result of that pass.
     is_published: bool,
     unpublished: Option<Unpublished>,
+    /// When all members were last enqueued.
+    resynced: Instant,
 }
 
 impl Driver<KubernetesPlatform> for TaskDriver {
@@ -219,6 +231,10 @@ impl Driver<KubernetesPlatform> for TaskDriver {
     fn end(&mut self, _: &KubernetesPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
         if self.is_published {
             self.unpublished = None;
+        }
+        if self.resynced.elapsed() >= MEMBER_RESYNC {
+            self.resynced = Instant::now();
+            self.task.controller.enqueue_members(&self.task.key);
         }
         let before = self.before.take();
         if let Ok(pass) = result {

@@ -1,10 +1,10 @@
 //! Runs the member controller, which keeps every member's Pod and PVC in place. It needs no quorum.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc};
 
 use futures::FutureExt;
 use quorate_telemetry::metrics::Metrics;
-use tokio::{sync::mpsc, time::sleep};
+use tokio::sync::mpsc;
 
 use super::apply::MemberController;
 use crate::{
@@ -12,9 +12,6 @@ use crate::{
     controllers::reconcile::{Controller, triggers},
     error::KubernetesError,
 };
-
-/// How often every member is reconciled without an event. This needs no requests if nothing is missing.
-const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs the member controller. Members are reconciled independently, so a failing member delays no other.
 pub async fn run(
@@ -24,10 +21,7 @@ pub async fn run(
     workers: usize,
 ) {
     let (controller, shared) = (&controller, &controller.state);
-    let due = triggers(events, || async move {
-        sleep(RESYNC_INTERVAL).await;
-        shared.writer.stores.members.keys()
-    });
+    let due = triggers(events, pending);
     let reconcile = |key: Key| {
         async move {
             let result = controller.reconcile(&key).await;
