@@ -140,7 +140,7 @@ impl Edits<'_> {
 
     /// Waits until the cluster's status is Ready with the given size.
     async fn settled(&self, name: &str, size: i64) {
-        for _ in 0..3_000 {
+        for _ in 0..30_000 {
             let cluster = self.watches.get("EtcdCluster", name).expect("the cluster does not exist");
             let conditions = cluster.data["status"]["conditions"].as_array().cloned().unwrap_or_default();
             let ready = conditions

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_etcd::http::Http;
+use kube::{Client, Config};
 use quorate_test::bench::report::process;
 
 use crate::server::{Running, Server, free_ports, spawn, tail};
@@ -15,7 +15,7 @@ use crate::server::{Running, Server, free_ports, spawn, tail};
 /// The environment variable that selects a different binary to measure, such as the one in an image.
 const BINARY: &str = "QUORATE_BENCH_PROGRAM";
 /// The timeout of an HTTP request to the operator.
-const DEADLINE: Duration = Duration::from_secs(5);
+const DEADLINE: Duration = Duration::from_secs(30);
 /// The time that the operator may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -27,8 +27,7 @@ pub fn command() -> Command {
 /// A running operator.
 pub struct Operator {
     child: Running,
-    http: Http,
-    address: String,
+    http: Client,
     log: PathBuf,
 }
 
@@ -63,7 +62,8 @@ impl Operator {
             "operator",
         );
         let log = server.dir().join("operator.log");
-        let operator = Self { child, http: Http::new(), address, log };
+        let http = Client::try_from(Config::new(format!("http://{address}").parse().unwrap())).unwrap();
+        let operator = Self { child, http, log };
         let start = Instant::now();
         while operator.get("/readyz").await.is_none() {
             assert!(start.elapsed() < READY_TIMEOUT, "the operator is not ready: {}", operator.log());
@@ -111,8 +111,8 @@ impl Operator {
     }
 
     async fn get(&self, path: &str) -> Option<String> {
-        let reply = self.http.get(&format!("http://{}{path}", self.address), DEADLINE).await.ok()?;
-        (reply.status == 200).then(|| String::from_utf8_lossy(&reply.body).into_owned())
+        let request = hyper::Request::get(path).body(Vec::new()).unwrap();
+        tokio::time::timeout(DEADLINE, self.http.request_text(request)).await.ok()?.ok()
     }
 }
 
