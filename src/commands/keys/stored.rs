@@ -10,17 +10,22 @@ use futures::{
 };
 use quorate_api::BackupSource;
 use quorate_backup::{
-    EtcdBinaries, Origin, PastState, layout::RecoveryTarget, meant_timeline, newest_timeline, pod,
-    progress_text, store::Store, timeline::Refusal,
+    EtcdBinaries, Origin, PastState,
+    layout::RecoveryTarget,
+    meant_timeline, newest_timeline, pod, progress_text,
+    store::Store,
+    timeline::{Refusal, check_version},
 };
 use quorate_keys::{
     Members, pages,
     transfer::{Loaded, Message},
 };
+use quorate_member::binary::{version_in, version_line};
 use quorate_plan::ClusterId;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc::{self, Sender},
+    task::spawn_blocking,
     time::timeout,
 };
 
@@ -125,6 +130,7 @@ async fn produce<Guard>(
         send(Message::Own(revision)).await;
     }
     let ScratchEtcd { binaries, scratch, guard: _guard } = scratch_etcd.await?;
+    check_readable(&origin, binaries.etcd.clone()).await?;
     let on_progress =
         |stage, done, total| _ = sender.try_send(Ok(Message::Progress(progress_text(stage, done, total))));
     let state = PastState::open(&origin, &binaries, &scratch, &on_progress).await?;
@@ -135,6 +141,16 @@ async fn produce<Guard>(
         send(Message::Page(page)).await;
     }
     Ok(())
+}
+
+/// Refuses a backup that is too new for `etcd`, as after a downgrade, before it is downloaded.
+async fn check_readable(origin: &Origin, etcd: PathBuf) -> Result<(), CommandError> {
+    let Origin::Backup(_, found, _) = origin else { return Ok(()) };
+    let version = spawn_blocking(move || version_in(&version_line(&etcd, "--version").ok()?)?.parse().ok());
+    // Without a version, the check of the downloaded file decides.
+    let Ok(Some(version)) = version.await else { return Ok(()) };
+    check_version(&found.manifest.etcd_version, version)
+        .map_err(|refusal| CommandError::refused(&[refusal.to_string()]))
 }
 
 /// Returns the requested revision, if it belongs to the running cluster. Refuses if two histories could be meant.

@@ -56,6 +56,10 @@ fn a_downgrade_is_followed_by_a_backup() {
         &["cannot read its data"],
     );
     up.wait("a new backup is taken", SECONDS(400), |status| status.is("BackedUp"));
+    for command in [&["restore", "--yes", "--at"][..], &["diff", "--from"]] {
+        let earlier = up.command(&[command, &["1", "--prefix", "key", "--timeline", &id(&up)]].concat());
+        assert_contains_all(&assert_exit_code(&earlier, 3), &["cannot read its data"]);
+    }
     assert_restored_after_a_loss(&up, store.path());
 }
 
