@@ -18,7 +18,8 @@ use super::observe::Clients;
 pub(super) fn start(question: Comparison, clients: &Clients) -> Option<JoinHandle<Divergence>> {
     let voters: Option<Vec<_>> =
         question.members.iter().map(|(name, _)| Some((name.clone(), clients.get(name)?.clone()))).collect();
-    Some(tokio::spawn(run(question, voters?)))
+    // Boxed, because a finished task keeps the memory of its future until the next pass takes the result.
+    Some(tokio::spawn(Box::pin(run(question, voters?))))
 }
 
 /// Hashes one voter at a time. A member applies no writes while it hashes, so the others must form the
