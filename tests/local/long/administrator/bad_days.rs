@@ -17,10 +17,8 @@ pub const ROOMY: &str = "size=2g";
 
 impl Administrator {
     pub fn jump_clock(&mut self, hours: i64) -> Checked {
-        // To that clock, certificates would have expired or not be valid yet.
-        if self.production.manifest.tls != Tls::Off && !(0..=24).contains(&hours) {
-            return Ok(());
-        }
+        // etcd keeps the real time, and certificates tolerate only two hours of difference.
+        let hours = if self.production.manifest.tls == Tls::Off { hours } else { hours.clamp(-1, 2) };
         self.set_clock(hours * 3600);
         (0..3).try_for_each(|_| self.write())?;
         self.model.action_ended();
