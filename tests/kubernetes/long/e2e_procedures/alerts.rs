@@ -99,7 +99,9 @@ fn repair_the_store(site: &Site) {
     terminal.diagnose("EtcdBackupFailed", "SignatureDoesNotMatch");
     terminal.diagnose("EtcdChangesNotRecorded", "SignatureDoesNotMatch");
     site.create_store_secret();
-    terminal.step(FAILED, "quorate backup");
+    for command in ["backup list", "backup choose", "backup CLUSTER"] {
+        terminal.step(FAILED, command);
+    }
     terminal.run(FAILED);
     site.wait_healthy();
 }
