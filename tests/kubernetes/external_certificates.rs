@@ -112,7 +112,7 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     eventually("the certificate is still used", || {
         member_files(&namespace, "server.crt").iter().all(|file| *file == short.certificate)
     });
-    assert!(namespace.status("demo").is("Ready"));
+    namespace.wait_ready("demo", 3);
     let status = namespace.status("demo");
     assert!(status.members.iter().all(|member| member.peer_url.starts_with("https://")), "{status:?}");
 
