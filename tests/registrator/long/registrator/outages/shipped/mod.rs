@@ -44,6 +44,8 @@ fn check_docker_run(shell: &Shell, block: &str) {
         command = command.replace(" -ip=", &format!(" {OUTPUTS} -ip="));
     }
     shell.run(&command);
+    // The routes do not show this, because the keys of the previous command may still serve them.
+    shell.wait_for_keys("registrator");
     assert_no_request_fails(&BOTH, || {
         shell.run(&format!("docker stop registrator; docker rm registrator; {command}"));
         shell.wait_for_takeover("registrator");

@@ -17,6 +17,8 @@ use super::{
     traffic::OUTPUTS,
 };
 
+const TAKEOVER: &str = "found existing keys";
+
 pub fn page(path: &str) -> Guide {
     Guide(Page::read(path))
 }
@@ -84,9 +86,18 @@ impl Shell {
 
     /// Waits until a registrator's container has taken over from its predecessor.
     pub fn wait_for_takeover(&self, container: &str) {
+        self.wait_for_log(container, &[TAKEOVER]);
+    }
+
+    /// Waits until a registrator's container has keys that a successor can take over.
+    pub fn wait_for_keys(&self, container: &str) {
+        self.wait_for_log(container, &[TAKEOVER, "added: "]);
+    }
+
+    fn wait_for_log(&self, container: &str, any_of: &[&str]) {
         until_ok(|| {
             let log = self.run(&format!("docker logs {container} 2>&1"));
-            equal(log.contains("found existing keys"), true).map_err(|_| log)
+            equal(any_of.iter().any(|text| log.contains(text)), true).map_err(|_| log)
         });
     }
 
