@@ -17,6 +17,7 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
+mod changes;
 mod members;
 mod nodes;
 mod process;
@@ -34,10 +35,11 @@ use quorate_test::{
 
 type Section = fn(&mut Report);
 
-const SECTIONS: [(&str, Section); 11] = [
+const SECTIONS: [(&str, Section); 12] = [
     ("footprint", footprint),
     ("start", members::start),
     ("pods", members::deleted_pods),
+    ("changes", changes::measure),
     ("drain", members::drain),
     ("busy", resources::busy_node),
     ("requests", requests::measure),
