@@ -39,7 +39,7 @@ impl Policy {
             json!({}),
             resource,
         );
-        policy.wait(namespace, "mutated");
+        policy.wait(namespace, "a: mutated");
         policy
     }
 
