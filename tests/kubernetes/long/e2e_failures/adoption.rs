@@ -65,7 +65,8 @@ fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
     let namespace = TestNamespace::with_cluster("quorate-namespace", 3);
     namespace.delete_all_with_data(&namespace.names()[..2]);
     namespace.wait("demo", "QuorumLost", SECONDS(20), |status| status.is("QuorumLost"));
-    namespace.kubectl.must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=60s"], "");
+    // The namespace controller needs several rate-limited passes, and also deletes the namespaces of other tests.
+    namespace.kubectl.must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=300s"], "");
 }
 
 #[test]
