@@ -39,7 +39,7 @@ macro_rules! sections {
         pub struct $name {
             $($(#[$attribute])* #[serde(default, skip_serializing_if = "is_default")] pub $field: $type,)*
             #[cfg_attr(debug_assertions, serde(default, skip_serializing_if = "is_default"))]
-            #[cfg_attr(not(debug_assertions), serde(skip))]
+            #[cfg_attr(not(debug_assertions), serde(skip), allow(dead_code, reason = "only for tests"))]
             #[cfg_attr(all(debug_assertions, not(test)), schemars(skip))]
             pub(crate) test_only: Option<String>,
         }
