@@ -122,9 +122,18 @@ pub fn find(name: &MemberName, dir: &Path) -> Result<Option<ProcessId>, FileErro
 /// other.
 #[expect(clippy::disallowed_methods, reason = "the path is only displayed")]
 pub fn find_elsewhere(name: &MemberName, dir: &Path) -> Result<Option<(i32, PathBuf)>, FileError> {
-    let found =
-        of_member(name)?.into_iter().map(|process| process.pid).find(|pid| !has_working_dir(*pid, dir));
-    Ok(found.map(|pid| (pid, fs::read_link(working_dir(pid)).unwrap_or(working_dir(pid)))))
+    for ProcessId { pid, .. } in of_member(name)? {
+        if runs_outside(pid, dir)? {
+            return Ok(Some((pid, fs::read_link(working_dir(pid)).unwrap_or(working_dir(pid)))));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether the process is still running, and is not known to have this working directory.
+fn runs_outside(pid: i32, dir: &Path) -> Result<bool, FileError> {
+    // The order matters: an exiting process loses its command line before its working directory.
+    Ok(!has_working_dir(pid, dir) && !command_line(pid)?.is_empty())
 }
 
 /// Returns whether this directory is the working directory of the process, even under a different path.
@@ -155,11 +164,15 @@ fn of_member(name: &MemberName) -> Result<Vec<ProcessId>, FileError> {
 fn with_argument(desired: impl Fn(&[u8]) -> bool) -> Result<Vec<ProcessId>, FileError> {
     let mut found = Vec::new();
     for pid in files::names(Path::new("/proc"))?.iter().flat_map(|name| name.parse::<i32>()) {
-        if read_proc(&format!("{pid}/cmdline"))?.split(|byte| *byte == 0).any(&desired) {
+        if command_line(pid)?.split(|byte| *byte == 0).any(&desired) {
             found.extend(ProcessId::of(pid, Timestamp::now())?);
         }
     }
     Ok(found)
+}
+
+fn command_line(pid: i32) -> Result<Vec<u8>, FileError> {
+    read_proc(&format!("{pid}/cmdline"))
 }
 
 /// Reads a file in `/proc`. The result is empty if the process has exited, or is hidden because it is another user's.
@@ -272,5 +285,19 @@ pub(super) mod tests {
         child.kill().unwrap();
         child.wait().unwrap();
         assert_eq!(find_elsewhere(&name, &copy), None);
+    }
+
+    #[test]
+    fn a_process_that_exits_after_it_was_found_is_not_a_copy() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut child = stand_in(&MemberName(format!("exiting-{}", std::process::id())), dir.path());
+        let pid = i32::try_from(child.id()).unwrap();
+        child.kill().unwrap();
+        while start_ticks(pid).unwrap().is_some() {
+            assert!(!runs_outside(pid, dir.path()).unwrap(), "while it exits");
+        }
+        assert!(!runs_outside(pid, dir.path()).unwrap(), "as a zombie");
+        child.wait().unwrap();
+        assert!(!runs_outside(pid, dir.path()).unwrap(), "after it was reaped");
     }
 }
