@@ -6,6 +6,9 @@
 //! A field is omitted while it has its default value, so older releases see nothing of it until it is used. A field
 //! that holds a section needs `null_is_default`, because a manifest may leave the section empty.
 
+// `KubeSchema` copies each struct without its lint attributes, so this one cannot be on the field.
+#![cfg_attr(not(debug_assertions), allow(dead_code, reason = "only debug builds read `test_only`"))]
+
 pub(crate) mod certificates;
 mod extended;
 pub(crate) mod extra_backups;
@@ -39,7 +42,7 @@ macro_rules! sections {
         pub struct $name {
             $($(#[$attribute])* #[serde(default, skip_serializing_if = "is_default")] pub $field: $type,)*
             #[cfg_attr(debug_assertions, serde(default, skip_serializing_if = "is_default"))]
-            #[cfg_attr(not(debug_assertions), serde(skip), allow(dead_code, reason = "only for tests"))]
+            #[cfg_attr(not(debug_assertions), serde(skip))]
             #[cfg_attr(all(debug_assertions, not(test)), schemars(skip))]
             pub(crate) test_only: Option<String>,
         }
