@@ -103,7 +103,8 @@ impl Machine {
                      device=$(findmnt -no SOURCE failed); losetup -c $device; blockdev --flushbufs $device\n"
                 ) + &each("mount --bind failed $m/data"),
                 unmount("cluster/"),
-                &["input/output error"],
+                // ext4 may report a missing block as a lack of memory.
+                &["input/output error", "cannot allocate memory"],
             ),
             (Fault::FullDisk, Scope::All) => (
                 format!("for _ in $(seq 100); do {shrink} && exit; sleep 0.1; done; exit 1"),
