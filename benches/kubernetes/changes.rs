@@ -63,8 +63,10 @@ fn delete_a_volume(namespace: &TestNamespace) {
 }
 
 fn delete_all_pods(namespace: &TestNamespace) {
-    namespace.kubectl.must(&["delete", "pods", "--all"], "");
+    // kubectl 1.32 can mistake a recreated Pod for the deleted one, and wait for it forever.
+    namespace.kubectl.must(&["delete", "pods", "--all", "--wait=false"], "");
+    let recreated = |name: &str| namespace.pod_uid(name).is_some() && namespace.pod_ready(name);
     namespace.wait("demo", "the Pods are recreated", HANG_TIMEOUT, |status| {
-        status.is("Ready") && status.members.iter().all(|member| namespace.pod_ready(&member.name))
+        status.is("Ready") && status.members.iter().all(|member| recreated(&member.name))
     });
 }
