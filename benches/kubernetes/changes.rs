@@ -63,10 +63,8 @@ fn delete_a_volume(namespace: &TestNamespace) {
 }
 
 fn delete_all_pods(namespace: &TestNamespace) {
-    // kubectl 1.32 can mistake a recreated Pod for the deleted one, and wait for it forever.
     namespace.kubectl.must(&["delete", "pods", "--all", "--wait=false"], "");
-    let recreated = |name: &str| namespace.pod_uid(name).is_some() && namespace.pod_ready(name);
     namespace.wait("demo", "the Pods are recreated", HANG_TIMEOUT, |status| {
-        status.is("Ready") && status.members.iter().all(|member| recreated(&member.name))
+        status.is("Ready") && status.members.iter().all(|member| namespace.pod_recreated(&member.name))
     });
 }

@@ -251,6 +251,12 @@ impl TestNamespace {
         conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
     }
 
+    /// Returns whether a deleted Pod has a ready successor. Use this with `--wait=false`: kubectl 1.32 can mistake
+    /// the successor for the deleted Pod, and wait forever.
+    pub fn pod_recreated(&self, name: &str) -> bool {
+        self.pod_uid(name).is_some() && self.pod_ready(name)
+    }
+
     /// Returns the EtcdMembers.
     pub fn members(&self) -> Vec<EtcdMember> {
         let list = self.wait_for(self.api::<EtcdMember>().list(&ListParams::default()));
