@@ -7,6 +7,7 @@ use quorate_plan::{MemberId, Membership, Step, World, maintenance::NOSPACE};
 
 use super::{
     auth::{AuthCache, password_for},
+    links,
     maintenance::Maintenance,
     observe::{Clients, preferred_client},
     platform::Platform,
@@ -65,6 +66,13 @@ pub(super) async fn run_step<P: Platform>(
     if matches!(step, Step::Remove { .. } | Step::Discard { .. }) {
         platform.confirm(step).await.map_err(refused)?;
     }
+    // etcd defers a membership change while the member that received it counts too few connected voters.
+    let after_change = |client, result| async move {
+        if let Err(Failure { class: Class::RetryAfter(_), .. }) = result {
+            Box::pin(links::reconnect(platform, clients, world, client)).await;
+        }
+        accept_done(result)
+    };
     let done_by_platform = match step {
         Step::Reserve { name, serial, recipe: template, admission, predecessor } => {
             match world.incarnations.iter().find(|member| Some(&member.name) == predecessor.as_ref()) {
@@ -102,7 +110,8 @@ pub(super) async fn run_step<P: Platform>(
             return accept_done(client_for(clients, world, None)?.update_peer_url(*id, peer_url).await);
         }
         Step::AddLearner { peer_url, .. } => {
-            return accept_done(client_for(clients, world, None)?.add_learner(peer_url).await.map(drop));
+            let client = client_for(clients, world, None)?;
+            return after_change(client, client.add_learner(peer_url).await.map(drop)).await;
         }
         Step::Promote { id, .. } => return accept_done(client_for(clients, world, None)?.promote(*id).await),
         Step::MoveLeader { from, to, .. } => {
@@ -133,7 +142,8 @@ pub(super) async fn run_step<P: Platform>(
         }
         // Send the request to another member: the removed member could exit before it responds.
         Step::Remove { id, .. } | Step::Retire { id, .. } => {
-            return accept_done(client_for(clients, world, Some(*id))?.remove(*id).await);
+            let client = client_for(clients, world, Some(*id))?;
+            return after_change(client, client.remove(*id).await).await;
         }
     };
     done_by_platform.map_err(refused)

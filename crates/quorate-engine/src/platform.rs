@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use quorate_etcd::{Credentials, Endpoint};
+use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind, Record,
@@ -150,6 +150,15 @@ pub trait Platform {
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Starts saving a snapshot from a member. Later observations report the result.
     fn snapshot(&self, name: &MemberName, to: Minor) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Reopens a stream of the follower `name`, through a caller that the follower's peer port accepts.
+    fn reopen_stream(
+        &self,
+        _name: &MemberName,
+        client: &MemberClient,
+        stream: IdleStream,
+    ) -> impl Future<Output = Result<(), Box<dyn Error + Send + Sync>>> {
+        async move { Ok(stream.reopen(client).await?) }
+    }
     /// Creates a CA for the cluster. The first CA of `side` signs immediately. An additional CA is only
     /// trusted at first, and there is at most one such CA.
     fn add_authority(&self, side: Side) -> impl Future<Output = Result<(), Self::Error>>;

@@ -153,7 +153,7 @@ impl Http {
             .await
     }
 
-    async fn send_with_deadline(
+    pub(crate) async fn send_with_deadline(
         &self,
         side: Side,
         request: Request<Full<Bytes>>,

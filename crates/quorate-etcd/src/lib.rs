@@ -33,6 +33,7 @@ mod public;
 mod ranges;
 mod replay;
 pub mod snapshot;
+mod stream;
 
 pub use call::{Call, PATIENCE};
 pub use causes::chain;
@@ -51,3 +52,4 @@ pub use metrics::{active_peers, report_in_metrics};
 pub use peer::PeerMember;
 pub use ranges::{Entry, GuardedChange, KeyRange, Page};
 pub use replay::{Pipeline, PipelineError};
+pub use stream::{IdleStream, ReopenError};

@@ -10,7 +10,7 @@
 //! A member that is in service is never taken out, and only peers that are serving count.
 //!
 //! Both waits end once no DNS cache can be the cause, because etcd's report only proves a connection, not its absence: a vote
-//! that times out on a previous address after the connection was made clears the report until one of the members restarts.
+//! that times out on a previous address after the connection was made clears the report until the members connect again.
 //! If the followers really are apart, one of them stops serving after the transfer, and the quorum check keeps the former leader.
 
 use std::{collections::BTreeSet, time::Duration};
@@ -21,7 +21,7 @@ use crate::{
     decision::{Decision, WaitingOn},
     name::{MemberId, MemberName},
     view::{ListedMember, View, view_of},
-    world::{Process, World, waited},
+    world::{Incarnation, Process, Report, World, waited},
 };
 
 /// How long a member's previous address may be cached: twice the 30 s of AKS and kube-dns, because caches are layered.
@@ -49,6 +49,23 @@ pub fn withheld(world: &World, now: Timestamp) -> Vec<MemberName> {
         is_returning(&view, entry) && (!entry.serving(world) || missing(&view, entry).is_some())
     };
     view.voters.iter().filter(waits).filter_map(|entry| Some(entry.incarnation?.name.clone())).collect()
+}
+
+/// Returns the serving followers that are missing from the `active` peers of the member with the report `of`. The leader is
+/// never included, because reconnecting it would interrupt the replication.
+pub fn marked_inactive<'w>(
+    world: &'w World,
+    of: &Report,
+    active: &BTreeSet<MemberId>,
+) -> Vec<(&'w Incarnation, MemberId)> {
+    let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
+    reports
+        .filter(|(_, report)| {
+            report.ready && report.cluster_id == of.cluster_id && report.leader != Some(report.id)
+        })
+        .map(|(member, report)| (member, report.id))
+        .filter(|(_, id)| *id != of.id && !active.contains(id))
+        .collect()
 }
 
 /// Returns why a voter that is serving does not enter service yet.

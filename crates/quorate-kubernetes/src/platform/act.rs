@@ -1,11 +1,12 @@
 //! Carries out the reconciler's steps on the Kubernetes objects of one cluster.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, error::Error, sync::Arc};
 
 use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember, EtcdMemberSpec, Storage};
 use quorate_engine::{Observed, Platform};
+use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::Password;
 use quorate_plan::{
@@ -189,6 +190,17 @@ impl Platform for KubernetesPlatform {
 
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
         Box::pin(self.request_snapshot(name, to)).await
+    }
+
+    /// Asks the guard, because the operator has no peer certificate if the CA is external.
+    async fn reopen_stream(
+        &self,
+        name: &MemberName,
+        _: &MemberClient,
+        stream: IdleStream,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
+        Ok(self.shared.guards.reconnect(pod.as_deref(), &name.0, &member.identity.uid, stream).await?)
     }
 
     fn backlog(&self) -> Option<Backlog> {

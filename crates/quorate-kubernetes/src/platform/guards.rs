@@ -8,7 +8,7 @@ use std::{
 
 use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
-use quorate_etcd::{PATIENCE, http::Http};
+use quorate_etcd::{IdleStream, PATIENCE, http::Http};
 use quorate_member::guard::protocol::{
     GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
 };
@@ -127,6 +127,17 @@ impl Guards {
         request: &TakeSealedSnapshot,
     ) -> Result<(), GuardError> {
         self.post(pod, name, uid, "sealed-snapshot", serde_json::to_vec(request).unwrap_or_default()).await
+    }
+
+    /// Tells the guard to reopen a stream of its member.
+    pub(crate) async fn reconnect(
+        &self,
+        pod: Option<&PodView>,
+        name: &str,
+        uid: &str,
+        stream: IdleStream,
+    ) -> Result<(), GuardError> {
+        self.post(pod, name, uid, "reconnect", serde_json::to_vec(&stream).unwrap_or_default()).await
     }
 
     async fn post(

@@ -1,5 +1,5 @@
-//! The guard's HTTP server: `GET /state`, `GET /lineage`, `GET /ready`, `POST /start`, `POST /snapshot` and
-//! `POST /sealed-snapshot`.
+//! The guard's HTTP server: `GET /state`, `GET /lineage`, `GET /ready`, `POST /start`, `POST /snapshot`,
+//! `POST /sealed-snapshot` and `POST /reconnect`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use quorate_etcd::Credentials;
+use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient, http::Http};
 use quorate_plan::version::Minor;
 use quorate_util::files;
 use serde::de::DeserializeOwned;
@@ -43,6 +43,7 @@ pub(super) async fn serve(
         .route("/start", post(start))
         .route("/snapshot", post(snapshot))
         .route("/sealed-snapshot", post(sealed_snapshot))
+        .route("/reconnect", post(reconnect))
         .layer(DefaultBodyLimit::max(LIMIT))
         .with_state(shared)
         .route("/ready", get(async move || status_code(readiness.probe().await)));
@@ -117,6 +118,18 @@ fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> 
         .and_then(|etcd| Precheck::of(assignment.version, &assignment.options, etcd, shared.markers.data()));
     shared.snapshots.begin_after(precheck, url.to_owned(), credentials, to);
     StatusCode::ACCEPTED
+}
+
+async fn reconnect(
+    State(shared): State<Arc<SharedState>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<(), Refusal> {
+    let stream: IdleStream = read(&shared, &headers, &body, "reconnect")?;
+    // etcd accepts the member's certificate from the Pod's address, but not necessarily from loopback.
+    let endpoint = Endpoint::at(&shared.assignment.peer_url);
+    let client = MemberClient::new(endpoint, Http::with(shared.credentials()), None);
+    stream.reopen(&client).await.map_err(|error| (StatusCode::BAD_GATEWAY, format!("{error}\n")))
 }
 
 /// Checks that the bearer token is the member's UID, and parses the body. `kind` names the request in errors.

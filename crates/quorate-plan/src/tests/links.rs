@@ -79,3 +79,17 @@ fn a_new_pod_enters_service_once_it_reaches_the_serving_voters() {
     assert_eq!((new().status().ready_members, new().condition("Degraded").status), (2, "False".into()));
     restarting_leader(new()).waits_for("waiting before taking down");
 }
+
+#[test]
+fn only_serving_followers_are_reconnected() {
+    for (case, world, expected) in [
+        ("the follower serves", cluster(3, 3), vec![MemberId(3)]),
+        ("it does not serve", cluster(3, 3).change(3, unready), vec![]),
+        ("it is down", cluster(3, 3).dead(3), vec![]),
+        ("it leads", cluster(3, 3).led_by(3), vec![]),
+    ] {
+        let first = world.incarnations.iter().find(|member| member.name == name(1)).unwrap();
+        let found = links::marked_inactive(&world, first.report.as_ref().unwrap(), &[MemberId(2)].into());
+        assert_eq!(Vec::from_iter(found.into_iter().map(|(_, id)| id)), expected, "{case}");
+    }
+}

@@ -97,7 +97,7 @@ impl Login {
         })
     }
 
-    fn call<T>(
+    pub(super) fn call<T>(
         &self,
         endpoint: &Endpoint,
         request: impl AsyncFnOnce(&mut Client) -> Result<T, Error>,

@@ -4,6 +4,7 @@
 
 pub mod client;
 pub mod hosts;
+pub mod inactive_peers;
 pub mod isolation;
 pub mod kubernetes;
 pub mod local;
@@ -82,18 +83,36 @@ pub trait Platform {
     fn diagnostics(&self) -> String;
 }
 
+const STEPS: [(&str, Step); 9] = [
+    ("create", |scenario| scenario.create()),
+    ("add-user", |scenario| scenario.add_user()),
+    ("scale-out", |scenario| scenario.scale(5)),
+    ("scale-in", |scenario| scenario.scale(3)),
+    ("replace", |scenario| scenario.replace()),
+    ("restart", |scenario| scenario.restart()),
+    ("back-up", |scenario| scenario.back_up()),
+    ("restore", |scenario| scenario.restore()),
+    ("recover", |scenario| scenario.recover()),
+];
+
 /// Runs the scenario.
 pub fn run(platform: &mut dyn Platform, setup: Setup) {
-    run_steps(platform, setup, &[], false);
+    run_steps(platform, &STEPS, setup, &[], false);
 }
 
 /// Runs the scenario with TLS, authentication and more `fields` in the spec. While the cluster keeps its data, no condition may
 /// report a fault, and no member may restart without a request.
 pub fn run_strictly(platform: &mut dyn Platform, fields: &'static [&'static str]) {
-    run_steps(platform, Setup { tls: true, auth: true }, fields, true);
+    run_steps(platform, &STEPS, Setup { tls: true, auth: true }, fields, true);
 }
 
-fn run_steps(platform: &mut dyn Platform, setup: Setup, fields: &'static [&'static str], is_strict: bool) {
+fn run_steps(
+    platform: &mut dyn Platform,
+    steps: &[(&str, Step)],
+    setup: Setup,
+    fields: &'static [&'static str],
+    is_strict: bool,
+) {
     let mut scenario = Scenario {
         platform,
         setup,
@@ -104,18 +123,7 @@ fn run_steps(platform: &mut dyn Platform, setup: Setup, fields: &'static [&'stat
         admin: Login::None,
         user: None,
     };
-    let steps: [(&str, Step); 9] = [
-        ("create", |scenario| scenario.create()),
-        ("add-user", |scenario| scenario.add_user()),
-        ("scale-out", |scenario| scenario.scale(5)),
-        ("scale-in", |scenario| scenario.scale(3)),
-        ("replace", |scenario| scenario.replace()),
-        ("restart", |scenario| scenario.restart()),
-        ("back-up", |scenario| scenario.back_up()),
-        ("restore", |scenario| scenario.restore()),
-        ("recover", |scenario| scenario.recover()),
-    ];
-    for (name, step) in steps {
+    for &(name, step) in steps {
         let start = Instant::now();
         println!("--- step {name}");
         let outcome = catch_unwind(AssertUnwindSafe(|| {
@@ -152,7 +160,7 @@ type Step = fn(&mut Scenario<'_>);
 struct Scenario<'p> {
     platform: &'p mut dyn Platform,
     setup: Setup,
-    /// The fields of the spec besides those of `setup`.
+    /// The fields of the spec besides those of `setup`. They may include `tls`.
     fields: &'static [&'static str],
     /// The status after the last step.
     status: ClusterStatus,
@@ -296,7 +304,8 @@ impl Scenario<'_> {
             "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}"
         };
         let auth = self.setup.auth.then_some("auth: {mode: Enabled}");
-        [tls].into_iter().chain(auth).chain(self.fields.iter().copied()).collect()
+        let tls = self.fields.iter().all(|field| !field.starts_with("tls:")).then_some(tls);
+        tls.into_iter().chain(auth).chain(self.fields.iter().copied()).collect()
     }
 
     fn processes(&self) -> BTreeMap<String, String> {

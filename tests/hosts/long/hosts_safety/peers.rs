@@ -1,6 +1,9 @@
-//! Followers that reach the leader but not each other, as while a DNS cache has their previous addresses.
+//! The faults between members that a DNS cache with their previous addresses causes.
 
-use quorate_test::hosts::Hosts;
+use quorate_test::{
+    hosts::Hosts,
+    scenario::{hosts::HOSTS, inactive_peers},
+};
 
 use super::processes;
 
@@ -26,4 +29,9 @@ fn the_leader_is_not_restarted_until_the_followers_reach_each_other() {
     followers.iter().for_each(|host| _ = hosts.sh(*host, "nft delete table ip peers"));
     hosts.wait("the restart is done", |status| status.is("Ready") && status.operation.is_none());
     assert_ne!(processes(&hosts)[leader - 1], before[leader - 1]);
+}
+
+#[test]
+fn members_change_although_etcd_has_marked_peers_as_inactive() {
+    inactive_peers::run(&mut Hosts::prepare(HOSTS), &[]);
 }

@@ -16,6 +16,7 @@ use quorate_test::{
     keys::assert_no_key_is_exposed,
     kubernetes::namespace::{TestNamespace, addresses, secret},
     load::Load,
+    scenario::inactive_peers,
     tree::tool,
     users::app,
 };
@@ -252,4 +253,18 @@ fn the_source_of_certificates_changes_without_plain_text() {
     wait_for_cas(&namespace, &mount, [&manager.root(), &managed]);
     assert_no_failed_write(load);
     assert_no_key_is_exposed(kubectl, "quorate-system");
+}
+
+/// The operator has no peer certificate of its own, and the members' certificate is not valid on loopback.
+#[test]
+fn members_change_although_etcd_has_marked_peers_as_inactive() {
+    const TLS: &str =
+        "tls: {peer: {mode: CertManager, issuerRef: {name: ours}, certificate: {omitShortNames: true}}}";
+    let mut namespace = TestNamespace::new("quorate-inactive-peers");
+    let manager = CertManager::start(&namespace);
+    manager.manage_ca("ours", "self-signed", "Always");
+    namespace.apply("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{TLS}"));
+    namespace.wait_ready("demo", 3);
+    drop(manager);
+    inactive_peers::run(&mut namespace, &[TLS]);
 }

@@ -4,6 +4,7 @@ mod divergence;
 mod explain;
 mod faults;
 mod guard;
+mod inactive_peers;
 mod join;
 mod maintenance;
 mod repair;

@@ -1,0 +1,136 @@
+//! Membership changes while etcd has marked connected peers as inactive (etcd#14523).
+//!
+//! In production, a message to a Pod's previous address times out. Here a listener of the test takes the place of that address.
+
+use std::{
+    fs,
+    io::Read,
+    net::{TcpListener, TcpStream, UdpSocket},
+    path::PathBuf,
+    process::Command,
+    thread::sleep,
+};
+
+use etcd_client::MemberAddOptions;
+use quorate_plan::status::MemberStatus;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{Platform, Scenario, Setup, Step, eventually, run_steps};
+use crate::{SECONDS, hosts::succeeded};
+
+/// Repairs a member and scales in, with authentication and the TLS settings in `fields`.
+pub fn run(platform: &mut dyn Platform, fields: &'static [&'static str]) {
+    let steps: [(&str, Step); 3] =
+        [("create", |scenario| scenario.create()), ("repair", repair), ("scale-in", scale_in)];
+    run_steps(platform, &steps, Setup { tls: true, auth: true }, fields, false);
+}
+
+/// Neither of the two remaining voters accepts a learner, and a restart of either would be an outage.
+fn repair(scenario: &mut Scenario<'_>) {
+    let (leader, [survivor, lost]) = (scenario.leader(), followers(scenario));
+    let processes = || [&leader, &survivor].map(|member| Etcd::of(member).pid);
+    let before = processes();
+    mark_inactive(scenario, [(&leader, &survivor), (&survivor, &leader)]);
+    Etcd::of(&lost).lose_data();
+    scenario.wait_ready(3, |status| status.members.iter().all(|member| member.name != lost.name));
+    scenario.expect_members(3, 2);
+    assert_eq!(processes(), before, "a voter was restarted");
+}
+
+/// The leader refuses a removal, because it counts too few of the voters that stay.
+fn scale_in(scenario: &mut Scenario<'_>) {
+    let (leader, [first, second]) = (scenario.leader(), followers(scenario));
+    scenario.scale(5);
+    mark_inactive(scenario, [(&leader, &first), (&leader, &second)]);
+    scenario.scale(3);
+}
+
+fn followers(scenario: &Scenario<'_>) -> [MemberStatus; 2] {
+    let mut members = scenario.status.members.clone();
+    members.retain(|member| member.name != scenario.leader().name);
+    members.try_into().unwrap()
+}
+
+/// Makes the first member of each pair mark the second as inactive.
+fn mark_inactive(scenario: &Scenario<'_>, pairs: [(&MemberStatus, &MemberStatus); 2]) {
+    let messages = pairs.map(|(from, to)| hold_message(scenario, from, to));
+    // etcd rejects a change for 5 s after any new connection. A later rejection proves the mark.
+    sleep(SECONDS(7));
+    drop(messages);
+    sleep(SECONDS(2));
+    for (member, _) in pairs {
+        let added = scenario.admin.call(&scenario.platform.endpoint(member), async |client| {
+            client.member_add(["http://127.0.0.1:1"], Some(MemberAddOptions::new().with_is_learner())).await
+        });
+        let refusal = added.expect_err("the fault was not produced");
+        assert!(refusal.contains("unhealthy cluster"), "{refusal}");
+    }
+}
+
+/// Returns the connection of a message that fails when the connection is dropped. etcd sends a message in a request of its own
+/// while the streams are down, and tries a plaintext peer URL first.
+fn hold_message(scenario: &Scenario<'_>, from: &MemberStatus, to: &MemberStatus) -> TcpStream {
+    let endpoint = scenario.platform.endpoint(from);
+    let route = UdpSocket::bind("0.0.0.0:0").unwrap();
+    route.connect(endpoint.url.trim_start_matches("https://")).unwrap();
+    let listener = TcpListener::bind((route.local_addr().unwrap().ip(), 0)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let id = u64::from_str_radix(to.id.as_ref().unwrap(), 16).unwrap();
+    let set_urls = |urls: Vec<String>| {
+        scenario.admin.call(&endpoint, async |client| client.member_update(id, urls).await)
+    };
+    let is_message = |connection: &mut TcpStream| {
+        let mut head = [0; 1024];
+        connection.set_read_timeout(Some(SECONDS(1))).unwrap();
+        let length = connection.read(&mut head).unwrap_or(0);
+        let head = String::from_utf8_lossy(&head[..length]);
+        head.starts_with("POST /raft ") && head.contains(from.id.as_ref().unwrap())
+    };
+    let message = eventually("a message is sent to the listener", || {
+        set_urls(vec![format!("http://{}", listener.local_addr().unwrap()), to.peer_url.clone()])?;
+        Etcd::of(from).interrupt_streams(from.peer_url.rsplit_once(':').unwrap().1);
+        let mut connections = listener.incoming().map_while(Result::ok);
+        connections.find_map(|mut one| is_message(&mut one).then_some(one)).ok_or("no message".into())
+    });
+    drop(listener);
+    eventually("the peer URL is restored", || set_urls(vec![to.peer_url.clone()]));
+    message
+}
+
+/// A member's process as this machine sees it, also in a Pod or on a test host.
+struct Etcd {
+    pid: i32,
+    data: PathBuf,
+}
+
+impl Etcd {
+    fn of(member: &MemberStatus) -> Self {
+        let name = format!("--name={}\0", member.name);
+        let found = fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
+            let flags = fs::read_to_string(entry.path().join("cmdline")).ok()?;
+            let data = flags.split('\0').find_map(|flag| flag.strip_prefix("--data-dir=/"))?;
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            (flags.contains(&name) && flags.contains(&member.peer_url))
+                .then(|| Self { pid, data: entry.path().join("root").join(data) })
+        });
+        found.expect("the member runs")
+    }
+
+    /// Resets the connections to the peer port for a few heartbeats, which is too short for an election.
+    fn interrupt_streams(&self, port: &str) {
+        let script = format!(
+            "for _ in $(seq 8); do ss --kill --tcp state established sport = :{port}; sleep 0.03; done"
+        );
+        let arguments = ["--net", "--target", &self.pid.to_string(), "sh", "-ec", &script];
+        succeeded(Command::new("nsenter").args(arguments).output().unwrap());
+    }
+
+    fn lose_data(&self) {
+        let pid = Pid::from_raw(self.pid).unwrap();
+        kill_process(pid, Signal::STOP).unwrap();
+        let removed = fs::remove_dir_all(self.data.join("member"));
+        // Quorate may be quicker to kill a member that has no data.
+        let _ = kill_process(pid, Signal::KILL);
+        removed.unwrap();
+    }
+}
