@@ -24,7 +24,6 @@ impl Drop for NamespaceCleanup {
 
 #[test]
 fn the_getting_started_guide_runs() {
-    quorate_test::volumes::keep_open();
     let name = format!("{NAMESPACE}-{}", std::process::id());
     let _cleanup = NamespaceCleanup(name.clone());
     let dir = tempfile::tempdir().unwrap();

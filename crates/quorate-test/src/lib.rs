@@ -54,7 +54,6 @@ pub mod terminal;
 pub mod tree;
 pub mod up;
 pub mod users;
-pub mod volumes;
 pub mod voters;
 
 use std::time::Duration;

@@ -52,7 +52,6 @@ pub struct TestNamespace {
 impl TestNamespace {
     /// Creates a namespace that enforces the restricted Pod Security Standard.
     pub fn new(prefix: &str) -> Self {
-        crate::volumes::keep_open();
         let kubectl = Namespace::create(prefix);
         let label = "pod-security.kubernetes.io/enforce=restricted";
         kubectl.must(&["label", "namespace", kubectl.name(), label], "");

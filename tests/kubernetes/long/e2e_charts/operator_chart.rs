@@ -1,6 +1,6 @@
 //! The cases of [`crate::operator_chart`] that run in the suite `e2e-charts`.
 
-use quorate_test::{kubectl::Namespace, volumes};
+use quorate_test::kubectl::Namespace;
 
 use crate::operator_chart::{
     BACKUP_CRD, USER_CRD, etcdctl, name, pods,
@@ -10,7 +10,6 @@ use crate::operator_chart::{
 
 #[test]
 fn a_chart_from_git_is_installed_upgraded_rolled_back_and_reinstalled() {
-    volumes::keep_open();
     let (clusters, _other) = (Namespace::create("quorate-helm-git"), RemovedOperator::remove());
     let (release, copy) = (Release::new(release::helm()), release::chart_without_links());
     let chart = copy.path().to_str().unwrap();

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use quorate_test::{keys, kubectl::Namespace, volumes};
+use quorate_test::{keys, kubectl::Namespace};
 
 use crate::operator_chart::{
     BACKUP_CRD, USER_CRD,
@@ -22,7 +22,6 @@ fn is_outdated(namespace: &Namespace) -> bool {
 #[test]
 fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let helm = release::helm();
-    volumes::keep_open();
     let start = Instant::now();
     let done = |description: &str| println!("{:5.1} s  {description}", start.elapsed().as_secs_f64());
     let clusters = Namespace::create("quorate-helm-clusters");
