@@ -6,7 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_test::{HANG_TIMEOUT, SECONDS, kubernetes::namespace::TestNamespace, load::connect};
+use quorate_test::{
+    SECONDS,
+    kubectl::{TIMEOUT_FLAG, WAIT_TIMEOUT},
+    kubernetes::namespace::TestNamespace,
+    load::connect,
+};
 
 use crate::tls::{DISABLED, TLS_MIGRATION_TIMEOUT};
 
@@ -27,8 +32,8 @@ pub fn until<T: Debug>(description: &str, observe: impl Fn() -> T, done: impl Fn
             return seen;
         }
         assert!(
-            start.elapsed() < HANG_TIMEOUT,
-            "{description}: timed out after {HANG_TIMEOUT:?}, last value: {seen:?}"
+            start.elapsed() < WAIT_TIMEOUT,
+            "{description}: timed out after {WAIT_TIMEOUT:?}, last value: {seen:?}"
         );
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -43,7 +48,7 @@ pub fn has_key(namespace: &TestNamespace, key: &str) -> bool {
 }
 
 pub fn delete(namespace: &TestNamespace) {
-    namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");
+    namespace.kubectl.must(&["delete", "etcd", "demo", TIMEOUT_FLAG], "");
     until("the Pods were deleted", || namespace.pods(), Vec::is_empty);
     until("the EtcdMembers were deleted", || namespace.members(), Vec::is_empty);
 }

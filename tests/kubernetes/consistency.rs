@@ -3,10 +3,7 @@
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, GetOptions};
-use quorate_test::{kubernetes::namespace::TestNamespace, load::connect};
-
-/// How long a member may take to catch up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+use quorate_test::{kubectl::WAIT_TIMEOUT, kubernetes::namespace::TestNamespace, load::connect};
 
 /// Returns a member's cluster ID, and its data hash and key count at `revision`.
 async fn fingerprint(client: &mut Client, revision: i64) -> Result<(u64, u32, i64), etcd_client::Error> {
@@ -36,7 +33,7 @@ pub fn assert_one_state(namespace: &TestNamespace, description: &str) {
         });
         match response {
             Some(response) => break response,
-            None => assert!(start.elapsed() < CATCH_UP_TIMEOUT, "{description}: not all of {urls:?} respond"),
+            None => assert!(start.elapsed() < WAIT_TIMEOUT, "{description}: not all of {urls:?} respond"),
         }
         std::thread::sleep(Duration::from_millis(200));
     };

@@ -13,6 +13,7 @@ use quorate_api::EtcdCluster;
 use quorate_kubernetes::labels;
 use quorate_test::{
     SECONDS,
+    kubectl::WAIT_TIMEOUT,
     kubernetes::namespace::{TestNamespace, ready, runtime},
     load::connect,
 };
@@ -61,7 +62,7 @@ impl EndpointWatch {
         let start = std::time::Instant::now();
         let settled = |seen: &EndpointHistory| seen.urls().len() == addresses && !seen.checking;
         while !settled(&self.0.lock().unwrap()) {
-            assert!(start.elapsed() < quorate_test::HANG_TIMEOUT, "{:#?}", self.0.lock().unwrap());
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{:#?}", self.0.lock().unwrap());
             std::thread::sleep(Duration::from_millis(50));
         }
     }

@@ -1,7 +1,7 @@
 //! The isolation table on Kubernetes.
 
 use quorate_test::{
-    kubectl::Namespace,
+    kubectl::{Namespace, TIMEOUT_FLAG},
     kubernetes::namespace::TestNamespace,
     scenario::isolation::{Cluster, MISTYPED_KEY, kubernetes::APPLY},
 };
@@ -19,7 +19,7 @@ fn back_up(kubectl: &Namespace, name: &str, outcome: &str) {
             "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: {name}}}\nspec: {spec}"
         ),
     );
-    kubectl.must(&["wait", "etcdbackup", name, &format!("--for=condition={outcome}"), "--timeout=90s"], "");
+    kubectl.must(&["wait", "etcdbackup", name, &format!("--for=condition={outcome}"), TIMEOUT_FLAG], "");
 }
 
 #[test]

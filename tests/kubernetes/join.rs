@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_test::{
+    kubectl::TIMEOUT_FLAG,
     kubernetes::namespace::TestNamespace,
     old::{at, certificates, tls_flags},
 };
@@ -55,7 +56,7 @@ spec:
   template: {{metadata: {{labels: {{app: old}}}}, spec: {pod}}}"
     );
     namespace.kubectl.must(&APPLY, &objects);
-    namespace.kubectl.must(&["rollout", "status", "statefulset/old", "--timeout=240s"], "");
+    namespace.kubectl.must(&["rollout", "status", "statefulset/old", TIMEOUT_FLAG], "");
 }
 
 pub fn etcdctl(namespace: &TestNamespace, pod: &str, expected: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace, load::RATE};
 
 use crate::{endpoints::EndpointWatch, load_report::planned};
 
@@ -33,7 +33,7 @@ fn a_cluster_is_created_scaled_and_deleted() {
     served.assert_only_voters(7);
     let fewest = served.min_ready();
     assert!(fewest >= 2, "the client Service had only {fewest} addresses");
-    namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground", "--timeout=60s"], "");
+    namespace.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground", TIMEOUT_FLAG], "");
     let left = namespace.kubectl.must(&["get", "pods", "--output=name"], "");
     assert_eq!(left, "", "kubectl returned before the Pods were deleted");
     assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");

@@ -8,7 +8,7 @@ use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE};
 
 use crate::{consistency::assert_one_state, load_report::unplanned};
 
-/// The time within which a member that lost its data must be replaced.
+/// How long the replacement of a member takes on an idle machine.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a check that three members are ready and that `name` is among them, or is not if `present` is false.

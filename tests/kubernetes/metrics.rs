@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_test::{
-    SECONDS,
+    kubectl::{TIMEOUT_FLAG, WAIT_TIMEOUT},
     kubernetes::{namespace::TestNamespace, operator},
 };
 
@@ -25,10 +25,10 @@ fn each_cluster_and_member_has_metrics_until_it_is_deleted() {
     for line in expected {
         assert!(text.contains(&line), "{line} is not in\n{text}");
     }
-    namespace.kubectl.must(&["delete", "etcd", "demo", "--timeout=60s"], "");
+    namespace.kubectl.must(&["delete", "etcd", "demo", TIMEOUT_FLAG], "");
     let start = Instant::now();
     while scrape().contains(&of_cluster) {
-        assert!(start.elapsed() < SECONDS(60), "the operator still exports metrics of the deleted cluster");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "the operator still exports metrics of the deleted cluster");
         std::thread::sleep(Duration::from_millis(500));
     }
 }

@@ -40,7 +40,7 @@ fn restrict(namespace: &TestNamespace, path: &Path) {
     let must = |line: &str| namespace.kubectl.must(&Vec::from_iter(line.split(' ')), "");
     must("create role reader --verb=get,list --resource=etcdclusters.quorate.dev");
     must("create rolebinding reader --role=reader --user=reader");
-    namespace.kubectl.eventually(&["get", "etcd", "demo", "--as=reader"], SECONDS(60));
+    namespace.kubectl.eventually(&["get", "etcd", "demo", "--as=reader"]);
     let mut config: Value =
         serde_json::from_str(&must("config view --raw --minify --flatten --output=json")).unwrap();
     config["users"][0]["user"]["as"] = json!("reader");

@@ -1,13 +1,13 @@
 //! The CRDs and their validation rules on a real API server.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::{StreamExt, stream};
 use hyper::{Request, header::CONTENT_TYPE};
 use kube::Client;
 use quorate_test::{
     cases::{self, Case, Verdict},
-    kubectl::Namespace,
+    kubectl::{Namespace, TIMEOUT_FLAG, WAIT_TIMEOUT},
     kubernetes::namespace::runtime,
 };
 use quorate_util::yaml;
@@ -114,9 +114,9 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     rules.retain(|rule| !rule["message"].as_str().unwrap().contains("/readyz"));
     let apply = |text: &str| namespace.run(&["apply", "--server-side", "--filename=-"], text);
     assert!(apply(&crd.to_string()).ok);
-    let (kind, limit) = ("oldclusters.quorate.dev", Duration::from_secs(30));
-    namespace.must(&["wait", "--for=condition=Established", "--timeout=30s", &format!("crd/{kind}")], "");
-    namespace.eventually(&["get", kind], limit);
+    let kind = "oldclusters.quorate.dev";
+    namespace.must(&["wait", "--for=condition=Established", TIMEOUT_FLAG, &format!("crd/{kind}")], "");
+    namespace.eventually(&["get", kind]);
     let old = |name: &str| {
         PAUSED
             .replace("EtcdCluster", "OldCluster")
@@ -129,7 +129,7 @@ fn an_existing_cluster_may_keep_a_version_that_is_rejected_for_new_clusters() {
     assert!(apply(&now).ok);
     let started = Instant::now();
     while apply(&old("other")).ok {
-        assert!(started.elapsed() < limit, "a new object with the old version is still accepted");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "a new object with the old version is still accepted");
         namespace.must(&["delete", kind, "other"], "");
     }
     let refused = apply(&old("other")).err;
@@ -169,7 +169,7 @@ fn kubectl_shows_the_status_columns_and_explains_the_fields() {
     let namespace = Namespace::create("quorate-e2e-columns");
     namespace.must(&["apply", "--filename", "-"], PAUSED);
     // The operator writes the status of a paused cluster only once.
-    namespace.must(&["wait", "--for=condition=Paused", "etcd/demo", "--timeout=30s"], "");
+    namespace.must(&["wait", "--for=condition=Paused", "etcd/demo", TIMEOUT_FLAG], "");
     let status = serde_json::json!({ "status": {
         "size": 3, "readyMembers": 2, "ready": "2/3", "db": "20Ki", "version": "3.6.18", "leader": "demo-x4k2p",
         "selector": "quorate.dev/cluster=demo",

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::Pod;
 use quorate_pki::{Authority, Certificate, Issued, Request, SecretKey};
 use quorate_test::{
     keys::assert_no_key_is_exposed,
+    kubectl::WAIT_TIMEOUT,
     kubernetes::namespace::{TestNamespace, secret},
 };
 use rustls::{
@@ -140,11 +141,7 @@ const VERSION_REFUSED: u8 = 70;
 pub fn eventually(description: &str, done: impl Fn() -> bool) {
     let start = Instant::now();
     while !done() {
-        assert!(
-            start.elapsed() < REPORT_TIMEOUT * 4,
-            "{description}: timed out after {:?}",
-            REPORT_TIMEOUT * 4
-        );
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{description}: timed out after {WAIT_TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(300));
     }
     println!("{description}: {:.1} s", start.elapsed().as_secs_f64());

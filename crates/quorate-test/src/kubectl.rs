@@ -7,6 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// Takes the place of [`crate::HANG_TIMEOUT`] on Kubernetes, where a busy node needs a minute to start one Pod. It is below the
+/// five minutes after which a learner is replaced and Pods are evicted, so that neither can hide a hang.
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
+/// [`WAIT_TIMEOUT`] for kubectl and Helm.
+pub const TIMEOUT_FLAG: &str = "--timeout=240s";
+
 /// The result of a command.
 pub struct CommandOutput {
     /// Whether the command succeeded.
@@ -59,14 +65,19 @@ impl Namespace {
     }
 
     /// Retries a kubectl command until it succeeds.
-    pub fn eventually(&self, args: &[&str], within: Duration) -> String {
+    pub fn eventually(&self, args: &[&str]) -> String {
         let start = Instant::now();
         loop {
             let output = self.run(args, "");
             if output.ok {
                 return output.out;
             }
-            assert!(start.elapsed() < within, "kubectl {} after {within:?}: {}", args.join(" "), output.err);
+            assert!(
+                start.elapsed() < WAIT_TIMEOUT,
+                "kubectl {} keeps failing: {}",
+                args.join(" "),
+                output.err
+            );
             std::thread::sleep(Duration::from_millis(200));
         }
     }

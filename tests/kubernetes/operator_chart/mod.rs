@@ -4,12 +4,8 @@
 pub mod cluster_snapshot;
 pub mod release;
 
-use std::time::Duration;
+use quorate_test::kubectl::{Namespace, TIMEOUT_FLAG};
 
-use quorate_test::kubectl::Namespace;
-
-/// Generous, so that a slow machine does not fail the test.
-const EVENTUALLY_TIMEOUT: Duration = Duration::from_secs(120);
 pub const USER_CRD: &str = "crd/etcdusers.quorate.dev";
 pub const BACKUP_CRD: &str = "crd/etcdbackups.quorate.dev";
 
@@ -29,16 +25,16 @@ pub fn name(pod: &str) -> &str {
 /// Runs etcdctl in a member's Pod, retrying in case a leader election is in progress.
 pub fn etcdctl(namespace: &Namespace, pod: &str, arguments: &[&str]) -> String {
     let exec = ["exec", name(pod), "--container=etcd", "--", "/usr/local/bin/etcdctl"];
-    namespace.eventually(&[&exec[..], arguments].concat(), EVENTUALLY_TIMEOUT)
+    namespace.eventually(&[&exec[..], arguments].concat())
 }
 
 /// Waits until the first Pod is recreated and the cluster is ready, and asserts that the other Pods are
 /// unchanged.
 pub fn wait_recreated(clusters: &Namespace, before: &[String]) -> Vec<String> {
-    clusters.eventually(&["get", "pod", name(&before[0])], EVENTUALLY_TIMEOUT);
+    clusters.eventually(&["get", "pod", name(&before[0])]);
     // The cluster's status may be stale, so wait for the Pod first.
-    clusters.must(&["wait", "pod", name(&before[0]), "--for=condition=Ready", "--timeout=120s"], "");
-    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    clusters.must(&["wait", "pod", name(&before[0]), "--for=condition=Ready", TIMEOUT_FLAG], "");
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let after = pods(clusters);
     assert_eq!(after[1..], before[1..], "the healthy members must not be restarted");
     assert!(after[0] != before[0] && name(&after[0]) == name(&before[0]), "{after:?}");

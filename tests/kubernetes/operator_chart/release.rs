@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use quorate_test::kubectl::kubectl_path;
+use quorate_test::kubectl::{TIMEOUT_FLAG, kubectl_path};
 
 fn stdout(command: &mut Command) -> Result<String, String> {
     let output = command.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
@@ -78,7 +78,7 @@ impl Release {
 
     fn try_run(&self, arguments: &[&str]) -> Result<String, String> {
         let mut command = Command::new(&self.helm);
-        command.args(arguments).args(["--namespace", &self.namespace, "--timeout=120s"]);
+        command.args(arguments).args(["--namespace", &self.namespace, TIMEOUT_FLAG]);
         if arguments[0] != "test" {
             command.arg("--wait");
         }
@@ -109,7 +109,7 @@ pub struct RemovedOperator;
 impl RemovedOperator {
     /// Deletes the operator, keeping the CRDs and clusters, and waits until it is gone.
     pub fn remove() -> Self {
-        let delete = ["delete", "--filename", "deploy/quorate.yaml", "--timeout=120s"];
+        let delete = ["delete", "--filename", "deploy/quorate.yaml", TIMEOUT_FLAG];
         stdout(Command::new(kubectl_path()).args(delete)).expect("the manifest is deleted");
         Self
     }

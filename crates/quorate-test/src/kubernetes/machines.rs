@@ -5,6 +5,7 @@ use std::process::Command;
 use quorate_plan::status::ClusterStatus;
 
 use super::namespace::TestNamespace;
+use crate::kubectl::TIMEOUT_FLAG;
 
 /// The added nodes. Their zones are a, b, c, a, b and c.
 pub const NODES: [&str; 6] = ["node2", "node3", "node4", "node5", "node6", "node7"];
@@ -47,7 +48,7 @@ pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
     for node in NODES {
         namespace
             .kubectl
-            .must(&["wait", "node", node, "--for=create", "--for=condition=Ready", "--timeout=120s"], "");
+            .must(&["wait", "node", node, "--for=create", "--for=condition=Ready", TIMEOUT_FLAG], "");
         // This fails if the node has no such taint.
         namespace.kubectl.run(&["taint", "node", node, "node.kubernetes.io/out-of-service-"], "");
         namespace.kubectl.must(&[if open.contains(&node) { "uncordon" } else { "cordon" }, node], "");

@@ -22,14 +22,14 @@ use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use crate::{
-    HANG_TIMEOUT,
-    kubectl::{CommandOutput, Namespace},
+    kubectl::{CommandOutput, Namespace, WAIT_TIMEOUT},
     load::{Endpoints, Load},
 };
 
 /// How often the status is polled. Each poll is a call to an API server that has little CPU to spare.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A wait is given its usual duration on an idle machine, and times out after this multiple of it.
+/// A wait is given its usual duration on an idle machine, and times out after this multiple of it, or after
+/// [`WAIT_TIMEOUT`] if that is longer.
 const TIMEOUT_FACTOR: u32 = 4;
 
 /// Disables TLS. TLS has its own tests, and the other tests are simpler without certificates.
@@ -146,7 +146,7 @@ impl TestNamespace {
             if done(&status) {
                 return elapsed;
             }
-            let limit = HANG_TIMEOUT.max(limit * TIMEOUT_FACTOR);
+            let limit = WAIT_TIMEOUT.max(limit * TIMEOUT_FACTOR);
             assert!(
                 elapsed < limit,
                 "{description}: timed out after {limit:?}\n{}",
@@ -161,7 +161,7 @@ impl TestNamespace {
         let start = Instant::now();
         while self.pvcs() != self.names() {
             let pvcs = self.pvcs();
-            assert!(start.elapsed() < Duration::from_secs(60), "the PVCs do not match the members: {pvcs:?}");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "the PVCs do not match the members: {pvcs:?}");
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -359,7 +359,7 @@ impl TestNamespace {
         let start = Instant::now();
         while endpoints().len() < 3 {
             assert!(
-                start.elapsed() < HANG_TIMEOUT,
+                start.elapsed() < WAIT_TIMEOUT,
                 "the client Service has too few endpoints: {:?}",
                 endpoints()
             );
@@ -405,7 +405,7 @@ pub fn until_all_gone() {
             if list.items.iter().all(|object| object.metadata.deletion_timestamp.is_none()) {
                 return;
             }
-            assert!(start.elapsed() < Duration::from_secs(120), "deleted namespaces are still terminating");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "deleted namespaces are still terminating");
             tokio::time::sleep(3 * POLL_INTERVAL).await;
         }
     });

@@ -6,7 +6,11 @@ use etcd_client::Client;
 use serde_json::json;
 
 use super::{clients, namespace::TestNamespace};
-use crate::{HANG_TIMEOUT, SECONDS, kubectl::Namespace, load::connect_with};
+use crate::{
+    SECONDS,
+    kubectl::{Namespace, TIMEOUT_FLAG},
+    load::connect_with,
+};
 
 /// The line of a spec that enables backups and the recorder. The schedule stays out of the way.
 pub const WITH_BACKUPS: &str =
@@ -50,7 +54,7 @@ impl BusyPods {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             busy.0.must(&["create", "--filename", "-"], &pod.to_string());
         }
-        busy.0.must(&["wait", "--for=condition=Ready", "--timeout=120s", "pods", "--all"], "");
+        busy.0.must(&["wait", "--for=condition=Ready", TIMEOUT_FLAG, "pods", "--all"], "");
         busy
     }
 }
@@ -101,7 +105,7 @@ pub fn write_values(namespace: &TestNamespace, count: usize, bytes: usize) -> us
 /// Returns the sum of a member's series with this name.
 pub fn metric(namespace: &TestNamespace, member: &str, name: &str) -> f64 {
     let path = format!("/api/v1/namespaces/{}/pods/{member}:2381/proxy/metrics", namespace.kubectl.name());
-    let page = namespace.kubectl.eventually(&["get", "--raw", &path], HANG_TIMEOUT);
+    let page = namespace.kubectl.eventually(&["get", "--raw", &path]);
     let series = page.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
     series.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
 }

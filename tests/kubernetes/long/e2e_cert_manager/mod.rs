@@ -14,6 +14,7 @@ use quorate_test::{
     SECONDS,
     gateway::Gateway,
     keys::assert_no_key_is_exposed,
+    kubectl::TIMEOUT_FLAG,
     kubernetes::namespace::{TestNamespace, addresses, secret},
     load::Load,
     scenario::inactive_peers,
@@ -41,7 +42,7 @@ impl<'n> CertManager<'n> {
         let (program, kubectl) = (tool("cert-manager"), &namespace.kubectl);
         let crds = format!("--filename={}", program.parent().unwrap().with_file_name("crds").display());
         kubectl.must(&["apply", "--server-side", "--force-conflicts", &crds], "");
-        kubectl.eventually(&["wait", "--for=condition=Established", &crds], SECONDS(90));
+        kubectl.eventually(&["wait", "--for=condition=Established", &crds]);
         let process = Command::new(program).arg(kubectl.name()).stderr(Stdio::null()).spawn().unwrap();
         let manager = Self { namespace, process };
         manager.apply("Issuer", "self-signed", &json!({"selfSigned": {}}));
@@ -64,7 +65,7 @@ impl<'n> CertManager<'n> {
         self.apply("Issuer", name, &json!({"ca": {"secretName": name}}));
         self.namespace
             .kubectl
-            .must(&["wait", "certificate", name, "--for=condition=Ready", "--timeout=120s"], "");
+            .must(&["wait", "certificate", name, "--for=condition=Ready", TIMEOUT_FLAG], "");
     }
 
     /// Renews the CA `ours` now instead of in 60 days, as `cmctl renew` does.

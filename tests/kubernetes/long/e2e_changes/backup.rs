@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 use quorate_api::EtcdBackup;
 use quorate_kubernetes::labels;
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+use quorate_test::{SECONDS, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 
 use crate::{
     adoption::{etcdctl, until},
@@ -32,7 +32,7 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
     let mut copy = EtcdBackup::new("now", finished.spec.clone());
     copy.annotations_mut().clone_from(finished.annotations());
     home.kubectl.must(&["create", "--filename", "-"], &serde_json::to_string(&copy).unwrap());
-    home.kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Ready", "--timeout=90s"], "");
+    home.kubectl.must(&["wait", "etcdbackup/now", "--for=condition=Ready", TIMEOUT_FLAG], "");
     assert_eq!(read().status, finished.status);
     let from = format!("{{{store}, cluster: {}/demo}}", home.kubectl.name());
     drop(home);

@@ -1,6 +1,6 @@
 //! The cases of [`crate::moves`] that run in the suite `e2e-changes`.
 
-use quorate_test::kubernetes::namespace::TestNamespace;
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 
 use crate::{
     adoption::etcdctl,
@@ -18,7 +18,7 @@ fn a_member_is_removed_first_only_if_that_frees_the_quota() {
         );
         namespace.kubectl.must(&["apply", "--filename", "-"], &format!("---\n{quota}"));
         let enforced = format!("--for=jsonpath={{.status.hard.persistentvolumeclaims}}={count}");
-        namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, "--timeout=120s"], "");
+        namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
     };
 
     // Without the old member, the quota would still be full.

@@ -1,6 +1,6 @@
 //! The cases of [`crate::operator_chart`] that run in the suite `e2e-charts`.
 
-use quorate_test::kubectl::Namespace;
+use quorate_test::kubectl::{Namespace, TIMEOUT_FLAG};
 
 use crate::operator_chart::{
     BACKUP_CRD, USER_CRD, etcdctl, name, pods,
@@ -25,7 +25,7 @@ fn a_chart_from_git_is_installed_upgraded_rolled_back_and_reinstalled() {
     ]);
     clusters.must(&["get", BACKUP_CRD, USER_CRD], "");
     clusters.must(&["apply", "--filename", "-"], include_str!("../../../../examples/demo.yaml"));
-    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let before = pods(&clusters);
     etcdctl(&clusters, &before[0], &["put", "kept", "through it all"]);
 
@@ -41,11 +41,11 @@ fn a_chart_from_git_is_installed_upgraded_rolled_back_and_reinstalled() {
     assert_ne!(spec(), installed);
     release.run(&["rollback", "quorate"]);
     assert_eq!((spec(), pods(&clusters)), (installed, before.clone()));
-    clusters.must(&["delete", "pod", name(&before[0]), "--timeout=60s"], "");
+    clusters.must(&["delete", "pod", name(&before[0]), TIMEOUT_FLAG], "");
     let before = wait_recreated(&clusters, &before);
 
     release.run(&["uninstall", "quorate"]);
-    clusters.must(&["delete", "pod", name(&before[0]), "--timeout=60s"], "");
+    clusters.must(&["delete", "pod", name(&before[0]), TIMEOUT_FLAG], "");
     release.run(&["install", "quorate", chart]);
     let after = wait_recreated(&clusters, &before);
     assert!(etcdctl(&clusters, &after[0], &["get", "kept"]).contains("through it all"));

@@ -2,6 +2,7 @@
 
 use quorate_test::{
     SECONDS,
+    kubectl::TIMEOUT_FLAG,
     kubernetes::namespace::{TestNamespace, secret},
     users::user,
 };
@@ -54,7 +55,7 @@ fn a_restored_namespace_returns_without_manual_steps() {
     let namespace = TestNamespace::new("quorate-velero");
     namespace.apply("demo", "size: 3\ntls: {}");
     namespace.kubectl.must(&["apply", "--filename", "-"], &user("app", "{prefix: /app/, may: Read}"));
-    let user_is_ready = ["wait", "etcduser/app", "--for=condition=Ready", "--timeout=240s"];
+    let user_is_ready = ["wait", "etcduser/app", "--for=condition=Ready", TIMEOUT_FLAG];
     namespace.wait_ready("demo", 3);
     namespace.kubectl.must(&user_is_ready, "");
     assert_eq!(etcdctl(&namespace, &["put", "before", "kept"]), "OK");

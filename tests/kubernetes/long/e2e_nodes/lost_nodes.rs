@@ -54,10 +54,7 @@ fn a_wiped_node_that_returns_under_its_name_does_not_prevent_a_recovery() {
     let kubectl = &namespace.kubectl;
     let [survivor, wiped] = ["node2", "node3"].map(|node| member_on(&namespace, node));
     let put = |member: &str, value| {
-        kubectl.eventually(
-            &["exec", member, "--container=etcd", "--", "etcdctl", "put", "key", value],
-            SECONDS(60),
-        )
+        kubectl.eventually(&["exec", member, "--container=etcd", "--", "etcdctl", "put", "key", value])
     };
     put(&survivor, "kept");
     // The survivor misses a write that a backup has.

@@ -9,6 +9,7 @@ use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     SECONDS,
     etcd::wait_until,
+    kubectl::TIMEOUT_FLAG,
     kubernetes::{
         machines::{LOCAL, NODES, cluster, leading_node, member_on, nodes, placement},
         namespace::TestNamespace,
@@ -54,7 +55,7 @@ fn wait_until_replaced(namespace: &TestNamespace, member: &str) -> Duration {
 }
 
 fn wait_until_not_ready(namespace: &TestNamespace, node: &str) {
-    namespace.kubectl.must(&["wait", "node", node, "--for=condition=Ready=Unknown", "--timeout=180s"], "");
+    namespace.kubectl.must(&["wait", "node", node, "--for=condition=Ready=Unknown", TIMEOUT_FLAG], "");
 }
 
 #[test]
@@ -111,7 +112,7 @@ fn a_member_whose_node_is_lost_before_its_first_start_is_discarded() {
     namespace.kubectl.must(&["uncordon", "node5"], "");
     namespace
         .kubectl
-        .must(&["wait", "pod", &unstarted, "--for=jsonpath={.spec.nodeName}=node5", "--timeout=60s"], "");
+        .must(&["wait", "pod", &unstarted, "--for=jsonpath={.spec.nodeName}=node5", TIMEOUT_FLAG], "");
     namespace.kubectl.must(&["uncordon", "node2"], "");
     wait_until_replaced(&namespace, &old);
     assert!(!namespace.names().contains(&unstarted));
@@ -140,7 +141,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     let operator =
         |args: &[&str]| namespace.kubectl.must(&[args, &["--namespace=quorate-system"]].concat(), "");
     operator(&["scale", "deployment/quorate", "--replicas=0"]);
-    operator(&["wait", "--for=delete", "pods", "--all", "--timeout=120s"]);
+    operator(&["wait", "--for=delete", "pods", "--all", TIMEOUT_FLAG]);
     let unmanaged = namespace.quorate(&["status"]);
     operator(&["scale", "deployment/quorate", "--replicas=2"]);
     assert!(unmanaged.contains("ready ?/3") && unmanaged.contains("no operator is running"), "{unmanaged}");
@@ -157,7 +158,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
         reported(&namespace, "Degraded", "True HostsUnhealthy", &format!("node {node} has been silent"));
         let taint =
             "--for=jsonpath={.spec.taints[?(@.effect==\"NoExecute\")].key}=node.kubernetes.io/unreachable";
-        namespace.kubectl.must(&["wait", "node", node, taint, "--timeout=120s"], "");
+        namespace.kubectl.must(&["wait", "node", node, taint, TIMEOUT_FLAG], "");
     }
     std::thread::sleep(SECONDS(5));
     assert!(namespace.status("demo").is("Available"));

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use quorate_test::{
     SECONDS,
+    kubectl::TIMEOUT_FLAG,
     kubernetes::{PVC, namespace::TestNamespace},
 };
 
@@ -36,7 +37,7 @@ pub fn wait_for_prompt(namespace: &TestNamespace, expected: &[&str]) -> String {
 fn limit(namespace: &TestNamespace, resource: &str, count: u32) {
     namespace.kubectl.must(&["create", "quota", "team", &format!("--hard={resource}={count}")], "");
     let enforced = format!("--for=jsonpath={{.status.hard.{resource}}}={count}");
-    namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, "--timeout=120s"], "");
+    namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
 }
 
 fn follow_advice(namespace: &TestNamespace, command: &str) {
@@ -54,8 +55,7 @@ fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
         kubectl.must(&["delete", "pod", member], "");
     };
     stop(behind);
-    kubectl
-        .eventually(&["exec", ahead, "--container=etcd", "--", "etcdctl", "put", "key", "late"], SECONDS(60));
+    kubectl.eventually(&["exec", ahead, "--container=etcd", "--", "etcdctl", "put", "key", "late"]);
     namespace.delete_all_with_data(&names[2..]);
     reported(&namespace, "QuorumLost", "True MajorityDataLost", "3 of 5");
     namespace.wait("demo", "no member leads", SECONDS(60), |status| status.leader.is_none());
@@ -77,7 +77,7 @@ fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
     // On a slow machine, a stage that was normal at first may be reported as a problem later.
     assert!(!progress.split("is starting: ").next().unwrap().contains("it cannot start"), "{progress}");
     let (members, pods) = (namespace.names(), namespace.pod_uids());
-    kubectl.must(&["delete", "pvc", "--selector=quorate.dev/former-data-of=demo", "--timeout=180s"], "");
+    kubectl.must(&["delete", "pvc", "--selector=quorate.dev/former-data-of=demo", TIMEOUT_FLAG], "");
     namespace.wait_ready("demo", 3);
     let unchanged = namespace.pod_uids().iter().filter(|uid| pods.contains(uid)).count();
     assert_eq!((namespace.names(), unchanged), (members, 2));

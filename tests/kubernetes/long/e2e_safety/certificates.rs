@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use quorate_pki::{Authority, Certificate, Issued, SecretKey};
-use quorate_test::kubernetes::namespace::TestNamespace;
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 
 use super::{assert_key_is_kept, cluster, linger, wait_for};
 use crate::{
@@ -102,7 +102,7 @@ fn a_certificate_is_verified_and_must_work_on_one_member_first() {
     let tls = "tls: {peer: {mode: Secret, secretName: my-peer}, client: {mode: Disabled}}";
     namespace.apply("demo", &format!("size: 3\n{tls}"));
     namespace.wait_ready("demo", 3);
-    namespace.kubectl.must(&["wait", "pods", "--all", "--for=condition=Ready", "--timeout=120s"], "");
+    namespace.kubectl.must(&["wait", "pods", "--all", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let pods = namespace.pod_uids();
 
     let constrained = constrained_ca();

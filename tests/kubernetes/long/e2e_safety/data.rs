@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+use quorate_test::{SECONDS, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 
 use super::{assert_key_is_kept, cluster, linger, wait_for};
 use crate::{adoption::until, load_report::planned, moves::wait_until_replaced, storage::volume_dir};
@@ -10,7 +10,7 @@ use crate::{adoption::until, load_report::planned, moves::wait_until_replaced, s
 fn limit_pvcs(namespace: &TestNamespace) {
     namespace.kubectl.must(&["create", "quota", "team", "--hard=persistentvolumeclaims=0"], "");
     let enforced = "--for=jsonpath={.status.hard.persistentvolumeclaims}=0";
-    namespace.kubectl.must(&["wait", "resourcequota/team", enforced, "--timeout=120s"], "");
+    namespace.kubectl.must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
 }
 
 #[test]

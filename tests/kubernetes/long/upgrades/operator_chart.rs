@@ -2,7 +2,10 @@
 
 use std::time::Instant;
 
-use quorate_test::{keys, kubectl::Namespace};
+use quorate_test::{
+    keys,
+    kubectl::{Namespace, TIMEOUT_FLAG},
+};
 
 use crate::operator_chart::{
     BACKUP_CRD, USER_CRD,
@@ -46,13 +49,13 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     };
     let named = roles();
     clusters.must(&["apply", "--filename", "-"], include_str!("../../../../examples/demo.yaml"));
-    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let before = pods(&clusters);
     assert_eq!(before.len(), 3, "{before:?}");
     etcdctl(&clusters, &before[0], &["put", "kept", "through it all"]);
     keys::assert_no_key_is_exposed(&clusters, release.namespace());
     clusters.must(&["apply", "--filename", "-"], cluster_snapshot::TUNED);
-    clusters.must(&["wait", "etcd/tuned", "--for=condition=Ready", "--timeout=120s"], "");
+    clusters.must(&["wait", "etcd/tuned", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let tuned = clusters.must(&["get", "etcd/tuned", "--output=jsonpath={.status.members[0].name}"], "");
     let readable = [name(&before[0]), &tuned];
     readable.iter().for_each(|pod| cluster_snapshot::fill(&clusters, pod));
@@ -75,8 +78,8 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     stored.assert_same(&ClusterSnapshot::take(&clusters, &readable), "the upgrade");
     let operator = ["deployment/quorate", "--namespace", release.namespace()];
     clusters.must(&[&["rollout", "restart"], &operator[..]].concat(), "");
-    clusters.must(&[&["rollout", "status", "--timeout=120s"], &operator[..]].concat(), "");
-    clusters.must(&["wait", "etcd", "--all", "--for=condition=Ready", "--timeout=60s"], "");
+    clusters.must(&[&["rollout", "status", TIMEOUT_FLAG], &operator[..]].concat(), "");
+    clusters.must(&["wait", "etcd", "--all", "--for=condition=Ready", TIMEOUT_FLAG], "");
     cluster_snapshot::assert_settled(&clusters);
     stored.assert_same(&ClusterSnapshot::take(&clusters, &readable), "the operator restart");
     clusters.must(&["delete", "etcd/tuned", "--wait=false"], "");
@@ -93,7 +96,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
         clusters
             .must(&["wait", "etcd/demo", &format!("--for=jsonpath={path}={value}"), "--timeout=280s"], "");
     }
-    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", "--timeout=120s"], "");
+    clusters.must(&["wait", "etcd/demo", "--for=condition=Ready", TIMEOUT_FLAG], "");
     let before = pods(&clusters);
     done("Pods with the older guard changed their minor version while authentication was enabled");
 
@@ -106,7 +109,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     done("uninstalled: the cluster is still serving");
 
     // Without an operator, the Pod is not recreated.
-    clusters.must(&["delete", "pod", name(&before[0]), "--timeout=60s"], "");
+    clusters.must(&["delete", "pod", name(&before[0]), TIMEOUT_FLAG], "");
     assert_eq!(pods(&clusters), before[1..]);
     release.run(&["install", "quorate", "charts/quorate"]);
     assert!(roles().contains(&format!("{}:quorate", release.namespace())), "{}", roles());
@@ -117,7 +120,7 @@ fn the_cluster_survives_a_chart_upgrade_uninstall_and_reinstall() {
     let alone = format!("--set=watchNamespaces={{{}}},rbac.clusterReads=false", clusters.name());
     release.run(&["upgrade", "quorate", "charts/quorate", &alone]);
     assert_eq!(roles(), "", "no cluster-wide permissions may remain");
-    clusters.must(&["delete", "pod", name(&after[0]), "--timeout=60s"], "");
+    clusters.must(&["delete", "pod", name(&after[0]), TIMEOUT_FLAG], "");
     wait_recreated(&clusters, &after);
     done("restricted to one namespace: the namespaced permissions are sufficient");
 }
