@@ -2,16 +2,18 @@
 //!
 //! | Variable | Meaning |
 //! | --- | --- |
-//! | `QUORATE_SWEEP_CELLS` | The cells to run instead of the sample, such as `Move/FullDisk/One,IoError`. |
-//! | `QUORATE_SWEEP_SEED` | The seed of the sample. The default is 1. |
-//! | `QUORATE_SWEEP_SAMPLE` | The size of the sample. |
+//! | `QUORATE_SWEEP_CELLS` | The cells to run instead of the selection, such as `Move/FullDisk/One,IoError`. |
+//! | `QUORATE_SWEEP_SEED` | The seed that selects and orders the cells. The default is random. |
 //! | `QUORATE_BENCH_PROGRAM` | Another build of `quorate`. |
 
 mod checks;
+pub mod probes;
+mod selection;
 mod table;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher, RandomState},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::Mutex,
     thread,
@@ -22,9 +24,18 @@ use quorate_plan::status::ClusterStatus;
 
 pub use self::{
     checks::{Member, Observation, State},
+    selection::covering,
     table::{Cell, Fault, Operation, Scope},
 };
-use crate::{MILLIS, number};
+use crate::MILLIS;
+
+/// Which of a platform's cells run.
+#[derive(Debug, Clone, Copy)]
+pub enum Selection {
+    All,
+    /// Every operation and every fault at least once. See [`covering`].
+    Covering,
+}
 
 /// The cluster of one cell. Dropping it removes the fault and the cluster.
 pub trait Subject: Sized {
@@ -46,7 +57,8 @@ pub trait Subject: Sized {
     /// Prepares what the operation starts from: usually three ready members with some keys.
     fn set_up(cell: Cell) -> Self;
 
-    /// Starts the fault. Returns phrases of which any one names the fault, ignoring case.
+    /// Starts the fault and asserts that it is in effect, because a cell also passes if its operation completes.
+    /// Returns phrases of which any one names the fault, ignoring case.
     fn inject(&mut self) -> Vec<String>;
 
     /// Requests the operation. The error is the output of a failed command, which is repeated after the fault.
@@ -73,9 +85,12 @@ pub fn messages(status: &ClusterStatus) -> String {
     conditions.chain(members).map(|message| message + "\n").collect()
 }
 
-/// Runs a sample of this size, or all cells. Panics at the end if any cell has failed.
-pub fn run<S: Subject>(sample: Option<usize>) {
-    let seed = number("QUORATE_SWEEP_SEED").unwrap_or(1);
+/// Runs the selected cells. Panics at the end if any cell has failed.
+pub fn run<S: Subject>(selection: Selection) {
+    let seed = match std::env::var("QUORATE_SWEEP_SEED") {
+        Ok(text) => text.parse::<u64>().expect("QUORATE_SWEEP_SEED is a number"),
+        Err(_) => RandomState::new().hash_one(0_u8) % 1_000_000,
+    };
     let (mut cells, mut excluded) = (Vec::new(), BTreeMap::<_, usize>::new());
     for cell in Cell::shuffled(seed) {
         match S::exclusion(cell) {
@@ -84,12 +99,13 @@ pub fn run<S: Subject>(sample: Option<usize>) {
         }
     }
     excluded.iter().for_each(|(reason, count)| println!("excluded {count} cells: {reason}"));
-    let sample = number("QUORATE_SWEEP_SAMPLE").map(|size| size as usize).or(sample);
-    match std::env::var("QUORATE_SWEEP_CELLS") {
-        Ok(patterns) => cells.retain(|cell| cell.matches(&patterns)),
-        Err(_) => cells.truncate(sample.unwrap_or(usize::MAX)),
+    match (std::env::var("QUORATE_SWEEP_CELLS"), selection) {
+        (Ok(patterns), _) => cells.retain(|cell| cell.matches(&patterns)),
+        (Err(_), Selection::Covering) => cells = covering(seed, |cell| S::exclusion(cell).is_none()),
+        (Err(_), Selection::All) => {}
     }
     assert!(!cells.is_empty(), "no cell is selected");
+    println!("QUORATE_SWEEP_SEED={seed}: {}", Vec::from_iter(cells.iter().map(Cell::to_string)).join(","));
     let (pending, failed) = (Mutex::new(cells.iter()), Mutex::new(Vec::new()));
     let next = || pending.lock().unwrap().next().copied();
     let work = || {
@@ -110,7 +126,11 @@ pub fn run<S: Subject>(sample: Option<usize>) {
     thread::scope(|scope| (0..S::PARALLEL).for_each(|_| drop(scope.spawn(work))));
     let failed = failed.into_inner().unwrap();
     println!("{} of {} cells passed with seed {seed}", cells.len() - failed.len(), cells.len());
-    assert!(failed.is_empty(), "repeat the failed cells with QUORATE_SWEEP_CELLS={}", failed.join(","));
+    assert!(
+        failed.is_empty(),
+        "repeat the run with QUORATE_SWEEP_SEED={seed}, or the failed cells with QUORATE_SWEEP_CELLS={}",
+        failed.join(",")
+    );
 }
 
 /// Runs one cell, and panics if it fails.

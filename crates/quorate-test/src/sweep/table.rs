@@ -1,4 +1,4 @@
-//! The cells of the sweep, and the choice among them.
+//! The cells of the sweep.
 
 use std::fmt;
 
@@ -65,7 +65,7 @@ impl fmt::Display for Cell {
 
 impl Cell {
     /// Returns all cells, in an order that depends only on `seed`.
-    pub(super) fn shuffled(seed: u64) -> Vec<Self> {
+    pub fn shuffled(seed: u64) -> Vec<Self> {
         use {Fault::*, Operation::*};
         let mut cells = Vec::new();
         for operation in

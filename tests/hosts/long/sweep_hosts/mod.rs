@@ -11,8 +11,8 @@ use std::{
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     MILLIS,
-    hosts::{Hosts, MEMBERS, etcds},
-    sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, State, Subject},
+    hosts::{Hosts, MEMBERS, etcds, number},
+    sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, Selection, State, Subject, probes},
 };
 use tempfile::TempDir;
 
@@ -24,7 +24,7 @@ use super::hosts_safety::{
 
 #[test]
 fn no_operation_makes_a_fault_worse() {
-    sweep::run::<Cluster>(Some(12));
+    sweep::run::<Cluster>(Selection::Covering);
 }
 
 struct Cluster {
@@ -93,6 +93,8 @@ impl Subject for Cluster {
         let phrases: &[&str] = match self.cell.fault {
             Fault::PermissionDenied => {
                 self.on_faulty("chmod 555 .; for data in */data; do [ ! -e $data ] || chmod 0 $data; done");
+                // The agent's user does not exist before the installation.
+                self.on_faulty(&probes::denied("$(id -u quorate || echo 65534)", "."));
                 &["permission denied"]
             }
             Fault::FullDisk => {
@@ -100,6 +102,7 @@ impl Subject for Cluster {
                 let left = if self.cell.operation == Operation::Adoption { 80_000 } else { 0 };
                 self.on_faulty(&format!("echo >.used; mount -o remount,size=$(($(df --output=used . | tail -1) + {left} + 256))k $PWD"));
                 self.on_faulty("head -c 1M /dev/zero >.used || true");
+                self.on_faulty(&probes::full(".", left + probes::WAL_KIB));
                 &["no space", "is full", "free space", "enough space"]
             }
             Fault::IoError => {
@@ -110,24 +113,36 @@ impl Subject for Cluster {
                      device=$(findmnt -no SOURCE /srv/failed); losetup -c $device; blockdev --flushbufs $device
                      for data in */data; do [ ! -e $data ] || mount --bind /srv/failed $data; done",
                 );
+                self.on_faulty_members(&probes::unreadable("data/member/snap/db"));
                 // ext4 may report a missing block as a lack of memory. An uninstallation fails at the mount point.
                 &["input/output error", "cannot allocate memory", "cannot remove"]
             }
             Fault::ReadOnlyDisk => {
                 self.on_faulty("mount --bind -o ro $PWD $PWD");
+                self.on_faulty(&probes::read_only("."));
                 &["read-only"]
             }
             Fault::MissingFile => {
-                self.on_faulty("for file in */member.yaml; do [ ! -e $file ] || mv $file $file.away; done");
+                self.on_faulty_members(&format!(
+                    "mv member.yaml member.yaml.away; {}",
+                    probes::missing("member.yaml")
+                ));
                 &["member.yaml"]
             }
             Fault::TruncatedDatabase => {
-                self.on_faulty("pid=$(pgrep -ox etcd); kill -STOP $pid; truncate -s 16384 */data/member/snap/db; kill -KILL $pid");
+                let truncate = probes::truncate("data/member/snap/db");
+                self.on_faulty_members(&format!(
+                    "pid=$(pgrep -ox etcd); kill -STOP $pid; {truncate}; kill -KILL $pid"
+                ));
                 &["truncated", "SIGBUS", "damaged", "corrupt"]
             }
             Fault::MachineDown => {
                 let faulty = self.faulty();
                 self.hosts.switch("off", &faulty);
+                for host in &faulty {
+                    let output = self.hosts.prepared(&["exec", &host.to_string(), "true"]).output().unwrap();
+                    assert!(text(&output).contains("is off"), "the fault is not in effect: {output:?}");
+                }
                 self.on.retain(|host| !faulty.contains(host));
                 &["cannot reach", "cannot connect"]
             }
@@ -186,7 +201,10 @@ impl Subject for Cluster {
     }
 
     fn remove_fault(&mut self) {
-        if !matches!(self.cell.operation, Operation::Create | Operation::Restore | Operation::Uninstall) {
+        // A member that has lost its data is removed before its successor joins.
+        if self.cell.fault != Fault::TruncatedDatabase
+            && !matches!(self.cell.operation, Operation::Create | Operation::Restore | Operation::Uninstall)
+        {
             let voters = self.observe().members.iter().filter(|member| member.is_voter).count();
             assert!(voters >= 3, "Quorate removed a voter whose successor cannot run");
         }
@@ -238,6 +256,18 @@ impl Cluster {
 
     fn on_faulty(&self, script: &str) {
         self.faulty().iter().for_each(|host| _ = self.hosts.sh(*host, &format!("cd {MEMBERS}; {script}")));
+    }
+
+    /// Runs a script in the directory of each member on a faulty host.
+    fn on_faulty_members(&self, script: &str) {
+        let faulty = self.faulty();
+        let members = Vec::from_iter(
+            self.before.members.iter().filter(|member| faulty.contains(&number(&member.node))),
+        );
+        assert!(!members.is_empty(), "the fault affects no member");
+        for member in members {
+            self.hosts.sh(number(&member.node), &format!("cd {MEMBERS}/{}; {script}", member.name));
+        }
     }
 
     fn store(&self) -> String {

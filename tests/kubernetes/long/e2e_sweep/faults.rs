@@ -8,10 +8,16 @@ use std::{
     process::Command,
 };
 
-use quorate_test::{etcd::wait_until, sweep::Fault};
+use quorate_test::{
+    etcd::wait_until,
+    output::succeeds,
+    sweep::{Fault, probes},
+};
 use rustix::process::{Pid, Signal, kill_process};
 
 const DATABASE: &str = "data/member/snap/db";
+/// The user of a member's Pod.
+const USER: &str = "65532";
 
 /// A member's etcd and its guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +62,10 @@ fn mount(options: &str, volume: &Path) -> bool {
         .success()
 }
 
+fn sh(volume: &Path, script: &str) {
+    succeeds(&Command::new("sh").args(["-ec", script]).current_dir(volume).output().unwrap());
+}
+
 /// Gives a new volume a file system of its own, if the fault needs one.
 pub fn prepare(fault: Fault, volume: &Path) {
     if matches!(fault, Fault::FullDisk | Fault::ReadOnlyDisk) {
@@ -63,34 +73,41 @@ pub fn prepare(fault: Fault, volume: &Path) {
     }
 }
 
-/// Starts the fault of a volume. `crash` kills the etcd on that volume.
+/// Starts the fault of a volume, and asserts that it is in effect. `crash` kills the etcd on that volume.
 pub fn inject(fault: Fault, volume: &Path, crash: impl Fn()) {
     match fault {
-        Fault::PermissionDenied => fs::set_permissions(volume, Permissions::from_mode(0o700)).unwrap(),
+        Fault::PermissionDenied => {
+            fs::set_permissions(volume, Permissions::from_mode(0o700)).unwrap();
+            sh(volume, &probes::denied(USER, "."));
+        }
         Fault::IoError => {
-            let file = volume.join(if volume.join(DATABASE).exists() { DATABASE } else { "quorate.json" });
+            let name = if volume.join(DATABASE).exists() { DATABASE } else { "quorate.json" };
+            let file = volume.join(name);
             if file.exists() {
                 fs::hard_link(&file, volume.join("intact")).unwrap();
             }
             // A read at the start of this file fails with EIO.
             symlink("/proc/self/mem", volume.join("broken")).unwrap();
             fs::rename(volume.join("broken"), file).unwrap();
+            sh(volume, &probes::unreadable(name));
         }
         Fault::FullDisk => {
             let space = rustix::fs::statvfs(volume).unwrap();
             assert!(mount(&format!("remount,nr_blocks={}", space.f_blocks - space.f_bfree + 256), volume));
-            io::copy(&mut io::repeat(0), &mut File::create(volume.join("filler")).unwrap()).unwrap_err();
+            let filled = io::copy(&mut io::repeat(0), &mut File::create(volume.join("filler")).unwrap());
+            assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
         }
         // No file may be open for writing. On a real disk, etcd crashes at its next write.
         Fault::ReadOnlyDisk => {
-            _ = wait_until("the volume is read-only", || {
+            wait_until("the volume is read-only", || {
                 crash();
                 mount("remount,ro", volume)
-            })
+            });
+            sh(volume, &probes::read_only("."));
         }
         Fault::MissingFile => fs::remove_file(volume.join(DATABASE)).unwrap(),
         Fault::TruncatedDatabase => {
-            File::options().write(true).open(volume.join(DATABASE)).unwrap().set_len(8192).unwrap();
+            sh(volume, &probes::truncate(DATABASE));
             crash();
         }
         _ => panic!("{fault:?} is no fault of a volume"),

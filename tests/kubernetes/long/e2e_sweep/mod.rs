@@ -19,12 +19,13 @@ use quorate_api::EtcdCluster;
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
     SECONDS,
+    etcd::wait_until,
     kubernetes::{
         PVC,
         namespace::{TestNamespace, secret},
     },
     load::connect,
-    sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, State, Subject},
+    sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, Selection, State, Subject},
 };
 use rustix::process::Signal;
 
@@ -37,10 +38,12 @@ use crate::{
 
 /// The exit code of a command that stops waiting for a request that goes on.
 const TIMED_OUT: i32 = 5;
+/// The number of volumes that [`Volumes`] deletes.
+const MAX_VOLUMES: usize = 9;
 
 #[test]
 fn a_sample_of_operations_under_lasting_faults() {
-    sweep::run::<Cluster>(Some(6));
+    sweep::run::<Cluster>(Selection::Covering);
 }
 
 struct Cluster {
@@ -81,8 +84,17 @@ impl Cluster {
         }
     }
 
+    fn processes(&self, member: &str) -> Option<Processes> {
+        Processes::of(self.namespace.kubectl.name(), member)
+    }
+
+    fn freeze(&self, member: &str) {
+        self.signal(member, Signal::STOP);
+        wait_until("the member is frozen", || self.processes(member).is_some_and(|found| found.is_frozen));
+    }
+
     fn signal(&self, member: &str, signal: Signal) {
-        if let Some(processes) = Processes::of(self.namespace.kubectl.name(), member) {
+        if let Some(processes) = self.processes(member) {
             processes.signal(signal);
         }
     }
@@ -115,8 +127,7 @@ impl Cluster {
 
     fn update_state(&mut self, name: &str, pod: Option<&Pod>) -> State {
         let uid = pod.filter(|pod| pod.metadata.deletion_timestamp.is_none()).and_then(ResourceExt::uid);
-        let processes =
-            Processes::of(self.namespace.kubectl.name(), name).filter(|processes| !processes.is_frozen);
+        let processes = self.processes(name).filter(|processes| !processes.is_frozen);
         let is_ready = pod
             .and_then(|pod| pod.status.as_ref()?.container_statuses.as_ref()?.first())
             .is_some_and(|etcd| etcd.ready);
@@ -219,9 +230,18 @@ impl Subject for Cluster {
         let count = if scope == Scope::One { 1 } else { usize::MAX };
         let members: Vec<_> =
             self.before.members.iter().take(count).map(|member| member.name.clone()).collect();
+        if self.cell.operation != Operation::Adoption {
+            assert!(
+                members.iter().all(|member| self.processes(member).is_some()),
+                "a signal would miss one of {members:?}"
+            );
+        }
         match (fault, scope) {
-            (Fault::MachineDown, _) => members.iter().for_each(|member| self.signal(member, Signal::STOP)),
-            (Fault::MissingFile, Scope::All) => self.kubectl("delete secret needed"),
+            (Fault::MachineDown, _) => members.iter().for_each(|member| self.freeze(member)),
+            (Fault::MissingFile, Scope::All) => {
+                self.kubectl("delete secret needed");
+                assert_eq!(secret(&self.namespace, "needed"), None);
+            }
             (Fault::AdmissionRefusal, Scope::All) => {
                 self.policy = Some(Policy::refusing(&self.namespace, "true"))
             }
@@ -320,6 +340,10 @@ impl Subject for Cluster {
     fn remove_fault(&mut self) {
         self.thaw();
         self.broken.iter().for_each(|dir| faults::remove(self.cell.fault, dir));
+        // No provisioner replaces the volumes of members that were given up during the fault.
+        for number in self.dirs.len()..MAX_VOLUMES {
+            self.volumes.add(number, None);
+        }
         if let Some(policy) = self.policy.take() {
             policy.delete(&self.namespace);
         }

@@ -8,9 +8,9 @@ use std::{
 
 use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::{binary, wait_until},
+    etcd::{binary, freeze, wait_until},
     output::succeeds,
-    sweep::{Fault, Scope},
+    sweep::{Fault, Scope, probes},
     up::{Up, processes_below},
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -82,7 +82,7 @@ impl Machine {
         signal(self.up.pid().cast_signed(), with);
     }
 
-    /// Starts a fault on these members, and returns the phrases that name the fault.
+    /// Starts a fault on these members, asserts that it is in effect, and returns the phrases that name the fault.
     pub fn inject(&mut self, fault: Fault, scope: Scope, members: &[String]) -> &'static [&'static str] {
         let each = |script: &str| {
             members.iter().map(|name| format!("m=cluster/members/{name}; {script}\n")).collect::<String>()
@@ -129,9 +129,9 @@ impl Machine {
                 ("mv bin/etcd bin/lost".into(), "mv bin/lost bin/etcd".into(), &["etcd binary"])
             }
             (Fault::MachineDown, Scope::One) => {
-                processes_below(&self.up.member_dir(&members[0]))
-                    .into_iter()
-                    .for_each(|pid| signal(pid, Signal::STOP));
+                let processes = processes_below(&self.up.member_dir(&members[0]));
+                assert!(!processes.is_empty(), "the fault is not in effect: the member has no process");
+                processes.into_iter().for_each(freeze);
                 return &["not respond", "no response", "timed out"];
             }
             (Fault::MachineDown, Scope::All) => {
@@ -139,14 +139,26 @@ impl Machine {
                 return &["is not running", "no cluster status"];
             }
             (Fault::TruncatedDatabase, _) => {
-                self.while_stopped(&members[0], "truncate -s 8192 $m/data/member/snap/db");
+                self.while_stopped(&members[0], &probes::truncate("$m/data/member/snap/db"));
                 return &["truncated", "SIGBUS"];
             }
-            (Fault::OtherUser, _) => return &["as that user"],
+            (Fault::OtherUser, _) => {
+                self.sh(&format!("[ $(id -u) = 0 ]; [ $(stat -c %u cluster/record.yaml) = {USER} ]"));
+                return &["as that user"];
+            }
             (Fault::AdmissionRefusal, _) => unreachable!("the cell is excluded"),
         };
         self.sh(&start);
         self.remedy = remedy;
+        self.sh(&each(&match (fault, scope) {
+            (Fault::PermissionDenied, _) => probes::denied(USER, "$m/data"),
+            (Fault::IoError, _) => probes::unreadable("$m/data/member/snap/db"),
+            (Fault::FullDisk, _) => probes::full("$m/data/", probes::WAL_KIB),
+            (Fault::ReadOnlyDisk, _) => probes::read_only("$m/data"),
+            (Fault::MissingFile, Scope::One) => probes::missing("$m/member.yaml"),
+            (Fault::MissingFile, Scope::All) => probes::missing("bin/etcd"),
+            _ => unreachable!("{fault:?} has no probe"),
+        }));
         phrases
     }
 

@@ -16,7 +16,8 @@ use quorate_test::{
     etcd::{Cluster, wait_until},
     old::at,
     scenario::client::{Endpoint, Login, read_files},
-    sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, State, Subject},
+    sweep::{self, Cell, Fault, Member, Observation, Operation, Scope, Selection, State, Subject},
+    up::processes_below,
 };
 use quorate_util::files;
 use rustix::process::Signal;
@@ -26,7 +27,7 @@ use self::machine::{Machine, with_private_mounts};
 
 #[test]
 fn no_fault_makes_an_operation_do_damage() {
-    with_private_mounts(|| sweep::run::<Local>(None));
+    with_private_mounts(|| sweep::run::<Local>(Selection::All));
 }
 
 struct Local {
@@ -193,6 +194,11 @@ impl Subject for Local {
         if cell.operation == Operation::Restore {
             machine.run("backup --to $PWD/store --skip-verification", false).unwrap();
         }
+        if cell.fault == Fault::MachineDown {
+            wait_until("the member has a process", || {
+                !processes_below(&up.member_dir(&local.victim)).is_empty()
+            });
+        }
         machine.signal_up(Signal::STOP);
         if (cell.fault, cell.scope) == (Fault::FullDisk, Scope::One) {
             machine.give_own_disk(&local.victim);
@@ -213,6 +219,7 @@ impl Subject for Local {
             (scope == Scope::All || *name == self.victim)
                 && self.machine.up.member_dir(name).join("data").exists()
         });
+        assert!(!members.is_empty(), "the fault affects no member");
         self.released.extend((fault == Fault::TruncatedDatabase).then(|| self.victim.clone()));
         self.is_off = (fault, scope) == (Fault::MachineDown, Scope::All);
         self.machine.inject(fault, scope, &members).iter().map(ToString::to_string).collect()

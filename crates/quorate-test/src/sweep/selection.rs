@@ -1,0 +1,42 @@
+//! Chooses the cells of a run.
+
+use super::{Cell, Fault, Operation};
+
+/// Returns the fewest cells that contain every operation and every fault of the cells that apply. The result depends
+/// only on the arguments.
+pub fn covering(seed: u64, applies: impl Fn(Cell) -> bool) -> Vec<Cell> {
+    let mut cells = Cell::shuffled(seed);
+    cells.retain(|cell| applies(*cell));
+    // A minimum edge cover is a maximum matching, plus one edge for each vertex that the matching leaves out.
+    let mut chosen: Vec<Cell> = Vec::new();
+    for cell in &cells {
+        if chosen.iter().all(|other| other.fault != cell.fault) {
+            assign(cell.fault, &cells, &mut chosen, &mut Vec::new());
+        }
+    }
+    for cell in cells {
+        if chosen.iter().all(|other| other.operation != cell.operation)
+            || chosen.iter().all(|other| other.fault != cell.fault)
+        {
+            chosen.push(cell);
+        }
+    }
+    chosen
+}
+
+/// Gives a fault an operation of its own, moving other faults if necessary. Returns whether that is possible.
+fn assign(fault: Fault, cells: &[Cell], chosen: &mut Vec<Cell>, tried: &mut Vec<Operation>) -> bool {
+    for &cell in cells.iter().filter(|cell| cell.fault == fault) {
+        if tried.contains(&cell.operation) {
+            continue;
+        }
+        tried.push(cell.operation);
+        let holder = chosen.iter().copied().find(|other| other.operation == cell.operation);
+        if holder.is_none_or(|holder| assign(holder.fault, cells, chosen, tried)) {
+            chosen.retain(|other| Some(*other) != holder);
+            chosen.push(cell);
+            return true;
+        }
+    }
+    false
+}
