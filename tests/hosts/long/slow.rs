@@ -15,10 +15,20 @@ use quorate_test::{
 fn every_operation_with_distant_hosts_and_lost_packets() {
     let mut hosts = Hosts::prepare(HOSTS);
     let _switch = Fault::start(hosts.prepared(&["slow", "80", "2", "300"]));
+    // A busy machine can only lengthen a round trip.
+    assert!(round_trip(Command::new("bash"), &hosts.address(2)) >= 300);
+    assert!(round_trip(hosts.prepared(&["exec", "1", "bash"]), &hosts.address(2)) >= 80);
     // etcd's tuning guide asks for about one round trip, and at least ten.
     run_strictly(&mut hosts, &["etcd: {heartbeatInterval: 120, electionTimeout: 1200}"]);
     let list = hosts.succeed(&["host", "list"]);
     assert!(!list.contains("silent"), "{list}");
+}
+
+/// Returns the milliseconds that a shell needs to connect to the SSH port of a host.
+fn round_trip(mut bash: Command, address: &str) -> u64 {
+    let now = "$(date +%s%3N)";
+    let script = format!("start={now}; exec 3<>/dev/tcp/{address}/22; echo $(({now} - start))");
+    succeeded(bash.args(["-ec", &script]).output().unwrap()).trim().parse().unwrap()
 }
 
 fn shell(hosts: &Hosts, host: usize) -> Command {

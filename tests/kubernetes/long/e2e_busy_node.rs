@@ -3,6 +3,7 @@
 use quorate_plan::status::{ConditionType, Reason};
 use quorate_test::{
     SECONDS,
+    etcd::wait_until,
     kubernetes::{
         clients::{self, Direction},
         namespace::{TestNamespace, until_all_gone},
@@ -12,6 +13,13 @@ use quorate_test::{
 };
 
 use crate::{load_report::planned, long::e2e_resources::wait_for_reason};
+
+/// Counts the processes of [`BusyPods`]. A Pod whose shell fails can be ready for a moment too.
+fn busy_loops() -> usize {
+    let processes = std::fs::read_dir("/proc").unwrap().flatten();
+    let commands = processes.filter_map(|process| std::fs::read(process.path().join("cmdline")).ok());
+    commands.filter(|command| command.ends_with(b"while :; do :; done\0")).count()
+}
 
 #[test]
 fn on_a_busy_node_the_default_cluster_serves_and_a_starved_one_says_so() {
@@ -29,6 +37,8 @@ fn on_a_busy_node_the_default_cluster_serves_and_a_starved_one_says_so() {
     namespace.wait_applied();
     clients::fetch(&namespace, dir.path());
     let _neighbors = BusyPods::start();
+    let cpus = std::thread::available_parallelism().unwrap().get();
+    wait_until("each CPU has a busy loop", || busy_loops() >= cpus);
     let load = clients::load(&namespace, RATE, Direction::Tls, &dir);
     std::thread::sleep(SECONDS(25));
     planned("the default requests", &load.finish());

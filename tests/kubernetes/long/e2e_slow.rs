@@ -1,6 +1,10 @@
 //! An API server whose admission webhooks delay or block the operator's writes.
 
-use std::{net::TcpListener, thread::sleep, time::Instant};
+use std::{
+    net::{IpAddr, Ipv4Addr, TcpListener, TcpStream, UdpSocket},
+    thread::sleep,
+    time::Instant,
+};
 
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
@@ -20,14 +24,17 @@ const TIMED_OUT: i32 = 5;
 /// A webhook that never responds, so that each write of the operator takes until the webhook's timeout.
 struct Webhook {
     owner: Namespace,
-    _silent: TcpListener,
+    silent: TcpListener,
+    /// Closing this connection would end the delay of its write.
+    call: Option<TcpStream>,
 }
 
 impl Webhook {
     /// With the failure policy `Ignore`, the write then succeeds.
     fn install(namespaces: &[&str], seconds: u32, policy: &str) -> Self {
-        let (owner, silent) =
-            (Namespace::create("quorate-webhook"), TcpListener::bind("127.0.0.1:0").unwrap());
+        let owner = Namespace::create("quorate-webhook");
+        let silent = TcpListener::bind((address_for_api_server(&owner), 0)).unwrap();
+        silent.set_nonblocking(true).unwrap();
         let selector =
             json!({ "key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces });
         let is_operator = format!("request.userInfo.username == 'system:serviceaccount:{SYSTEM}:quorate'");
@@ -52,8 +59,28 @@ impl Webhook {
             }],
         });
         owner.must(&["create", "--filename=-"], &configuration.to_string());
-        Self { owner, _silent: silent }
+        Self { owner, silent, call: None }
     }
+
+    /// Waits until the webhook holds up a write. A webhook that the API server cannot reach would delay nothing.
+    fn wait_for_call(&mut self) {
+        wait_until("the API server calls the webhook", || {
+            self.call = self.silent.accept().ok().map(|(stream, _)| stream);
+            self.call.is_some()
+        });
+    }
+}
+
+/// Returns the address at which the API server reaches this machine. On kind, it has a loopback interface of its own.
+fn address_for_api_server(kubectl: &Namespace) -> IpAddr {
+    let output = "--output=jsonpath={.endpoints[0].addresses[0]}";
+    let server = kubectl.must(&["get", "endpointslice", "kubernetes", "--namespace=default", output], "");
+    let server: IpAddr = server.trim().parse().unwrap();
+    // Connecting a UDP socket selects a route, and sends nothing.
+    let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).unwrap();
+    socket.connect((server, 443)).unwrap();
+    let own = socket.local_addr().unwrap().ip();
+    if own == server { Ipv4Addr::LOCALHOST.into() } else { own }
 }
 
 impl Drop for Webhook {
@@ -89,7 +116,9 @@ fn wait_until_outdated(namespace: &TestNamespace, cause: &str) {
 fn every_operation_with_4_s_for_each_write() {
     let mut namespace = TestNamespace::new("quorate-slow");
     let restarts = operator_restarts(&namespace);
-    let _webhook = Webhook::install(&[namespace.kubectl.name(), SYSTEM], 4, "Ignore");
+    let mut webhook = Webhook::install(&[namespace.kubectl.name(), SYSTEM], 4, "Ignore");
+    // The operator keeps renewing its Lease.
+    webhook.wait_for_call();
     run_strictly(&mut namespace, &[]);
 
     let member = namespace.follower();
@@ -103,7 +132,8 @@ fn every_operation_with_4_s_for_each_write() {
 fn a_status_is_outdated_while_no_operator_can_renew_the_lease() {
     let namespace = TestNamespace::with_cluster("quorate-leaderless", 3);
     let (names, flag) = (namespace.names(), format!("--namespace={}", namespace.kubectl.name()));
-    let webhook = Webhook::install(&[SYSTEM], 30, "Fail");
+    let mut webhook = Webhook::install(&[SYSTEM], 30, "Fail");
+    webhook.wait_for_call();
     wait_until_outdated(&namespace, "no operator has renewed its Lease");
     let waited = command(&["scale", "3", "--wait", "--timeout=1", &flag], None);
     assert_contains_all(&assert_exit_code(&waited, TIMED_OUT), &["no operator has renewed its Lease"]);
@@ -118,10 +148,11 @@ fn a_hung_webhook_holds_up_only_its_own_clusters() {
     let (hung, other) = (TestNamespace::with_cluster("quorate-hung", 3), TestNamespace::new("quorate-other"));
     let names = hung.names();
     hung.quorate(&["restart", "--all"]);
-    let webhook = Webhook::install(&[hung.kubectl.name()], 30, "Fail");
+    let mut webhook = Webhook::install(&[hung.kubectl.name()], 30, "Fail");
     // More clusters than the operator has workers.
     let waiting = Vec::from_iter((1..=9).map(|number| format!("waiting-{number}")));
     waiting.iter().for_each(|name| hung.apply(name, "size: 3"));
+    webhook.wait_for_call();
     other.apply("demo", "size: 3");
     other.wait_ready("demo", 3);
     wait_until_outdated(&hung, "the operator cannot write the status");

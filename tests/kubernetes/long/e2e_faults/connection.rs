@@ -32,6 +32,7 @@ struct State {
     in_flight: usize,
     forwarded: Vec<String>,
     faults: usize,
+    resumed_watches: usize,
     dead: bool,
     recorded: Lists,
     /// The paths whose next watch fails with 410 Expired.
@@ -68,9 +69,14 @@ impl Connection {
         self.0.lock().unwrap().forwarded.clone()
     }
 
-    /// Returns the number of injected faults.
+    /// Returns the number of random faults, lost responses and stale lists that were injected.
     pub fn faults(&self) -> usize {
         self.0.lock().unwrap().faults
+    }
+
+    /// Returns how often the operator has watched a kind again.
+    pub fn resumed_watches(&self) -> usize {
+        self.0.lock().unwrap().resumed_watches
     }
 
     /// Returns the responses to the operator's list calls.
@@ -99,12 +105,13 @@ impl Connection {
         }
         if call.watches() {
             let kind = call.path.split('?').next().unwrap_or_default().to_owned();
-            state.followed.insert(kind.clone());
+            state.resumed_watches += usize::from(!state.followed.insert(kind.clone()));
             return if state.expired.remove(&kind) { Action::Expired } else { Action::Pass };
         }
         if call.lists()
             && let Some(old) = state.script.stale.remove(&call.path)
         {
+            state.faults += 1;
             return Action::Recorded(old);
         }
         if call.writes() {
@@ -118,6 +125,7 @@ impl Connection {
                 _ => {}
             }
             if state.script.lost == Some(state.writes) {
+                state.faults += 1;
                 return Action::Inject(Fault::Cut(true));
             }
         }

@@ -21,12 +21,13 @@ pub struct CrashLoop<'w> {
     runs: usize,
     killed: usize,
     writes: usize,
+    faults: usize,
 }
 
 impl<'w> CrashLoop<'w> {
     /// `script` returns the script for the nth process.
     pub fn new(scenario: &'w Scenario, script: impl Fn(usize) -> Script + 'static) -> Self {
-        Self { scenario, script: Box::new(script), current: None, runs: 0, killed: 0, writes: 0 }
+        Self { scenario, script: Box::new(script), current: None, runs: 0, killed: 0, writes: 0, faults: 0 }
     }
 
     /// Restarts the operator whenever it is killed, until `done` returns true, and prints the number of
@@ -69,10 +70,16 @@ impl<'w> CrashLoop<'w> {
                 operator.log()
             );
             self.killed += 1;
+            self.faults += operator.connection.faults();
             self.writes += operator.connection.writes().len();
         }
         self.runs += 1;
         self.current = Some(self.scenario.operator((self.script)(self.runs)));
+    }
+
+    /// Returns the number of other faults that the killed processes met.
+    pub fn faults(&self) -> usize {
+        self.faults
     }
 
     /// Returns the number of killed processes.

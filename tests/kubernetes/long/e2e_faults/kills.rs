@@ -58,6 +58,7 @@ fn the_operator_is_killed_before_its_second_write_and_responses_are_lost() {
     let script =
         |run: usize| Script { lost: run.is_multiple_of(3).then_some(1), ..Script::kill_at(2, false) };
     let replace = |scenario: &Scenario, crash_loop: &mut CrashLoop<'_>| {
+        assert!(crash_loop.faults() > 0, "no response was lost");
         let old = scenario.namespace.follower();
         scenario.replace(&old);
         let gone = |observed: &Observation| !observed.members.iter().any(|(name, _)| *name == old);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_test::SECONDS;
+use quorate_test::{SECONDS, etcd::wait_until};
 
 use super::{
     observation::Observation,
@@ -30,6 +30,7 @@ fn assert_removes_nothing(scenario: &Scenario, description: &str, stale: &Lists,
     let before = scenario.settled(size, SECONDS(60));
     let watches = Watches { initial_delay: SECONDS(delay), ..Watches::default() };
     let operator = scenario.operator(Script { stale: stale.clone(), watches, ..Script::default() });
+    wait_until("the operator receives a stale list", || operator.connection.faults() > 0);
     let until = std::time::Instant::now() + SECONDS(delay + 5);
     while std::time::Instant::now() < until {
         let gone = removed(&before, &scenario.observe());
@@ -79,6 +80,7 @@ fn stale_lists_cause_no_deletion() {
     let before = scenario.settled(3, SECONDS(60));
     let watches = Watches { initial_delay: SECONDS(5), ..Watches::default() };
     let operator = scenario.operator(Script { stale: large, watches, ..Script::default() });
+    wait_until("the operator receives a stale list", || operator.connection.faults() > 0);
     scenario.until("the watches resume", SECONDS(60), {
         let start = std::time::Instant::now();
         move |_| start.elapsed() > SECONDS(10)

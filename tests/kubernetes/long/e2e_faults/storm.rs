@@ -60,6 +60,7 @@ fn the_cluster_converges_after_a_fault_storm() {
         "only {} faults were injected",
         operator.connection.faults()
     );
+    assert!(operator.connection.resumed_watches() > 0, "no watch was cut");
     operator.connection.stop_faults();
     let calm = Instant::now();
     let observed = scenario.settled(3, SECONDS(180));

@@ -10,7 +10,7 @@ use super::{scenario::Scenario, script::Script};
 #[test]
 fn two_operators_without_leader_election_do_no_harm() {
     let scenario = Scenario::new("quorate-two");
-    let both = [scenario.operator(Script::default()), scenario.operator(Script::default())];
+    let mut both = [scenario.operator(Script::default()), scenario.operator(Script::default())];
     let report = |description: &str| {
         let writes = both.each_ref().map(|item| item.connection.writes().len());
         scenario
@@ -24,6 +24,10 @@ fn two_operators_without_leader_election_do_no_harm() {
         scenario.settled(size, SECONDS(150));
         report(&format!("to {size}"));
         scenario.write();
+    }
+    for operator in &mut both {
+        let is_active = operator.exit_status().is_none() && !operator.connection.recorded().is_empty();
+        assert!(is_active, "only one operator was running\n{}", operator.log());
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());
     scenario.assert_nothing_lost();

@@ -109,8 +109,10 @@ fn a_write_that_arrives_after_its_container_has_gone_is_undone() {
         }
 
         // A new key waits for its record, but a removal does not.
+        let hits = proxy.hits();
         proxy.disrupt(BOOKKEEPING, Fault::LoseResponse(MILLIS(0)));
         stage.docker.run_web("new", "-p 80");
+        until_ok(|| equal(proxy.hits() > hits, true));
         stage.docker.destroy("old");
         until_ok(|| equal(stage.revision_of(&key("old")), None));
     });
