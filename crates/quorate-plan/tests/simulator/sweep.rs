@@ -116,11 +116,14 @@ impl Cell {
         require(created <= at_once * (retries::MAX_ATTEMPTS as usize + 1), BOUNDED, || {
             format!("{created} volumes")
         })?;
-        // During an attempt, the status shows its progress.
         if model.attempts.as_ref().is_some_and(|attempts| attempts.at > at(model.now - ATTEMPT)) {
-            reconcile(model, ATTEMPT)?;
+            let end = model.now + ATTEMPT;
+            while model.now < end {
+                self.check_status(model, true)?;
+                pass(model)?;
+            }
         }
-        let advice = self.check_status(model)?;
+        let advice = self.check_status(model, false)?;
         if let Some(member) = model
             .members
             .iter_mut()
@@ -173,8 +176,9 @@ impl Cell {
         model.pass_time(5000)
     }
 
-    /// Checks the status of a cluster that the fault holds up or endangers, and returns its messages.
-    fn check_status(self, model: &mut Model) -> Result<String, Violation> {
+    /// Checks the status of a cluster that the fault holds up or endangers, and returns its messages. During an
+    /// attempt at a repair, the new member may not have failed yet, so the status may show the progress instead.
+    fn check_status(self, model: &mut Model, is_attempt: bool) -> Result<String, Violation> {
         let (world, now) = (model.observe()?.0, at(model.now));
         let decision = decide(&world, now);
         let status = status::describe(&world, &decision, None, None, now);
@@ -193,7 +197,9 @@ impl Cell {
         let is_true = if is_at_risk {
             is_named && !status.holds(ConditionType::Ready)
         } else {
-            is_named || decision == Decision::Settled
+            let shows_progress =
+                status.holds(ConditionType::Progressing) && !status.holds(ConditionType::Ready);
+            is_named || (is_attempt && shows_progress) || decision == Decision::Settled
         };
         require(is_true, NAMED, || messages.clone())?;
         Ok(messages)
@@ -212,14 +218,18 @@ fn voters(model: &Model, counts: fn(&SimMember) -> bool) -> usize {
 fn reconcile(model: &mut Model, duration: i64) -> Result<(), Violation> {
     let end = model.now + duration;
     while model.now < end {
-        let pause = match model.pass(None)? {
-            Decision::Act { .. } => 500,
-            Decision::Wait { .. } => 3000,
-            Decision::Settled => 30_000,
-        };
-        model.pass_time(pause)?;
+        pass(model)?;
     }
     Ok(())
+}
+
+fn pass(model: &mut Model) -> Result<(), Violation> {
+    let pause = match model.pass(None)? {
+        Decision::Act { .. } => 500,
+        Decision::Wait { .. } => 3000,
+        Decision::Settled => 30_000,
+    };
+    model.pass_time(pause)
 }
 
 fn uninstall(model: &mut Model) -> Result<(), Violation> {
