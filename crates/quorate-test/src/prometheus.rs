@@ -78,7 +78,7 @@ impl Prometheus {
         response["data"]["result"].as_array().unwrap().clone()
     }
 
-    /// Waits until an expression selects a series, for twice as long as the slowest of the main alerts takes.
+    /// Waits until an expression selects a series.
     pub fn wait_for(&self, expression: &str) {
         let start = Instant::now();
         while self.query(expression).is_empty() {
@@ -124,6 +124,13 @@ impl Prometheus {
     pub fn wait_firing(&self, alerts: &[&str]) {
         for alert in alerts {
             self.wait_for(&format!("ALERTS{{alertname='{alert}', alertstate='firing'}}"));
+        }
+    }
+
+    /// Waits until these alerts are at least pending. `tests/repository/alerts/` shows in virtual time that they fire.
+    pub fn wait_pending(&self, alerts: &[&str]) {
+        for alert in alerts {
+            self.wait_for(&format!("ALERTS{{alertname='{alert}'}}"));
         }
     }
 

@@ -65,7 +65,8 @@ fn alerts_are_quiet_through_upgrades_and_fire_when_hosts_fail() {
 
     hosts.switch("off", &[1, 2]);
     engine.run(&Run::new("api", 8081));
-    prometheus.wait_firing(&["RegistratorNotWriting", "QuorateNoLeadingAgent"]);
+    prometheus.wait_firing(&["RegistratorNotWriting"]);
+    prometheus.wait_pending(&["QuorateNoLeadingAgent"]);
     prometheus
         .assert_dashboard_has_data(|query| query.contains("registrator_") || !query.contains("quorate_"));
 }

@@ -68,9 +68,12 @@ fn alerts_are_quiet_through_planned_changes_and_fire_when_quorum_is_lost() {
     prometheus.assert_quiet("the restart and the replacement of the leader");
 
     namespace.delete_all_with_data(&namespace.names()[..2]);
-    prometheus.wait_firing(&["EtcdQuorumLost", "EtcdNoLeader", "EtcdMemberDown"]);
-    for slower in ["EtcdDegraded", "EtcdMembersMissing", "EtcdChangesNotRecorded"] {
-        prometheus.wait_for(&format!("ALERTS{{alertname='{slower}'}}"));
-    }
+    prometheus.wait_firing(&["EtcdQuorumLost", "EtcdNoLeader"]);
+    prometheus.wait_pending(&[
+        "EtcdMemberDown",
+        "EtcdDegraded",
+        "EtcdMembersMissing",
+        "EtcdChangesNotRecorded",
+    ]);
     prometheus.assert_dashboard_has_data(|query| !query.contains("registrator_"));
 }

@@ -1,4 +1,5 @@
-//! The cases of [`crate::scenario`] that run in the suite `e2e-scenarios`.
+//! The cases of [`crate::scenario`] that run in the suite `e2e-scenarios`. TLS with authentication runs in
+//! `e2e-portable`, `e2e-slow` and `e2e-cloud`.
 
 use quorate_test::{
     kubernetes::namespace::TestNamespace,
@@ -8,11 +9,6 @@ use quorate_test::{
 #[test]
 fn plain_text_without_authentication() {
     run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: false, auth: false });
-}
-
-#[test]
-fn tls_with_authentication() {
-    run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: true });
 }
 
 #[test]
