@@ -1,8 +1,8 @@
 //! Measures the operator that is installed in the Kubernetes cluster of `KUBECONFIG`: memory, idle CPU,
 //! startup, write gaps, a busy node, requests, memory limits and many users.
 //! The cluster's node must be this machine. Install the image from `make
-//! image`, because the image from `make e2e` is not optimized. The section `nodes` needs the added nodes that
-//! CONTRIBUTING.md describes, with the image loaded, and the section `drain` needs `QUORATE_NETWORK`.
+//! image`, because the image from `make e2e` is not optimized. The section `drain` needs the test cluster
+//! (`docs/development/test-cluster.md`), and the section `nodes` also needs its added nodes, with the image loaded.
 //!
 //! ```text
 //! cargo bench --bench kubernetes                  # every section

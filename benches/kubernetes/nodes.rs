@@ -7,7 +7,7 @@ use quorate_test::{
     SECONDS,
     bench::report::{Report, format_durations, ms, quantile, s},
     kubernetes::{
-        machines::{LOCAL, NODES, ON_ADDED_NODES, cluster, leading_node, nodes, prepare},
+        machines::{LOCAL, NODES, ON_ADDED_NODES, cluster, has_added_nodes, leading_node, nodes, prepare},
         namespace::TestNamespace,
     },
     load::{Load, connect},
@@ -20,8 +20,8 @@ const RATE: u32 = 200;
 const RUNS: usize = 5;
 
 pub fn measure(report: &mut Report) {
-    if std::env::var_os("QUORATE_NODES").is_none() {
-        return report.paragraph("QUORATE_NODES is not set: nothing was measured on several nodes.");
+    if !has_added_nodes() {
+        return report.paragraph("The cluster has no added nodes: nothing was measured on several nodes.");
     }
     let namespace = cluster("quorate-nodes", 3, "");
     let managed: Vec<_> = (0..RUNS)
@@ -47,8 +47,8 @@ pub fn measure(report: &mut Report) {
 
 /// Measures moves between nodes with local volumes.
 pub fn moves(report: &mut Report) {
-    if std::env::var_os("QUORATE_NODES").is_none() {
-        return report.paragraph("QUORATE_NODES is not set: no move was measured.");
+    if !has_added_nodes() {
+        return report.paragraph("The cluster has no added nodes: no move was measured.");
     }
     let namespace = cluster("quorate-moves", 3, &format!("drainPolicy: Replace\n{LOCAL}"));
     prepare(&namespace, &NODES);

@@ -4,7 +4,8 @@ use crate::checkout::Checkout;
 
 /// Packs the images for `arch` around binaries for the ELF machine `machine`.
 fn build(arch: &str, machine: &str) -> Result<String, String> {
-    let checkout = Checkout::new("", &["image", "image-arch", "static", "compile", "version"]);
+    let checkout =
+        Checkout::new("", &["image", "image-arch", "image-archive", "static", "compile", "version"]);
     checkout.sh(&format!(
         r#"cd a
         echo 'version = "1.0.0"' >Cargo.toml

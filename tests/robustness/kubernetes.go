@@ -15,7 +15,7 @@ import (
 	"sync"
 )
 
-// The members run on the added nodes, with volumes on their disks. CONTRIBUTING.md describes these nodes.
+// The members run on the added nodes, with volumes on their disks. See docs/development/test-cluster.md.
 const onAddedNodes = `  drainPolicy: Replace
   storage: {volumeClaimTemplate: {spec: {storageClassName: local, resources: {requests: {storage: 1Gi}}}}}
   podTemplate: {spec: {nodeSelector: {pool: added}, tolerations: [{key: added, operator: Exists}]}}
@@ -75,11 +75,7 @@ func (k *kubernetes) get(into any, args ...string) error {
 
 // nodes runs the command that controls the added nodes.
 func nodes(args ...string) error {
-	command := os.Getenv("QUORATE_NODES")
-	if command == "" {
-		return errors.New("QUORATE_NODES is not set; run `make test-all SUITE=e2e-robustness` as CONTRIBUTING.md describes")
-	}
-	_, err := output(exec.Command(command, args...))
+	_, err := output(exec.Command(*nodesCommand, args...))
 	return err
 }
 
@@ -95,7 +91,7 @@ func (k *kubernetes) resetNodes() error {
 	for _, node := range added.Items {
 		names = append(names, node.Metadata.Name)
 	}
-	return errors.Join(nodes(append([]string{"mend"}, names...)...), nodes(append([]string{"on"}, names...)...),
+	return errors.Join(nodes(append([]string{"reconnect"}, names...)...), nodes(append([]string{"on"}, names...)...),
 		k.kubectl("uncordon", "--selector=pool=added"),
 		k.kubectl("wait", "nodes", "--selector=pool=added", "--for=condition=Ready", "--timeout="+waitLimit.String()))
 }

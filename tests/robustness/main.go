@@ -23,6 +23,7 @@ var (
 	quorateBinary = flag.String("quorate", "quorate", "the quorate binary")
 	etcdBinaries  = flag.String("etcd", "", "an etcd binary of each minor version, separated by colons")
 	kubectlBinary = flag.String("kubectl", "kubectl", "the kubectl binary, for the scenarios on Kubernetes")
+	nodesCommand  = flag.String("nodes", "tests/cluster/nodes", "the command that controls the nodes of the test cluster")
 	workDir       = flag.String("dir", "", "an empty directory for the clusters; only those of failed scenarios are kept")
 
 	// The results. os.Stdout itself is redirected, because the validator prints long diffs there.

@@ -29,14 +29,14 @@ var drain = operation{"drain the leader's node", func(_ context.Context, c *clus
 var powerLoss = failNode("cut the power of the leader's node", 1, "on", func(node string, _ []string) error { return nodes("off", node) })
 
 // Clients still reach the old leader, which must not answer them from its outdated data.
-var cutOffFromPeers = failNode("cut the leader's node off from its peers", 0, "mend", func(node string, peers []string) (err error) {
+var cutOffFromPeers = failNode("cut the leader's node off from its peers", 0, "reconnect", func(node string, peers []string) (err error) {
 	for _, peer := range peers {
-		err = errors.Join(err, nodes("cut", node, peer))
+		err = errors.Join(err, nodes("disconnect", node, peer))
 	}
 	return err
 })
 
-var cutOffFromAll = failNode("cut the leader's node off entirely", 0, "mend", func(node string, _ []string) error { return nodes("cut", node) })
+var cutOffFromAll = failNode("cut the leader's node off entirely", 0, "reconnect", func(node string, _ []string) error { return nodes("disconnect", node) })
 
 // failNode applies a fault to the leader's node, and undoes it once Quorate has reported the failure and the traffic has
 // continued under another leader. No member may be replaced, and the given number of members must restart.

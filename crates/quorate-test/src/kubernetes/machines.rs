@@ -1,11 +1,11 @@
-//! Additional nodes that can lose power or be cut off. CONTRIBUTING.md describes the commands that control them.
+//! Controls the nodes, disks and network of the test cluster. See `docs/development/test-cluster.md`.
 
-use std::process::Command;
+use std::process::Output;
 
 use quorate_plan::status::ClusterStatus;
 
 use super::namespace::TestNamespace;
-use crate::kubectl::TIMEOUT_FLAG;
+use crate::{kubectl::TIMEOUT_FLAG, tree};
 
 /// The added nodes. Their zones are a, b, c, a, b and c.
 pub const NODES: [&str; 6] = ["node2", "node3", "node4", "node5", "node6", "node7"];
@@ -16,29 +16,42 @@ pub const LOCAL: &str = "storage: {volumeClaimTemplate: {spec: {storageClassName
 
 /// Runs the command that controls the nodes.
 pub fn nodes(args: &[&str]) {
-    control("QUORATE_NODES", args);
+    control("nodes", args);
 }
 
 /// Runs the command that controls the attachable disks.
 pub fn disks(args: &[&str]) {
-    control("QUORATE_DISKS", args);
+    control("disks", args);
 }
 
 /// Runs the command that controls the DNS cache and the enforcement of NetworkPolicies.
 pub fn network(args: &[&str]) {
-    control("QUORATE_NETWORK", args);
+    assert!(is_active("cluster"), "KUBECONFIG must name the test cluster");
+    control("cluster", args);
 }
 
-fn control(variable: &str, args: &[&str]) {
-    let binary = std::env::var(variable).unwrap_or_else(|_| panic!("{variable} must name a command"));
-    let output = Command::new(binary).args(args).output().unwrap();
+/// Returns whether `KUBECONFIG` names the test cluster, and nodes have been added to it.
+pub fn has_added_nodes() -> bool {
+    is_active("cluster") && is_active("nodes")
+}
+
+fn is_active(command: &str) -> bool {
+    run(command, &["active"]).status.success()
+}
+
+fn run(command: &str, args: &[&str]) -> Output {
+    tree::run(&tree::path("tests/cluster").join(command), args)
+}
+
+fn control(command: &str, args: &[&str]) {
+    let output = run(command, args);
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Brings all added nodes back, whatever an earlier test did to them, and lets only `open` take new Pods.
 pub fn prepare(namespace: &TestNamespace, open: &[&str]) {
     for node in NODES {
-        nodes(&["mend", node]);
+        nodes(&["reconnect", node]);
         // A kubelet registers its Node only when it starts.
         if !namespace.kubectl.run(&["get", "node", node], "").ok {
             nodes(&["off", node]);

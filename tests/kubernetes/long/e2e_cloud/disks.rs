@@ -10,6 +10,7 @@ use quorate_test::{
         pressure::write_values,
     },
     slow::Fault,
+    tree,
 };
 use serde_json::Value;
 
@@ -47,7 +48,7 @@ fn a_disk_that_is_intact_is_never_given_up() {
     kubectl.must(&["uncordon", "node6"], "");
     let message = progress(namespace, "FailedAttachVolume");
     assert!(message.contains("waiting is usually enough") && !message.contains("replace"), "{message}");
-    disks(&["mend"]);
+    disks(&["reset"]);
     namespace.wait_ready("demo", 3);
 
     disks(&["break", &kubectl.must(&["get", "pvc", &member, "--output=jsonpath={.spec.volumeName}"], "")]);
@@ -67,7 +68,8 @@ fn a_hung_disk_is_named_and_its_member_is_kept() {
     let volume = namespace
         .kubectl
         .must(&["get", "pvc", &namespace.follower(), "--output=jsonpath={.spec.volumeName}"], "");
-    let control = |verb| format!("$QUORATE_DISKS {verb} {volume} >&2");
+    let script = tree::path("tests/cluster/disks");
+    let control = |verb| format!("'{}' {verb} {volume} >&2", script.display());
     let frozen = Fault::between(Command::new("sh"), &control("freeze"), &control("thaw"));
     write_values(namespace, 1, 1);
     reported(namespace, "Degraded", "True MembersUnhealthy", "is waiting for its disk");

@@ -30,7 +30,7 @@ spec: {podSelector: {}, policyTypes: [Ingress, Egress]}
 /// Returns a site on the added nodes, with attachable disks that have no fault.
 fn site(prefix: &str, open: &[&str]) -> Site {
     let namespace = TestNamespace::new(prefix);
-    disks(&["mend"]);
+    disks(&["reset"]);
     prepare(&namespace, open);
     Site::new(namespace, Some("disk"), ON_ADDED_NODES)
 }

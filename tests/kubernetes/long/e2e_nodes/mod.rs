@@ -152,7 +152,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
         namespace.names().iter().map(|name| format!("http://{}:2379", namespace.address(name))).collect();
     let load = namespace.load_at(std::sync::Arc::new(move || urls.clone()), Default::default(), RATE);
     for node in &NODES[..2] {
-        nodes(&["cut", node, "api"]);
+        nodes(&["disconnect", node, "api"]);
     }
     for node in &NODES[..2] {
         reported(&namespace, "Degraded", "True HostsUnhealthy", &format!("node {node} has been silent"));
@@ -162,7 +162,7 @@ fn members_that_cannot_move_outlast_the_loss_of_the_api_server() {
     }
     std::thread::sleep(SECONDS(5));
     assert!(namespace.status("demo").is("Available"));
-    nodes(&["mend", NODES[0], NODES[1]]);
+    nodes(&["reconnect", NODES[0], NODES[1]]);
     let elapsed = namespace.wait_ready("demo", 3);
     interrupted("two nodes lose the API server", elapsed, load);
     assert_eq!(namespace.pod_uids(), before, "no member is evicted");
@@ -173,7 +173,7 @@ fn a_lost_majority_is_distinguished_from_a_partitioned_operator() {
     let namespace = cluster("quorate-majority", 3, LOCAL);
     let names = namespace.names();
     for node in &NODES[..3] {
-        nodes(&["cut", node, "node1"]);
+        nodes(&["disconnect", node, "node1"]);
     }
     reported(&namespace, "Available", "Unknown Unreachable", "cannot tell whether the cluster is serving");
     let status = namespace.status("demo");
@@ -181,7 +181,7 @@ fn a_lost_majority_is_distinguished_from_a_partitioned_operator() {
         !status.is("QuorumLost") && status.members.iter().all(|member| member.role == "voter"),
         "{status:?}"
     );
-    nodes(&["mend", NODES[0], NODES[1], NODES[2]]);
+    nodes(&["reconnect", NODES[0], NODES[1], NODES[2]]);
     namespace.wait_ready("demo", 3);
 
     let load = namespace.load(RATE);
