@@ -20,7 +20,7 @@ help: ## list the targets
 demo: setup ## run a three-member etcd cluster in local mode, in ./demo (Ctrl-C stops it and keeps the data)
 	@# etcd is downloaded or compiled while cargo compiles.
 	exec 3< <(scripts/etcd $(ETCD))
-	cargo build --locked --bin quorate
+	cargo build --locked --features quorate-util/dev --bin quorate
 	read -r etcd <&3
 	# Pass the manifest on the first run only, because -f overwrites demo/cluster.yaml and any edits to it.
 	manifest=()
@@ -33,8 +33,9 @@ test: setup ## test the main path of every feature against real etcd
 e2e: setup ## test the main path of every feature on the Kubernetes of $KUBECONFIG, with an unoptimized image
 	@scripts/test e2e
 
-test-all: setup ## run every suite that has not yet passed on these files, or one suite of tests/suites.txt with SUITE=NAME
-	@scripts/test $(or $(SUITE),all)
+test-all: setup ## run every suite that has not yet passed on these files, or only GROUP=NAME or SUITE=NAME of tests/suites.txt
+	@# Some shells export a variable GROUP of their own.
+	scripts/test $(or $(SUITE),all $(if $(filter command line,$(origin GROUP)),$(GROUP)))
 
 robustness: setup ## check linearizability and watches during every operation with etcd's validator, or one with SCENARIO=NAME
 	@$(if $(SCENARIO),scripts/robustness $(SCENARIO),scripts/test robustness e2e-robustness)
@@ -42,17 +43,17 @@ robustness: setup ## check linearizability and watches during every operation wi
 lint: setup ## check formatting, versions, clippy lints, dependencies, Python and shell scripts, workflows and alert rules
 	@cargo fmt --all --check
 	scripts/release check "v$$(scripts/version)"
-	cargo clippy --locked --workspace --all-targets -- -D warnings
+	cargo clippy --locked --workspace --all-features --all-targets -- -D warnings
 	# --all-targets leaves out the end-to-end tests.
-	cargo clippy --locked --workspace --test kubernetes -- -D warnings
+	cargo clippy --locked --workspace --all-features --test kubernetes -- -D warnings
 	# This is a separate statement, because a failed substitution inside a command does not stop the recipe.
 	deny=$$(scripts/tool cargo-deny)
 	"$$deny" --locked --workspace check --hide-inclusion-graph bans licenses sources
 	ruff=$$(scripts/tool ruff)
 	mypy=$$(scripts/tool mypy)
-	"$$ruff" check --no-cache tests/interface tests/hosts/*.py
-	"$$ruff" format --no-cache --line-length 130 --check tests/interface tests/hosts/*.py
-	"$$mypy" --strict --cache-dir /dev/null tests/interface tests/hosts/*.py
+	"$$ruff" check --no-cache tests/interface tests/hosts/*.py tests/cluster/lib
+	"$$ruff" format --no-cache --line-length 130 --check tests/interface tests/hosts/*.py tests/cluster/lib
+	"$$mypy" --strict --cache-dir /dev/null tests/interface tests/hosts/*.py tests/cluster/lib
 	if command -v gofmt >/dev/null; then
 	  # scripts/robustness runs go vet, which needs the modules' dependencies.
 	  gofmt -d tests | awk '{ print } END { exit NR > 0 }'
@@ -60,7 +61,8 @@ lint: setup ## check formatting, versions, clippy lints, dependencies, Python an
 	  echo 'go is not installed: the formatting of the Go code was not checked' >&2
 	fi
 	if command -v shellcheck >/dev/null; then
-	  shellcheck scripts/* packaging/hosts/install.sh .ci/run
+	  shellcheck scripts/* packaging/hosts/install.sh .ci/run tests/formats/write
+	  shellcheck --check-sourced tests/cluster/{cluster,nodes,disks,lib/node-init,lib/local-provisioner}
 	else
 	  echo 'shellcheck is not installed: the shell scripts were not checked' >&2
 	fi
@@ -84,7 +86,7 @@ bench: setup ## run the benchmarks and print the results
 	if [ -n "$${QUORATE_BENCH_REPORT:-}" ]; then rm -f "$$QUORATE_BENCH_REPORT"; fi
 	cargo bench --locked --bench one_machine
 	cargo bench --locked --bench hosts
-	cargo bench --locked --bench decide
+	cargo bench --locked --features quorate-plan/fixtures --bench decide
 	cargo bench --locked --bench many_clusters
 	cargo bench --locked --bench registrator
 	if [ -n "$${KUBECONFIG:-}" ]; then
@@ -97,7 +99,7 @@ crds: setup ## generate the CRDs from the Rust types
 	@mkdir -p crds "$$CARGO_TARGET_DIR"
 	# Write to a temporary file, so that a failed run does not leave an empty CRD.
 	new=$$CARGO_TARGET_DIR/crds.yaml
-	cargo build --locked --bin quorate
+	cargo build --locked --features quorate-util/dev --bin quorate
 	for kind in etcdbackups etcdclusters etcdmembers etcdusers; do
 	  "$$CARGO_TARGET_DIR/debug/quorate" crds "$$kind" >"$$new"
 	  mv "$$new" "crds/quorate.dev_$$kind.yaml"

@@ -11,9 +11,11 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long suites use more of the helpers"))]
 
 mod backups;
 mod cluster_dir;
+#[cfg(feature = "long")]
 mod long;
 mod registrator;
 

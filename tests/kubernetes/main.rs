@@ -8,6 +8,7 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long suites use more of the helpers"))]
 
 mod admission;
 mod adoption;
@@ -23,6 +24,7 @@ mod join;
 mod lease;
 mod lifecycle;
 mod load_report;
+#[cfg(feature = "long")]
 mod long;
 mod loss;
 mod maintenance;

@@ -7,6 +7,7 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long suites use more of the helpers"))]
 
 mod adoption;
 mod backup;
@@ -23,6 +24,7 @@ mod guard;
 mod isolation;
 mod join;
 mod keys;
+#[cfg(feature = "long")]
 mod long;
 mod maintenance;
 mod observability;

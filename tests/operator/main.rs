@@ -7,10 +7,12 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long suites use more of the helpers"))]
 
 mod chart;
 mod crds;
 mod leader_election;
+#[cfg(feature = "long")]
 mod long;
 mod render;
 mod validation;

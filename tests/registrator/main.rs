@@ -8,6 +8,7 @@
     clippy::indexing_slicing,
     reason = "tests report failure by panicking"
 )]
+#![cfg_attr(not(feature = "long"), allow(dead_code, reason = "the long suites use more of the helpers"))]
 
 mod address;
 mod cases;
@@ -19,6 +20,7 @@ mod hostile;
 mod hosts;
 mod inspection;
 mod lifecycle;
+#[cfg(feature = "long")]
 mod long;
 mod metadata;
 mod ownership;

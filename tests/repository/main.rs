@@ -11,10 +11,13 @@
 mod checkout;
 mod directions;
 mod docs;
+mod features;
 mod images;
 mod layout;
+#[cfg(feature = "long")]
 mod long;
 mod purity;
 mod release;
 mod results;
 mod suites;
+mod sweep;

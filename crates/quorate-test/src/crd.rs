@@ -1,6 +1,6 @@
 //! Validates objects against the EtcdCluster CRD as an API server does: the schema first, then the CEL rules.
 
-use kube::core::cel::{CompiledSchema, Validator, compile_schema};
+use kube_cel::{CompiledSchema, Validator, compile_schema};
 use quorate_api::crds;
 use serde_json::Value;
 

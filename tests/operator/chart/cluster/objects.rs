@@ -1,6 +1,6 @@
 //! The objects and notes of a release.
 
-use kube::core::cel::{Validator, compile_schema};
+use kube_cel::{Validator, compile_schema};
 use quorate_api::crds;
 use quorate_test::{
     pages::Page,
