@@ -26,8 +26,8 @@ use crate::{fixture, lock_fixture_ports, unpack};
 const PORT_LOCK: u16 = 29_199;
 /// The build whose store is in format 1.
 const FIRST: &str = "cfcb24f";
-/// The build whose store also has declarations, a hold, and as its newest timeline a drill with an extra backup.
-pub const DECLARING: &str = "7304d5e";
+/// The builds whose stores also have declarations, a hold, and as their newest timeline a drill with an extra backup.
+pub const DECLARING: [&str; 2] = ["7304d5e", "2b27563"];
 
 /// Returns the cluster ID and the revision or time of a target.
 pub fn target(commit: &str, name: &str) -> (String, String) {
@@ -135,12 +135,14 @@ fn a_cluster_of_cfcb24f_continues_its_change_log() {
 }
 
 #[test]
-fn the_holds_and_declarations_of_7304d5e_are_honored() {
-    let store = store(DECLARING);
-    let list = succeeded(command(&["backup", "list", "--from", store.path().to_str().unwrap()], None));
-    assert_contains_all(&list, &["kept: \"audit\"", "extra, until ", "drill"]);
-    // The first timeline is superseded, and the newest one is a drill.
-    assert_eq!(restored(store.path(), &[]), written(DECLARING, "restored"));
+fn the_holds_and_declarations_of_earlier_builds_are_honored() {
+    for commit in DECLARING {
+        let store = store(commit);
+        let list = succeeded(command(&["backup", "list", "--from", store.path().to_str().unwrap()], None));
+        assert_contains_all(&list, &["kept: \"audit\"", "extra, until ", "drill"]);
+        // The first timeline is superseded, and the newest one is a drill.
+        assert_eq!(restored(store.path(), &[]), written(commit, "restored"));
+    }
 }
 
 /// Starts the recording cluster of a build, and restores a write from its change log. Returns the stopped cluster and its store.

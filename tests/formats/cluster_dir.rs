@@ -17,16 +17,20 @@ use crate::{fixture, lock_fixture_ports, members, unpack};
 const PORT_LOCK: u16 = 29_099;
 
 #[test]
-fn a_directory_of_38b947e_opens_with_every_key_and_the_same_members() {
+fn directories_of_earlier_builds_open_with_every_key_and_the_same_members() {
     let _turn = lock_fixture_ports(PORT_LOCK);
-    let fixture = fixture("38b947e");
+    open("38b947e", "3.6.16");
+    open("2b27563", "3.6.18");
+}
+
+fn open(commit: &str, written_version: &str) {
+    let fixture = fixture(commit);
     let mut up = Up::prepare(&binary(Minor::V3_6), 3);
-    unpack("38b947e/folder.tar.gz", &up.dir());
+    unpack(&format!("{commit}/folder.tar.gz"), &up.dir());
     // The etcd binary under test may be a later patch release.
     let manifest = up.dir().join("cluster.yaml");
-    let version = format!("version: {}", up.binary.version);
-    fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace("version: 3.6.16", &version))
-        .unwrap();
+    let version = up.binary.version.to_string();
+    fs::write(&manifest, fs::read_to_string(&manifest).unwrap().replace(written_version, &version)).unwrap();
     let before = member_dirs(&up.dir());
 
     up.run();
@@ -47,4 +51,5 @@ fn a_directory_of_38b947e_opens_with_every_key_and_the_same_members() {
         assert_eq!(client.user_get("someone").await.unwrap().roles(), ["reader"]);
         client.put("written", "by the next one", None).await.unwrap();
     });
+    up.succeed(&["down"]);
 }

@@ -78,8 +78,11 @@ pub fn path(commit: &str) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_earlier_builds_stay_untouched_and_are_removed_with_their_containers() {
-    let (one, other) = (Host::new().await, Host::new().await);
-    tokio::join!(assert_keys_are_taken_over(one, "38b947e"), assert_keys_are_taken_over(other, "7304d5e"));
+    let mut checks = Vec::new();
+    for commit in ["38b947e", "08effe3", "7304d5e", "2b27563"] {
+        checks.push(assert_keys_are_taken_over(Host::new().await, commit));
+    }
+    futures::future::join_all(checks).await;
 }
 
 async fn assert_keys_are_taken_over(host: Host, commit: &str) {

@@ -17,13 +17,15 @@ const NET: u8 = 139;
 #[test]
 fn hosts_of_earlier_builds_open_with_every_key_and_the_same_members_and_version() {
     // The fixtures have the same addresses, so they take turns.
-    drop(open("cfcb24f"));
-    let hosts = open("7304d5e");
-    hosts.wait("the users are in place", |status| status.is("AuthReady"));
-    assert!(hosts.etcdctl(&["user", "list"]).lines().any(|user| user == "app"));
+    drop(open("cfcb24f", "3.6.16"));
+    for (commit, version) in [("08effe3", "3.6.16"), ("7304d5e", "3.6.16"), ("2b27563", "3.6.18")] {
+        let hosts = open(commit, version);
+        hosts.wait("the users are in place", |status| status.is("AuthReady"));
+        assert!(hosts.etcdctl(&["user", "list"]).lines().any(|user| user == "app"), "{commit}");
+    }
 }
 
-fn open(commit: &str) -> Hosts {
+fn open(commit: &str, version: &str) -> Hosts {
     let fixture = fixture(commit);
     let hosts = Hosts::bare_in(NET..NET + 1, 3).with_binaries();
     for host in 1..=3 {
@@ -51,7 +53,7 @@ fn open(commit: &str) -> Hosts {
 
     hosts.wait_healthy();
     let status = hosts.wait("all members are ready", |status| status.ready_members == 3);
-    assert_eq!(status.version, Some(former.version.to_string()));
+    assert_eq!(status.version.as_deref(), Some(version));
     let ids: BTreeMap<_, _> = status.members.into_iter().map(|member| (member.name, member.id)).collect();
     assert_eq!(ids, members(fixture.join("hosts-members.json")), "the members are unchanged");
     assert_eq!(directories(), before, "no member was created");

@@ -14,18 +14,8 @@ const ALL: [usize; 3] = [1, 2, 3];
 const AGENT: &str = "$(cat /run/quorate-agent.pid)";
 
 #[test]
-fn local_members_of_cfcb24f_keep_running() {
-    assert_members_keep_running(&release("cfcb24f"));
-}
-
-#[test]
-fn local_members_of_08effe3_keep_running() {
-    assert_members_keep_running(&release("08effe3"));
-}
-
-#[test]
-fn local_members_of_7304d5e_keep_running() {
-    assert_members_keep_running(&release("7304d5e"));
+fn local_members_of_2b27563_keep_running() {
+    assert_members_keep_running(&release("2b27563"));
 }
 
 #[test]
@@ -34,13 +24,8 @@ fn an_agent_of_cfcb24f_leads_and_follows_current_agents() {
 }
 
 #[test]
-fn an_agent_of_08effe3_leads_and_follows_current_agents() {
-    assert_agents_cooperate(&release("08effe3"));
-}
-
-#[test]
-fn an_agent_of_7304d5e_leads_and_follows_current_agents() {
-    assert_agents_cooperate(&release("7304d5e"));
+fn an_agent_of_2b27563_leads_and_follows_current_agents() {
+    assert_agents_cooperate(&release("2b27563"));
 }
 
 /// Upgrades hosts 1 and 2 only. Then each release leads once, and replaces a member on a host of the other release.

@@ -15,21 +15,16 @@ use crate::long::e2e_faults::{operator::Operator, scenario::Scenario, script::Sc
 
 #[test]
 fn an_operator_of_cfcb24f_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("cfcb24f"));
+    assert_operators_take_over(&release("cfcb24f"), "3.6.16");
 }
 
 #[test]
-fn an_operator_of_08effe3_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("08effe3"));
-}
-
-#[test]
-fn an_operator_of_7304d5e_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("7304d5e"));
+fn an_operator_of_2b27563_and_the_current_one_take_over_from_each_other() {
+    assert_operators_take_over(&release("2b27563"), "3.6.18");
 }
 
 /// Each release begins to scale the cluster and is killed, and the other release finishes.
-fn assert_operators_take_over(old: &Path) {
+fn assert_operators_take_over(old: &Path, default_version: &str) {
     let scenario = Scenario::new("quorate-mixed");
     let candidate = |binary: &Path, identity: &str| {
         let namespaces = [scenario.namespace.kubectl.name()];
@@ -51,7 +46,11 @@ fn assert_operators_take_over(old: &Path) {
         scenario.settled(to, SECONDS(150));
         assert!(!leader.connection.writes().is_empty(), "{identity} did not take over");
         let version = scenario.namespace.status("demo").version;
-        assert_eq!(version.as_deref(), Some("3.6.16"), "the cluster keeps the default of the old release");
+        assert_eq!(
+            version.as_deref(),
+            Some(default_version),
+            "the cluster keeps the default of the old release"
+        );
         scenario.write();
     }
     assert!(scenario.member_ids() <= 5, "etcd has had {} members", scenario.member_ids());

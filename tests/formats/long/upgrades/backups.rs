@@ -2,20 +2,26 @@
 
 use crate::backups::{DECLARING, continue_change_log, restored, store, target, written};
 
+/// The builds whose stores are in format 2.
+fn builds() -> impl Iterator<Item = &'static str> {
+    ["08effe3"].into_iter().chain(DECLARING)
+}
+
 #[test]
-fn every_target_in_a_store_of_7304d5e_is_restored_exactly() {
-    let store = store(DECLARING);
-    for name in ["before", "between", "time", "after", "restored", "drill"] {
-        let (id, at) = target(DECLARING, name);
-        assert_eq!(
-            restored(store.path(), &["--timeline", &id, "--at", &at]),
-            written(DECLARING, name),
-            "{name}"
-        );
+fn every_target_in_a_store_of_format_2_is_restored_exactly() {
+    for commit in builds() {
+        let (store, drill) = (store(commit), DECLARING.contains(&commit).then_some("drill"));
+        for name in ["before", "between", "time", "after", "restored"].into_iter().chain(drill) {
+            let (id, at) = target(commit, name);
+            let keys = restored(store.path(), &["--timeline", &id, "--at", &at]);
+            assert_eq!(keys, written(commit, name), "{commit}: {name}");
+        }
     }
 }
 
 #[test]
-fn a_cluster_of_7304d5e_continues_its_change_log() {
-    continue_change_log(DECLARING);
+fn a_cluster_continues_its_change_log_of_format_2() {
+    for commit in builds() {
+        continue_change_log(commit);
+    }
 }
