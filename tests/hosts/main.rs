@@ -8,17 +8,21 @@
     reason = "tests report failure by panicking"
 )]
 
+#[cfg(feature = "long")]
 mod long;
+mod planned;
 mod scenario;
 mod setup;
 
-use quorate_test::hosts::Hosts;
+use quorate_test::{hosts::Hosts, load::Outcome};
 
 /// Puts per second. The rate is low because the benchmarks, not these tests, measure write gaps.
 const RATE: u32 = 20;
 
-/// Stops the load and asserts that no put failed after its retry, as planned changes require.
-fn finish_planned_load(hosts: &Hosts, description: &str) {
+/// Stops the load and asserts that no client was interrupted and no put failed after its retry.
+fn finish_planned_load(hosts: &Hosts, description: &str) -> Outcome {
     let outcome = hosts.finish_load(description);
+    outcome.assert_uninterrupted(description);
     assert_eq!(outcome.rejected, 0, "{description}: {outcome}");
+    outcome
 }

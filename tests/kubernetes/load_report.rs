@@ -21,11 +21,10 @@ pub fn interrupted(description: &str, elapsed: Duration, load: Load) {
 }
 
 /// Reports a load that ran during a planned change. On an idle machine no put fails after a retry, but one in
-/// 500 may fail to allow for a busy machine. The longest gap between writes is printed and not checked.
+/// 500 may fail to allow for a busy machine.
 pub fn planned(description: &str, outcome: &Outcome) {
     println!("{description}: {outcome}");
-    assert_nothing_lost(description, outcome);
-    outcome.assert_most_acknowledged(description);
+    outcome.assert_uninterrupted(description);
     assert!(
         outcome.rejected <= outcome.puts / 500,
         "{description}: {} puts failed after a retry",

@@ -48,7 +48,8 @@ pub fn refused(up: &Up, expected: &str) {
 fn assert_undisturbed(load: Load) {
     let outcome = load.finish();
     println!("{outcome}");
-    assert_eq!((outcome.rejected, outcome.lost), (0, 0), "{outcome}");
+    outcome.assert_uninterrupted("migration");
+    assert_eq!(outcome.rejected, 0, "{outcome}");
 }
 
 quorate_test::test_each_version!(clients_write_watch_and_hold_leases_all_the_time);

@@ -54,8 +54,7 @@ pub fn change(up: &Up, description: &str, size: u8, edit: &str) -> Outcome {
     let outcome = load.finish();
     let terms = up.status().term.unwrap() - before.term.unwrap();
     println!("{description}: {elapsed:.1?}, {outcome}, term +{terms}, {lowest}");
-    assert_eq!(outcome.lost, 0, "{description}: acknowledged writes were lost");
-    outcome.assert_most_acknowledged(description);
+    outcome.assert_uninterrupted(description);
     assert!(
         outcome.rejected * 100 < outcome.puts,
         "{description}: {} failed after a retry",
@@ -151,7 +150,7 @@ pub fn fake_etcd(dir: &tempfile::TempDir, version: &str, script: &str) -> Binary
 }
 
 #[test]
-fn pausing_halts_an_update_and_restart_all_is_rolling() {
+fn pausing_halts_an_update() {
     let etcd = binary(Minor::V3_6);
     let version = etcd.version.to_string();
     let up = start(&[etcd], 3);
@@ -166,7 +165,15 @@ fn pausing_halts_an_update_and_restart_all_is_rolling() {
     assert_eq!(has_flag(&up, "--snapshot-count=5000"), changed, "no member is updated while paused");
     up.write_manifest(&spec(3, &version, "snapshotCount: 5000"));
     up.wait("the remaining members to be updated", CHANGE_TIMEOUT, applied(4, 3));
+}
 
+#[test]
+fn a_rolling_restart_and_the_replacement_of_the_leader_interrupt_no_client() {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.environment.push(("QUORATE_TEST_TIMERS".into(), "production".into()));
+    up.run();
+    up.wait_ready(3);
+    let load = Load::start(&up.dir(), RATE);
     let pids = |up: &Up| up.names().iter().map(|name| up.member_pid(name).unwrap()).collect::<Vec<_>>();
     let (previous, term) = (pids(&up), up.status().term.unwrap());
     let watch = Watch::begin(&up);
@@ -176,4 +183,9 @@ fn pausing_halts_an_update_and_restart_all_is_rolling() {
     assert!(previous.iter().all(|pid| !now.contains(pid)), "{previous:?} {now:?}");
     assert!(lowest.by_status == 2 && lowest.by_readyz >= 2, "{lowest}");
     assert!(up.status().term.unwrap() - term <= 2);
+
+    up.succeed(&["replace", &up.leader(), "--wait", "--timeout", "240"]);
+    let outcome = load.finish();
+    outcome.assert_uninterrupted("restart and replacement");
+    outcome.assert_drained(4);
 }

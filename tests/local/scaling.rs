@@ -48,8 +48,7 @@ fn up_and_down(minor: Minor) {
     }
     let outcome = load.finish();
     println!("{minor}: {outcome}");
-    assert_eq!(outcome.lost, 0, "acknowledged writes were lost");
-    outcome.assert_most_acknowledged("scaling");
+    outcome.assert_uninterrupted("scaling");
     assert_eq!(seen.len(), 3 + 2 + 4, "every new member has a unique name: {seen:?}");
     assert_eq!(up.processes().len(), 3, "the processes of removed members are gone");
     let left: BTreeSet<_> = std::fs::read_dir(up.dir().join("members"))

@@ -33,6 +33,8 @@ use crate::{
 
 pub const MEMBERS: &str = "/var/lib/quorate/members";
 const HOSTS: &str = "scripts/hosts";
+/// The third bytes of the networks that any test may use.
+const NETS: Range<u8> = 140..200;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Hosts 1 to n, and the admin directory.
@@ -56,7 +58,7 @@ pub struct Hosts {
 impl Hosts {
     /// Creates hosts with nothing installed.
     pub fn bare(count: usize) -> Self {
-        Self::bare_in(140..200, count)
+        Self::bare_in(NETS, count)
     }
 
     /// Like `bare`, in the first free network `10.9.N` for an `N` in `nets`.
@@ -105,6 +107,11 @@ impl Hosts {
     /// Creates hosts with symlinks to the binaries, for those binaries whose paths the hosts can see.
     pub fn prepare(count: usize) -> Self {
         Self::bare(count).with_binaries()
+    }
+
+    /// Like `prepare`, for agents that give clients as much time as in production, even in `make test`.
+    pub fn with_production_timers(count: usize) -> Self {
+        Self::create(HOSTS, &[("QUORATE_TEST_TIMERS", "production")], NETS, count).with_binaries()
     }
 
     /// Adds the symlinks of `prepare`.

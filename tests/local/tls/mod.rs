@@ -77,8 +77,7 @@ fn under_load(up: &Up, description: &str, done: impl Fn(&ClusterStatus) -> bool,
     let outcome = load.finish();
     let terms = up.status().term.unwrap() - before.term.unwrap();
     println!("{description}: {elapsed:.1?}, {outcome}, term +{terms}, {lowest}");
-    assert_eq!(outcome.lost, 0, "{description}: acknowledged writes were lost");
-    outcome.assert_most_acknowledged(description);
+    outcome.assert_uninterrupted(description);
     assert!(
         outcome.rejected * 100 < outcome.puts,
         "{description}: {} failed after a retry",

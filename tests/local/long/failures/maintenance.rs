@@ -105,7 +105,7 @@ fn a_fragmented_database_shrinks_under_load() {
         status.is("Ready") && status.members.iter().all(|member| member.db_size < Some(20_000_000))
     });
     let outcome = load.finish();
-    outcome.assert_most_acknowledged("defragmenting");
+    outcome.assert_uninterrupted("defragmenting");
     assert_eq!((outcome.lost, pids()), (0, before));
 }
 

@@ -1,9 +1,11 @@
 //! A load generator that writes at a steady rate to the endpoints in the cluster status, and then verifies
 //! that no acknowledged write was lost.
 
+mod interruptions;
+mod outcome;
+
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    fmt,
     io::{Seek, Write},
     path::{Path, PathBuf},
     sync::{
@@ -23,6 +25,7 @@ use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::sync::OnceCell;
 use tower::{ServiceExt, util::BoxCloneSyncService};
 
+pub use self::outcome::Outcome;
 use crate::up::read_status;
 
 /// Puts per second in tests. Each put costs 2 ms of a CPU that a dozen clusters share. This rate measures
@@ -57,97 +60,12 @@ struct Target {
     tls: PathBuf,
     /// The puts that the cluster has acknowledged so far.
     acknowledged: AtomicUsize,
+    /// The samples of the disk latency so far.
+    syncs: AtomicUsize,
 }
 
 /// Returns the current client URLs. A load calls this function repeatedly.
 pub type Endpoints = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
-
-/// The result of a load.
-#[derive(Debug, Default)]
-pub struct Outcome {
-    /// Puts that were started.
-    pub puts: usize,
-    /// Puts whose first attempt failed.
-    pub first_failed: usize,
-    /// Puts that failed after one retry at another endpoint.
-    pub failed: usize,
-    /// Failed puts that got an error on both attempts. Timeouts are not counted, because they depend on the
-    /// speed of the machine.
-    pub rejected: usize,
-    /// The time of each acknowledgement, by key number.
-    acked: BTreeMap<usize, Instant>,
-    /// When the load started and stopped issuing puts.
-    started_at: Option<Instant>,
-    finished_at: Option<Instant>,
-    /// Acknowledged puts whose keys are missing at the end.
-    pub lost: usize,
-    /// The longest time for which the load generator itself was stalled.
-    pub longest_stall: Duration,
-    /// The longest time that writing and syncing one page of a scratch file took during the load.
-    pub disk: Duration,
-}
-
-impl Outcome {
-    /// Returns the intervals without an acknowledgement, longest first. A retry that is acknowledged after
-    /// the load has stopped is ignored, because the puts that would have ended the gap sooner were never sent.
-    pub fn gaps(&self) -> Vec<Duration> {
-        self.gaps_with_start().into_iter().map(|(gap, _)| gap).collect()
-    }
-
-    /// Returns the gaps with their start times.
-    fn gaps_with_start(&self) -> Vec<(Duration, Instant)> {
-        let mut times: Vec<_> = self.acked_in_time().chain(self.started_at).chain(self.finished_at).collect();
-        times.sort_unstable();
-        let mut gaps: Vec<_> = times.windows(2).map(|pair| (pair[1] - pair[0], pair[0])).collect();
-        gaps.sort_unstable_by(|a, b| b.cmp(a));
-        gaps
-    }
-
-    fn acked_in_time(&self) -> impl Iterator<Item = Instant> {
-        self.acked.values().copied().filter(|at| self.finished_at.is_none_or(|finished| *at <= finished))
-    }
-
-    /// Returns the number of acknowledged puts.
-    pub fn acknowledged(&self) -> usize {
-        self.acked.len()
-    }
-
-    /// Returns the longest time without an acknowledged put.
-    pub fn longest_gap(&self) -> Duration {
-        self.gaps().first().copied().unwrap_or_default()
-    }
-
-    /// Asserts that most puts were acknowledged. Otherwise the absence of lost writes proves little.
-    pub fn assert_most_acknowledged(&self, description: &str) {
-        let (puts, acknowledged) = (self.puts, self.acknowledged());
-        assert!(
-            acknowledged * 2 > puts,
-            "{description}: only {acknowledged} of {puts} puts were acknowledged"
-        );
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The start of the longest gap helps to find it in the member logs.
-        let ago = self.gaps_with_start().first().map(|(_, start)| start.elapsed()).unwrap_or_default();
-        write!(
-            f,
-            "{} puts, {} acknowledged, longest gap {} ms at {}, load stalled {} ms, disk stalled {} ms, \
-             {} failed on the first attempt, {} failed after a retry ({} rejected), {} lost",
-            self.puts,
-            self.acknowledged(),
-            self.longest_gap().as_millis(),
-            (jiff::Timestamp::now() - ago).strftime("%T%.3f"),
-            self.longest_stall.as_millis(),
-            self.disk.as_millis(),
-            self.first_failed,
-            self.failed,
-            self.rejected,
-            self.lost
-        )
-    }
-}
 
 impl Load {
     /// Starts writing `rate` keys per second to the local cluster in `dir`.
@@ -165,7 +83,12 @@ impl Load {
     /// Like [`Load::at`], but uses TLS for `https` URLs. The directory `tls` contains ca.crt, client.crt and
     /// client.key. An optional file `name` overrides the server name to verify.
     pub fn secured(endpoints: Endpoints, tls: PathBuf, rate: u32) -> Self {
-        let target = Arc::new(Target { endpoints, tls, acknowledged: AtomicUsize::new(0) });
+        let target = Arc::new(Target {
+            endpoints,
+            tls,
+            acknowledged: AtomicUsize::new(0),
+            syncs: AtomicUsize::new(0),
+        });
         let stop = Arc::new(AtomicBool::new(false));
         // Several processes may write to one cluster.
         let number = LOADS.fetch_add(1, Ordering::Relaxed);
@@ -175,8 +98,8 @@ impl Load {
             std::thread::spawn(move || run(target, &prefix, rate, &stop))
         };
         let disk = {
-            let stop = Arc::clone(&stop);
-            std::thread::spawn(move || slowest_sync(&stop))
+            let (stop, target) = (Arc::clone(&stop), Arc::clone(&target));
+            std::thread::spawn(move || slowest_sync(&stop, &target.syncs))
         };
         Self { stop, thread, disk, target, prefix }
     }
@@ -210,13 +133,14 @@ impl Load {
 }
 
 /// Returns the longest time that writing and syncing one page took in the temporary directory.
-fn slowest_sync(stop: &AtomicBool) -> Duration {
+fn slowest_sync(stop: &AtomicBool, syncs: &AtomicUsize) -> Duration {
     let mut file = tempfile::tempfile().unwrap();
     let mut slowest = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
         let start = Instant::now();
         file.rewind().and_then(|()| file.write_all(&[0; 4096])).and_then(|()| file.sync_data()).unwrap();
         slowest = slowest.max(start.elapsed());
+        syncs.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(DISK_INTERVAL);
     }
     slowest
@@ -291,8 +215,29 @@ struct Shared {
     /// One shared connection per endpoint, opened on first use, to avoid a connection storm.
     clients: Mutex<HashMap<Connection, Arc<OnceCell<Client>>>>,
     endpoints: Mutex<Vec<String>>,
+    /// The endpoint at which each member last acknowledged a put, by member ID.
+    urls: Mutex<HashMap<u64, String>>,
+    /// The number of acknowledged puts by endpoint.
+    acknowledged: Mutex<HashMap<String, usize>>,
     outcome: Mutex<Outcome>,
     turn: AtomicUsize,
+}
+
+impl Shared {
+    fn offered(&self) -> Vec<String> {
+        self.endpoints.lock().unwrap().clone()
+    }
+
+    fn acknowledged_by(&self, url: &str) -> usize {
+        self.acknowledged.lock().unwrap().get(url).copied().unwrap_or_default()
+    }
+
+    async fn client(&self, url: &str) -> Option<Client> {
+        let files = std::fs::read_link(self.target.tls.join("..data")).ok();
+        let connection = Arc::clone(self.clients.lock().unwrap().entry((url.to_owned(), files)).or_default());
+        let connect = || async { connect_with(url, &self.target.tls).await.ok_or(()) };
+        connection.get_or_try_init(connect).await.ok().cloned()
+    }
 }
 
 fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outcome {
@@ -301,6 +246,8 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
         clients: Mutex::default(),
         endpoints: Mutex::new((target.endpoints)()),
         target,
+        urls: Mutex::default(),
+        acknowledged: Mutex::default(),
         outcome: Mutex::default(),
         turn: AtomicUsize::new(0),
     });
@@ -311,6 +258,7 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
         let (mut followed, mut started) = (Instant::now(), Instant::now());
         shared.outcome.lock().unwrap().started_at = Some(started);
         let mut tasks = tokio::task::JoinSet::new();
+        tokio::task::spawn_local(interruptions::watch(Arc::clone(&shared)));
         let mut number = 0;
         while !stop.load(Ordering::Relaxed) {
             tick.tick().await;
@@ -323,6 +271,9 @@ fn run(target: Arc<Target>, prefix: &str, rate: u32, stop: &AtomicBool) -> Outco
                 followed = Instant::now();
                 let now = (shared.target.endpoints)();
                 if !now.is_empty() {
+                    for withdrawn in shared.offered().into_iter().filter(|url| !now.contains(url)) {
+                        tasks.spawn_local(interruptions::check_drain(Arc::clone(&shared), withdrawn));
+                    }
                     shared.clients.lock().unwrap().retain(|(url, _), _| now.contains(url));
                     *shared.endpoints.lock().unwrap() = now;
                 }
@@ -368,12 +319,13 @@ async fn put(shared: Arc<Shared>, number: usize) {
 }
 
 async fn put_at(shared: &Shared, url: &str, number: usize) -> bool {
-    let files = std::fs::read_link(shared.target.tls.join("..data")).ok();
-    let connection = Arc::clone(shared.clients.lock().unwrap().entry((url.to_owned(), files)).or_default());
-    let connected =
-        connection.get_or_try_init(|| async { connect_with(url, &shared.target.tls).await.ok_or(()) }).await;
-    let Ok(mut client) = connected.cloned() else { return false };
-    client.put(key(&shared.prefix, number), number.to_string(), None).await.is_ok()
+    let Some(mut client) = shared.client(url).await else { return false };
+    let Ok(response) = client.put(key(&shared.prefix, number), number.to_string(), None).await else {
+        return false;
+    };
+    shared.urls.lock().unwrap().extend(response.header().map(|header| (header.member_id(), url.to_owned())));
+    *shared.acknowledged.lock().unwrap().entry(url.to_owned()).or_default() += 1;
+    true
 }
 
 fn key(prefix: &str, number: usize) -> String {
