@@ -3,7 +3,7 @@
 use std::{thread::sleep, time::Instant};
 
 use quorate_test::{
-    HANG_TIMEOUT, SECONDS,
+    SECONDS,
     bench::report::{Report, ms, s},
     kubernetes::{
         clients::{self, Direction},
@@ -57,14 +57,14 @@ pub fn measure(report: &mut Report) {
 fn delete_a_volume(namespace: &TestNamespace) {
     let lost = namespace.follower();
     namespace.delete_with_data(&lost);
-    namespace.wait("demo", "the member is replaced", HANG_TIMEOUT, |status| {
+    namespace.wait("demo", "the member is replaced", |status| {
         status.is("Ready") && status.members.iter().all(|member| member.name != lost)
     });
 }
 
 fn delete_all_pods(namespace: &TestNamespace) {
     namespace.kubectl.must(&["delete", "pods", "--all", "--wait=false"], "");
-    namespace.wait("demo", "the Pods are recreated", HANG_TIMEOUT, |status| {
+    namespace.wait("demo", "the Pods are recreated", |status| {
         status.is("Ready") && status.members.iter().all(|member| namespace.pod_recreated(&member.name))
     });
 }

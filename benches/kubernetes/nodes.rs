@@ -75,8 +75,7 @@ fn named(report: &mut Report, namespace: &TestNamespace) {
     let message = |status: &ClusterStatus| {
         status.condition("Degraded").map(|condition| condition.message.clone()).unwrap_or_default()
     };
-    let elapsed =
-        namespace.wait("demo", "the node is named", SECONDS(60), |status| message(status).contains("silent"));
+    let elapsed = namespace.wait("demo", "the node is named", |status| message(status).contains("silent"));
     let message = message(&namespace.status("demo"));
     report.paragraph(&format!(
         "A dead node is named {} after it is NotReady (target: 15 s): {message}",

@@ -112,7 +112,7 @@ pub fn measure(report: &mut Report) {
     let backup = || _ = namespace.quorate(&["backup", "demo"]);
     namespace.wait_applied();
     backup();
-    namespace.wait("demo", "changes are recorded", SECONDS(60), |status| status.is("Recording"));
+    namespace.wait("demo", "changes are recorded", |status| status.is("Recording"));
     clients::fetch(&namespace, dir.path());
     let mut rows = vec![usage_during("idle, empty database", || sleep(SECONDS(10)))];
     let idle_reaction = reaction(&namespace);

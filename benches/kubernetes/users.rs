@@ -23,7 +23,7 @@ pub fn measure(report: &mut Report) {
     home.kubectl.must(&["create", "--filename", "-"], &many(USERS));
     let start = Instant::now();
     home.apply("demo", spec);
-    let in_etcd = home.wait("demo", "all users exist in etcd", LIMIT, |status| {
+    let in_etcd = home.wait_up_to("demo", "all users exist in etcd", LIMIT, |status| {
         status.is("AuthReady") && status.observed_generation == Some(3)
     });
     let reasons = ["get", "etcdusers", "--output", "jsonpath={.items[*].status.conditions[*].reason}"];

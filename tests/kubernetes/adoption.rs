@@ -65,7 +65,7 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
     assert_eq!(namespace.pvcs().len(), 3, "the PVCs must be kept");
 
     namespace.apply("demo", DISABLED);
-    namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
+    namespace.wait("demo", "VolumesLeft", |status| {
         status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
     });
     std::thread::sleep(SECONDS(3));
@@ -73,13 +73,13 @@ fn a_recreated_cluster_adopts_its_data_only_on_request() {
 
     // The stored peer URLs use TLS, so the members restart with TLS and then migrate to plain text.
     namespace.apply("demo", &format!("{DISABLED}\nbootstrap: {{adopt: true}}"));
-    let elapsed = namespace.wait("demo", "the adopted cluster is available", SECONDS(60), |status| {
+    let elapsed = namespace.wait("demo", "the adopted cluster is available", |status| {
         status.is("Available") && status.cluster_id.is_some()
     });
     println!("adopted the volumes after {:.1} s", elapsed.as_secs_f64());
     assert_eq!(namespace.status("demo").cluster_id, id);
     assert_eq!(namespace.names(), names);
-    let elapsed = namespace.wait("demo", "migrated to plain text", TLS_MIGRATION_TIMEOUT, |status| {
+    let elapsed = namespace.wait_up_to("demo", "migrated to plain text", TLS_MIGRATION_TIMEOUT, |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && status.updated_members == 3

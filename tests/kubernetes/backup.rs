@@ -115,7 +115,7 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     };
     until("a scheduled backup was verified", all, verified);
     assert!(all().iter().filter(|object| object.name_any().starts_with("unfit")).count() <= 3);
-    namespace.wait("demo", "backed up and recorded", SECONDS(60), |status| {
+    namespace.wait("demo", "backed up and recorded", |status| {
         status.is("BackedUp") && status.is("Recording") && status.backup.is_some()
     });
 
@@ -125,7 +125,7 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     let over = |one: &EtcdBackup| one.status.as_ref().is_some_and(|status| status.is_over());
     until("no backup is running", all, |all| all.iter().all(over));
     kubectl.must(&["apply", "--filename", "-"], &[UNREACHABLE_STORE, UNREACHABLE_BACKUP].join("---"));
-    namespace.wait("demo", "the unreachable store is reported", SECONDS(60), |status| {
+    namespace.wait("demo", "the unreachable store is reported", |status| {
         // Without spec.backup, the condition is absent until a backup has ended. A scheduled backup may have failed
         // too, if the restore removed its members.
         status.condition("BackedUp").is_some_and(|condition| {
@@ -138,7 +138,7 @@ fn a_backup_is_verified_and_bootstraps_another_cluster() {
     assert!(status.is("Ready") && status.condition("Recording").is_none(), "{status:?}");
 
     namespace.delete_all_with_data(&namespace.names());
-    namespace.wait("demo", "the PVCs from before the restore are offered", SECONDS(60), |status| {
+    namespace.wait("demo", "the PVCs from before the restore are offered", |status| {
         status
             .condition("QuorumLost")
             .is_some_and(|lost| members.iter().all(|pvc| lost.message.contains(pvc)))

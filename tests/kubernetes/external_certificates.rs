@@ -17,7 +17,7 @@ use crate::{
 
 pub const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Allows for two rolling restarts.
-pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(240);
+pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(900);
 
 const SECRETS: &str = "size: 3\ntls:\n  rotationWindow: 5s\n  peer: {mode: Secret, secretName: my-peer}\n  \
      client: {mode: Secret, secretName: my-server, clientSecretName: my-client, plaintext: true}";
@@ -136,7 +136,8 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
             && restarts(&namespace) != before
             && namespace.pod_ready(&member)
     });
-    namespace.wait("demo", "the member is ready again", ROLLOUT_TIMEOUT, |status| status.ready_members == 3);
+    namespace
+        .wait_up_to("demo", "the member is ready again", ROLLOUT_TIMEOUT, |status| status.ready_members == 3);
     let before = restarts(&namespace);
     apply_secret(&namespace, "my-server", old.certificate(), &leaf(&namespace, &old, "client"));
     let renewed = leaf(&namespace, &old, "peer");
@@ -154,7 +155,7 @@ fn certificates_in_secrets_are_validated_used_and_rotated() {
     apply_secret(&namespace, "my-client", "", &mine(&new));
     namespace.apply_spec("demo", &SECRETS.replace("my-peer", "my-peer, caBundle: {secretName: my-server}"));
     let uses = |file: &str, text: &str| member_files(&namespace, file).iter().all(|item| item == text);
-    let elapsed = namespace.wait("demo", "the old CA is removed", ROLLOUT_TIMEOUT, |status| {
+    let elapsed = namespace.wait_up_to("demo", "the old CA is removed", ROLLOUT_TIMEOUT, |status| {
         status.updated_members == 3
             && status.is("Ready")
             && status.is("CertificatesReady")

@@ -4,13 +4,9 @@ use std::time::Duration;
 
 use quorate_test::kubernetes::namespace::TestNamespace;
 
-/// The time within which a condition must report the problem.
-pub const CONDITION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after applying a spec the test corrects it. At the late correction, the kubelet is already
 /// backing off.
 pub const LATE_CORRECTION: Duration = Duration::from_secs(45);
-/// The time within which the cluster must be ready after the correction.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Applies a wrong spec, waits until a condition contains `expected`, and checks that the cluster recovers with
 /// the corrected spec.
@@ -23,19 +19,18 @@ pub fn assert_reported_and_recovers(
 ) {
     let namespace = TestNamespace::new(prefix);
     namespace.apply("demo", wrong);
-    let reported =
-        namespace.wait("demo", &format!("{expected:?} in a condition"), CONDITION_TIMEOUT, |status| {
-            let output = status
-                .conditions
-                .iter()
-                .any(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)));
-            output && !status.is("Ready") && !status.is("Available")
-        });
+    let reported = namespace.wait("demo", &format!("{expected:?} in a condition"), |status| {
+        let output = status
+            .conditions
+            .iter()
+            .any(|condition| expected.iter().all(|fragment| condition.message.contains(fragment)));
+        output && !status.is("Ready") && !status.is("Available")
+    });
     // Simulate the time that an administrator takes to notice and fix the mistake.
     std::thread::sleep(noticed.saturating_sub(reported));
     namespace.apply("demo", right);
-    let recovered = namespace
-        .wait("demo", "recovered", READY_TIMEOUT, |status| status.is("Ready") && status.ready_members == 3);
+    let recovered =
+        namespace.wait("demo", "recovered", |status| status.is("Ready") && status.ready_members == 3);
     println!(
         "{prefix}: reported after {:.1} s, recovered after {:.1} s",
         reported.as_secs_f64(),

@@ -10,7 +10,7 @@ use quorate_test::{
 use serde_json::json;
 
 pub const APPLY: [&str; 3] = ["apply", "--filename", "-"];
-pub const LIMIT: Duration = Duration::from_secs(90);
+pub const LIMIT: Duration = Duration::from_secs(360);
 
 /// Starts a source cluster of three members with the Secret `old` mounted at `/old`. `NAME` in `url` is
 /// replaced by the Pod name.
@@ -66,7 +66,7 @@ pub fn etcdctl(namespace: &TestNamespace, pod: &str, expected: &str) -> String {
 }
 
 pub fn finish(namespace: &TestNamespace) {
-    namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
+    namespace.wait_up_to("demo", "BothServe", LIMIT, at("BothServe"));
     namespace.quorate(&["join", "finish", "--wait"]);
     namespace.kubectl.must(&["delete", "statefulset", "old"], "");
 }
@@ -83,11 +83,11 @@ fn a_tls_cluster_is_migrated_with_its_ca() {
     start_old(&namespace, &format!("https://NAME.{service}"), &tls_flags("/old".as_ref(), "/old".as_ref()));
     let files = "--cacert=/old/ca.crt --cert=/old/tls.crt --key=/old/tls.key";
     namespace.apply("demo", &format!("size: 3\nbootstrap: {{join: {{endpoints: ['https://old-0.{service}:2379'], tls: {{secretName: old}}}}}}"));
-    namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
+    namespace.wait_up_to("demo", "BothServe", LIMIT, at("BothServe"));
     etcdctl(&namespace, "old-0", &format!("{files} --endpoints=https://demo:2379 put old client"));
     finish(&namespace);
     let rotates = |status: &quorate_plan::status::ClusterStatus| {
         status.condition("CertificatesReady").is_some_and(|condition| condition.reason == "Rotating")
     };
-    namespace.wait("demo", "the rotation to a separate peer CA starts", LIMIT, rotates);
+    namespace.wait_up_to("demo", "the rotation to a separate peer CA starts", LIMIT, rotates);
 }

@@ -1,15 +1,10 @@
 //! Loss of Pods, volumes and data: automatic restarts, member replacement, and the report of quorum loss.
 
-use std::time::Duration;
-
 use kube::ResourceExt;
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::RATE};
 
 use crate::{consistency::assert_one_state, load_report::unplanned};
-
-/// How long the replacement of a member takes on an idle machine.
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns a check that three members are ready and that `name` is among them, or is not if `present` is false.
 pub fn all_ready(name: &str, present: bool) -> impl Fn(&ClusterStatus) -> bool {
@@ -28,7 +23,7 @@ fn a_deleted_pod_is_recreated_with_its_data() {
         let before = namespace.pod_uid(&name);
         let load = namespace.load(RATE);
         namespace.delete_pod(&name);
-        let elapsed = namespace.wait("demo", "the Pod is recreated", SECONDS(60), |status| {
+        let elapsed = namespace.wait("demo", "the Pod is recreated", |status| {
             let uid = namespace.pod_uid(&name);
             uid.is_some() && uid != before && all_ready(&name, true)(status)
         });
@@ -43,7 +38,7 @@ fn a_member_whose_volume_is_lost_is_replaced() {
         let name = if role == "leader" { namespace.leader() } else { namespace.follower() };
         let load = namespace.load(RATE);
         namespace.delete_with_data(&name);
-        let elapsed = namespace.wait("demo", "a new member", REPLACEMENT_TIMEOUT, all_ready(&name, false));
+        let elapsed = namespace.wait("demo", "a new member", all_ready(&name, false));
         unplanned(&format!("Pod and PVC of the {role} deleted"), elapsed, &load.finish());
     }
     assert_one_state(&namespace, "two volumes lost");
@@ -57,7 +52,7 @@ fn the_loss_of_a_majority_of_volumes_is_reported_and_needs_manual_recovery() {
     let mut before = namespace.names();
     before.sort();
     namespace.delete_all_with_data(&before[..2]);
-    let elapsed = namespace.wait("demo", "QuorumLost", SECONDS(15), |status| status.is("QuorumLost"));
+    let elapsed = namespace.wait("demo", "QuorumLost", |status| status.is("QuorumLost"));
     println!("quorum loss reported after {:.1} s", elapsed.as_secs_f64());
     std::thread::sleep(SECONDS(10));
     let status = namespace.status("demo");

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet};
 
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace, load::connect};
+use quorate_test::{kubernetes::namespace::TestNamespace, load::connect};
 
 use crate::{adoption::etcdctl, tls::eventually};
 
@@ -28,14 +28,9 @@ fn members_leave_the_service_to_be_defragmented_and_writes_resume() {
         panic!("the database never reached its quota");
     });
     let left = RefCell::new(BTreeSet::new());
-    namespace.wait(
-        "demo",
-        "each member left the Service, and the alarm was cleared",
-        SECONDS(60),
-        |status| {
-            left.borrow_mut().extend(all.iter().filter(|url| !served().contains(url)));
-            left.borrow().len() == 3 && status.is("Ready") && !status.is("Degraded")
-        },
-    );
+    namespace.wait("demo", "each member left the Service, and the alarm was cleared", |status| {
+        left.borrow_mut().extend(all.iter().filter(|url| !served().contains(url)));
+        left.borrow().len() == 3 && status.is("Ready") && !status.is("Degraded")
+    });
     assert_eq!((&*etcdctl(&namespace, &["put", "again", "yes"]), namespace.pod_uids()), ("OK", pods));
 }

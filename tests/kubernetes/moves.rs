@@ -15,14 +15,14 @@ fn replacing(class: &str, size: &str) -> String {
 
 /// Waits until the cluster is ready without any of these members.
 pub fn wait_until_replaced(namespace: &TestNamespace, members: &[String]) {
-    namespace.wait("demo", "the members are replaced", SECONDS(120), |status| {
+    namespace.wait_up_to("demo", "the members are replaced", SECONDS(480), |status| {
         status.is("Ready") && status.members.iter().all(|member| !members.contains(&member.name))
     });
 }
 
 /// Waits until the `Progressing` condition contains all `expected`.
 pub fn wait_for_progress(namespace: &TestNamespace, expected: &[&str]) {
-    namespace.wait("demo", &expected.join(" … "), SECONDS(30), |status| {
+    namespace.wait("demo", &expected.join(" … "), |status| {
         let progressing = status.condition("Progressing");
         progressing.is_some_and(|condition| expected.iter().all(|words| condition.message.contains(words)))
     });

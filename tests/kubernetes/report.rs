@@ -53,8 +53,9 @@ fn a_report_has_no_secrets_and_survives_failures() {
     let name = namespace.kubectl.name();
     apply(&namespace, ALWAYS_SLOW);
     namespace.kubectl.must(&["apply", "--filename", "-"], USER);
-    namespace
-        .wait("demo", "authentication", SECONDS(90), |status| status.is("Ready") && status.is("AuthReady"));
+    namespace.wait_up_to("demo", "authentication", SECONDS(360), |status| {
+        status.is("Ready") && status.is("AuthReady")
+    });
     eventually("the Secrets exist", || {
         ["demo-client", "billing-etcd"].iter().all(|item| secret(&namespace, item).is_some())
     });

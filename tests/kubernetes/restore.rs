@@ -29,7 +29,7 @@ fn a_members_volume_is_never_taken_while_a_quorum_has_its_data() {
 
     // The operator also refuses a request that bypasses the command, while the cluster is unavailable.
     namespace.apply_spec("demo", "size: 3\nasleep: true");
-    namespace.wait("demo", "asleep", SECONDS(120), |status| status.holds(ConditionType::Asleep));
+    namespace.wait_up_to("demo", "asleep", SECONDS(480), |status| status.holds(ConditionType::Asleep));
     assert!(refused(&namespace, &["recover", "demo", "--yes"]).contains("it is asleep"));
     let output = refused(&namespace, &["restore", "demo", "--claim", &members[0], "--yes"]);
     assert!(output.contains("3 of 3 members still have their data"), "{output}");
@@ -52,7 +52,7 @@ fn a_sleeping_cluster_is_restored_without_capacity_for_another_pod() {
     let members = namespace.names();
 
     namespace.apply_spec("demo", "size: 3\nasleep: true");
-    namespace.wait("demo", "asleep", SECONDS(120), |status| status.holds(ConditionType::Asleep));
+    namespace.wait_up_to("demo", "asleep", SECONDS(480), |status| status.holds(ConditionType::Asleep));
     let output = namespace.quorate(&["restore", "demo", "--claim", "backups", "--yes"]);
     assert!(output.contains("demo is asleep with the restored data"), "{output}");
     namespace.apply_spec("demo", "size: 3");

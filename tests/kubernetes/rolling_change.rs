@@ -8,9 +8,7 @@ use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
 use crate::load_report::planned;
 
 /// The time within which three Pods must be recreated, one at a time.
-pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(120);
-/// The time within which the cluster must recover after the spec is reverted.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+pub const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(480);
 
 /// A sidecar that satisfies the restricted Pod Security Standard, but whose image cannot be pulled.
 const BAD_SIDECAR: &str = "size: 3
@@ -30,7 +28,7 @@ fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expect
     namespace.apply("demo", spec);
     // Keep the matching status, because a crash-looping container runs briefly at each restart.
     let seen = std::cell::RefCell::default();
-    let stopped = namespace.wait(
+    let stopped = namespace.wait_up_to(
         "demo",
         &format!("{description}: the rolling update stopped"),
         ROLLOUT_TIMEOUT,
@@ -52,10 +50,9 @@ fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expect
         assert!(output.contains(word), "{description}: {word:?} is not in {output:?}");
     }
     namespace.apply("demo", "size: 3");
-    let recovered =
-        namespace.wait("demo", &format!("{description}: recovered"), RECOVERY_TIMEOUT, |status| {
-            status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
-        });
+    let recovered = namespace.wait("demo", &format!("{description}: recovered"), |status| {
+        status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
+    });
     println!(
         "{description}: the rolling update stopped after {:.1} s, recovered {:.1} s after the revert",
         stopped.as_secs_f64(),
@@ -71,11 +68,13 @@ fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     let load = namespace.load(RATE);
     let now = format!("quorate.dev/restartedAt={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
-    let elapsed = namespace.wait("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
+    let elapsed = namespace.wait_up_to("demo", "all restarted", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !previous.contains(uid))
     });
     println!("quorate.dev/restartedAt: {:.1} s", elapsed.as_secs_f64());
-    planned("all restarted", &load.finish());
+    let outcome = load.finish();
+    planned("all restarted", &outcome);
+    outcome.assert_drained(3);
 
     let crashes = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}";
     stops_at_one(&namespace, "a flag that makes etcd exit", crashes, &["auth: invalid auth options"]);

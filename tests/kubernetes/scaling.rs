@@ -1,7 +1,7 @@
 //! Storage growth: volume expansion if the StorageClass allows it, and member replacement otherwise.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+use quorate_test::kubernetes::namespace::TestNamespace;
 
 use crate::storage::{Volumes, spec};
 
@@ -22,7 +22,7 @@ pub fn sizes(namespace: &TestNamespace) -> Vec<(String, String)> {
 
 /// Waits until `SpecApplied` is false and its message contains all `expected`.
 pub fn wait_not_applied(namespace: &TestNamespace, expected: &[&str]) {
-    let elapsed = namespace.wait("demo", &expected.join(" … "), SECONDS(30), |status| {
+    let elapsed = namespace.wait("demo", &expected.join(" … "), |status| {
         let applied = status.condition("SpecApplied");
         applied.is_some_and(|condition| {
             condition.status == "False"
@@ -50,7 +50,7 @@ fn pvcs_are_expanded_in_place_if_the_storage_class_allows_it() {
     // Revert the spec before the expansion finishes. Kubernetes only lets the request drop to just above the
     // capacity.
     namespace.apply("demo", &volumes.spec());
-    namespace.wait("demo", "the old size again", SECONDS(30), |status| status.is("SpecApplied"));
+    namespace.wait("demo", "the old size again", |status| status.is("SpecApplied"));
     assert!(
         sizes(&namespace).iter().all(|(requested, _)| requested == "1073741825"),
         "{:?}",
@@ -66,7 +66,7 @@ fn pvcs_are_expanded_in_place_if_the_storage_class_allows_it() {
         let status = format!("{{\"status\":{capacity}}}");
         namespace.kubectl.must(&["patch", "pvc", &pvc, "--subresource=status", "--patch", &status], "");
     }
-    namespace.wait("demo", "all volumes are expanded", SECONDS(30), |status| {
+    namespace.wait("demo", "all volumes are expanded", |status| {
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3
     });
     assert_eq!(sizes(&namespace), vec![("2Gi".to_owned(), "2Gi".to_owned()); 3]);

@@ -39,14 +39,14 @@ pub fn wait_restorable(namespace: &TestNamespace) {
         |log| log.contains("recording changes"),
     );
     request_check(namespace, "recording");
-    namespace.wait("demo", "a restorable range", SECONDS(30), |status| {
+    namespace.wait("demo", "a restorable range", |status| {
         status.holds(ConditionType::BackedUp) && has_range(status)
     });
 }
 
 /// Requests checks of the store until one finds `revision`, which the recorder may still be buffering.
 pub fn wait_restorable_until(namespace: &TestNamespace, revision: i64) {
-    namespace.wait("demo", "the revision is restorable", SECONDS(120), |status| {
+    namespace.wait_up_to("demo", "the revision is restorable", SECONDS(480), |status| {
         let Some(range) = status.backup.as_ref().and_then(|backup| backup.restorable.as_ref()) else {
             return false;
         };
@@ -86,9 +86,8 @@ fn one_manifest_starts_empty_and_restores_the_last_write_after_a_disaster() {
     // The recorder still buffers this write when the members stop.
     assert_eq!(etcdctl(&namespace, &["put", "last", "kept"]), "OK");
     namespace.apply("demo", &format!("{spec}\nasleep: true"));
-    namespace.wait("demo", "asleep", SECONDS(60), |status| {
-        status.reason(ConditionType::Recording) == Some(Reason::Asleep)
-    });
+    namespace
+        .wait("demo", "asleep", |status| status.reason(ConditionType::Recording) == Some(Reason::Asleep));
     until("the recorder is gone", || recorders(&namespace), String::is_empty);
     let listed = namespace.quorate(&["backup", "list", "demo"]);
     assert!(listed.contains(&id), "{listed}");

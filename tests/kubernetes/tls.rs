@@ -26,9 +26,7 @@ pub const MANAGED_WITH_PLAINTEXT: &str =
 /// Plain text only.
 pub const DISABLED: &str = "size: 3\ntls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
 /// Allows for two rolling restarts and three URL changes between them.
-pub const TLS_MIGRATION_TIMEOUT: Duration = Duration::from_secs(240);
-/// The time within which a damaged Secret is reported or repaired on an idle machine.
-pub const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
+pub const TLS_MIGRATION_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// One of a member's TLS ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,14 +1,10 @@
 //! Pod template changes that are applied to running Pods, and changes that the API server rejects.
 
-use std::time::Duration;
-
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
 
 use crate::load_report::planned;
-
-pub const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn template(label: &str, memory: &str) -> String {
     format!(
@@ -41,7 +37,7 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
     let before = uids(&pods(&namespace));
     let load = namespace.load(RATE);
     namespace.apply("demo", &template("blue", "768Mi"));
-    let elapsed = namespace.wait("demo", "labels and resources", UPDATE_TIMEOUT, |status| {
+    let elapsed = namespace.wait("demo", "labels and resources", |status| {
         let all = pods(&namespace);
         status.is("Ready")
             && status.is("SpecApplied")
@@ -62,12 +58,12 @@ fn labels_and_resources_change_in_place_and_an_invalid_label_stops_at_one_member
 
     // Kubernetes rejects this label value, so no Pod can be created with it.
     namespace.apply("demo", &template("'not a label'", "768Mi"));
-    namespace.wait("demo", "the rolling update stops", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "the rolling update stops", |status| {
         status.condition("Progressing").is_some_and(|condition| condition.reason == "RolloutStopped")
     });
     assert_eq!(uids(&pods(&namespace)), before, "no Pod may be deleted");
     namespace.apply("demo", &template("green", "768Mi"));
-    namespace.wait("demo", "recovered", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "recovered", |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && pods(&namespace).iter().all(|pod| pod.labels().get("team").is_some_and(|team| team == "green"))

@@ -11,7 +11,7 @@ use quorate_test::{
 use crate::tls::eventually;
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
-const LIMIT: Duration = Duration::from_secs(300);
+const LIMIT: Duration = Duration::from_secs(900);
 
 fn reasons(namespace: &TestNamespace) -> String {
     namespace
@@ -57,7 +57,7 @@ fn user_access_is_granted_and_revoked_across_an_upgrade() {
     eventually("the missing cluster is reported", || reasons(&home) == "NoCluster");
     let apply = |version: &str, allowed: &str| {
         home.apply("demo", &format!("size: 3\nversion: {version}\ntls: {{}}\nauth: {{mode: Enabled, allowedNamespaces: [{allowed}]}}"));
-        home.wait("demo", version, LIMIT, |status| {
+        home.wait_up_to("demo", version, LIMIT, |status| {
             status.version.as_deref() == Some(version) && status.is("AuthReady")
         });
         home.wait_ready("demo", 3);

@@ -46,11 +46,9 @@ fn on_a_busy_node_the_default_cluster_serves_and_a_starved_one_says_so() {
     let load = clients::load(&namespace, RATE, Direction::Tls, &dir);
     namespace.apply_spec("demo", &format!("size: 3\n{}", with_resources("requests: {cpu: 10m}")));
     wait_for_reason(&namespace, ConditionType::CpuPressure, Reason::CpuStarved, "resources.requests.cpu");
-    namespace.wait("demo", "the status is not green", SECONDS(60), |status| {
-        !status.is("Ready") && status.is("Degraded")
-    });
+    namespace.wait("demo", "the status is not green", |status| !status.is("Ready") && status.is("Degraded"));
     namespace.apply_spec("demo", "size: 3");
-    namespace.wait("demo", "the shortage has ended", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "the shortage has ended", SECONDS(360), |status| {
         status.is("Ready") && !status.holds(ConditionType::CpuPressure)
     });
     assert_eq!(load.finish().lost, 0);

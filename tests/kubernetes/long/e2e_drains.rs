@@ -3,7 +3,6 @@
 use etcd_client::GetOptions;
 use quorate_plan::status::ClusterStatus;
 use quorate_test::{
-    SECONDS,
     kubernetes::{
         PVC,
         clients::{self, Direction},
@@ -56,7 +55,7 @@ fn a_pool_in_three_zones_is_replaced_by_draining_its_nodes() {
     namespace.kubectl.must(&[&["uncordon"], new_pool].concat(), "");
     for (index, node) in old_pool.iter().enumerate() {
         drain(&namespace, node);
-        namespace.wait("demo", "the member has moved within its zone", SECONDS(30), |status| {
+        namespace.wait("demo", "the member has moved within its zone", |status| {
             status.is("Ready") && sorted_nodes(status) == NODES[index + 1..index + 4]
         });
     }

@@ -1,7 +1,6 @@
 //! The cases of [`crate::isolation`] that run in the suite `e2e-isolation`.
 
 use quorate_test::{
-    SECONDS,
     kubernetes::namespace::TestNamespace,
     scenario::isolation::{
         Cluster, Isolated, enables_authentication_despite_a_long_password, kubernetes::endpoints,
@@ -72,7 +71,7 @@ fn members_stay_in_service_while_the_cluster_cannot_be_reconciled() {
 /// Applies a new cluster that must not serve, and waits until a condition says why.
 fn assert_fails_closed(namespace: &TestNamespace, spec: &str, expected: &str) {
     namespace.apply("demo", &format!("size: 3\n{spec}"));
-    namespace.wait("demo", expected, SECONDS(45), |status| {
+    namespace.wait("demo", expected, |status| {
         assert!(!status.is("Ready") && endpoints(namespace) == 0, "the cluster serves");
         status.conditions.iter().any(|condition| condition.message.contains(expected))
     });
@@ -99,7 +98,7 @@ fn authentication_that_cannot_be_enabled_fails_closed() {
         .kubectl
         .must(&["create", "secret", "generic", "demo-login", "--from-literal=owner=another"], "");
     assert_fails_closed(&namespace, "auth: {mode: Enabled}", "Secret demo-login");
-    namespace.wait("demo", "the members run", SECONDS(45), |status| status.ready_members == 3);
+    namespace.wait("demo", "the members run", |status| status.ready_members == 3);
     let gates = "--output=jsonpath={.items[*].status.conditions[?(@.type=='quorate.dev/in-service')].status}";
     assert_eq!(
         namespace.kubectl.must(&["get", "pods", gates], "").trim(),
@@ -107,7 +106,6 @@ fn authentication_that_cannot_be_enabled_fails_closed() {
         "clients are routed to a member"
     );
     namespace.kubectl.must(&["delete", "secret", "demo-login"], "");
-    namespace.wait("demo", "the cluster serves", SECONDS(45), |status| {
-        status.is("AuthReady") && endpoints(&namespace) == 3
-    });
+    namespace
+        .wait("demo", "the cluster serves", |status| status.is("AuthReady") && endpoints(&namespace) == 3);
 }

@@ -1,7 +1,6 @@
 //! The real Prometheus discovers the operator and the members, and evaluates the chart's alerts and dashboard.
 
 use quorate_test::{
-    SECONDS,
     kubernetes::{
         namespace::TestNamespace,
         pressure::{WITH_BACKUPS, create_backup_volume},
@@ -46,7 +45,7 @@ fn alerts_are_quiet_through_planned_changes_and_fire_when_quorum_is_lost() {
         namespace.apply_spec("demo", &format!("{fields}\nauth: {{mode: Enabled}}\n{WITH_BACKUPS}"))
     };
     apply("size: 3\nversion: 3.5.37");
-    namespace.wait("demo", "the first backup", SECONDS(60), |status| {
+    namespace.wait("demo", "the first backup", |status| {
         ["Ready", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
     });
     let prometheus = start_prometheus(&namespace);

@@ -29,13 +29,13 @@ fn cluster(prefix: &str, resources: &str) -> TestNamespace {
 
 /// Waits for a condition with this reason, whose message names `field`.
 pub fn wait_for_reason(namespace: &TestNamespace, kind: ConditionType, reason: Reason, field: &str) {
-    namespace.wait("demo", reason.name(), SECONDS(90), |status| {
+    namespace.wait_up_to("demo", reason.name(), SECONDS(360), |status| {
         status.get(kind).is_some_and(|found| found.reason() == Some(reason) && found.message.contains(field))
     });
 }
 
 fn wait_until_all_are_down(namespace: &TestNamespace) {
-    namespace.wait("demo", "all members are down", SECONDS(60), |status| {
+    namespace.wait("demo", "all members are down", |status| {
         !status.holds(ConditionType::Available)
             && status.members.iter().all(|member| !namespace.pod_ready(&member.name))
     });
@@ -68,7 +68,7 @@ fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
     };
     let back_up = || {
         assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
-        namespace.wait("demo", "authentication and backups work", SECONDS(90), |status| {
+        namespace.wait_up_to("demo", "authentication and backups work", SECONDS(360), |status| {
             ["AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
         });
     };
@@ -79,7 +79,7 @@ fn a_higher_limit_brings_back_members_that_ran_out_of_memory() {
     assert_eq!(go_memory_limits(&namespace), [150.0; 3]);
     let written = write_values(&namespace, 400, 1_000_000);
     assert!(written < 400, "the values must not fit");
-    namespace.wait("demo", "the members keep running out of memory", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "the members keep running out of memory", SECONDS(360), |status| {
         // After the first kill, the data may still fit.
         write_values(&namespace, 400, 1_000_000);
         let lost = status.get(ConditionType::QuorumLost);
@@ -123,7 +123,7 @@ fn a_limit_range_below_the_default_requests_lowers_them() {
         assert_eq!(requests(&member), max);
     }
     assert!(namespace.quorate(&["backup", "demo"]).contains("verified  yes"));
-    namespace.wait("demo", "changes are recorded", SECONDS(60), |status| status.is("Recording"));
+    namespace.wait("demo", "changes are recorded", |status| status.is("Recording"));
 
     // The init container's default request is below this minimum, so the namespace's own defaults apply.
     restrict(json!({"type": "Container", "max": max, "defaultRequest": small, "min": small}));
@@ -151,7 +151,7 @@ fn a_heap_that_outgrows_gomemlimit_is_reported_before_the_container_is_full() {
     wait_for_reason(&namespace, ConditionType::MemoryPressure, Reason::NearMemoryLimit, &member);
     assert!(metric(&namespace, &member, "go_memstats_sys_bytes") < 0.9 * 400.0 * MIB);
     apply(&namespace, "limits: {memory: 2Gi}");
-    namespace.wait("demo", "etcd has the new limit", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "etcd has the new limit", SECONDS(360), |status| {
         status.is("Ready")
             && !status.holds(ConditionType::MemoryPressure)
             && go_memory_limits(&namespace) == [1536.0; 3]
@@ -171,7 +171,7 @@ fn members_near_their_memory_limit_are_reported_until_it_is_raised() {
     namespace.wait_applied();
     // etcd keeps all these raft entries in memory.
     assert_eq!(write_values(&namespace, 1500, 200_000), 1500);
-    namespace.wait("demo", "memory gets scarce", SECONDS(180), |status| {
+    namespace.wait_up_to("demo", "memory gets scarce", SECONDS(720), |status| {
         // At this rate, the last tenth of the limit lasts longer than the guard needs to report it.
         write_values(&namespace, 3, 200_000);
         namespace.kubectl.must(
@@ -188,7 +188,7 @@ fn members_near_their_memory_limit_are_reported_until_it_is_raised() {
         "resources.limits.memory",
     );
     apply("2Gi");
-    namespace.wait("demo", "the shortage has ended", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "the shortage has ended", SECONDS(360), |status| {
         status.is("Ready") && !status.holds(ConditionType::MemoryPressure)
     });
 }
@@ -230,7 +230,7 @@ fn an_eviction_is_reported_with_the_resource() {
 fn assert_outage_is_corrected(prefix: &str, spec: &str, of_member: &Value) {
     let namespace = cluster(prefix, "");
     namespace.apply("demo", &format!("size: 3\npaused: true\n{spec}"));
-    namespace.wait("demo", "paused", SECONDS(30), |status| status.holds(ConditionType::Paused));
+    namespace.wait("demo", "paused", |status| status.holds(ConditionType::Paused));
     for name in namespace.names() {
         let patch = json!({ "spec": of_member }).to_string();
         namespace.kubectl.must(&["patch", "etcdmember", &name, "--type=merge", "--patch", &patch], "");

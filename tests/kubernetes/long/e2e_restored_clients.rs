@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::{adoption::until, tls::eventually};
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
-const LIMIT: Duration = Duration::from_secs(300);
+const LIMIT: Duration = Duration::from_secs(900);
 const STORE: &str = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: store}\n\
                      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
 const SECRETS: [&str; 3] = ["demo-login", "demo-peer-ca", "demo-client-ca"];
@@ -69,7 +69,7 @@ impl Site {
     }
 
     fn wait_ready(&self) {
-        self.home.wait("demo", "ready", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
+        self.home.wait_up_to("demo", "ready", LIMIT, |status| status.is("Ready") && status.is("AuthReady"));
         self.wait_for_user("Granted");
     }
 
@@ -105,7 +105,7 @@ fn one_manifest_brings_back_the_data_the_cas_and_the_passwords() {
     let saved = home.kubectl.must(&["get", "secret", "demo-peer-ca", "--output=yaml"], "");
     site.lose();
     site.apply();
-    home.wait("demo", "the missing key is reported", LIMIT, |status| {
+    home.wait_up_to("demo", "the missing key is reported", LIMIT, |status| {
         status.operation.as_ref().is_some_and(|operation| operation.reason.contains("no private key"))
     });
     assert!(secrets() == [None, None, None], "nothing is generated meanwhile");
@@ -152,7 +152,7 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
 
     let (token, survivor) = (gateway.log_in(&site.leader(), ("app", &password)).unwrap(), home.leader());
     home.delete_all_with_data(&Vec::from_iter(home.names().into_iter().filter(|name| *name != survivor)));
-    home.wait("demo", "the loss is reported", LIMIT, |status| {
+    home.wait_up_to("demo", "the loss is reported", LIMIT, |status| {
         status.condition("QuorumLost").is_some_and(|condition| condition.reason == "MajorityDataLost")
     });
     site.wait_for_user("ClusterNotReady");
@@ -162,6 +162,6 @@ fn clients_work_after_a_password_change_a_restore_and_a_recovery() {
 
     let change = json!({"name": "app", "password": "other"});
     gateway.as_admin(&site.leader(), "changed", "auth/user/changepw", &change);
-    home.wait("demo", "the login fails", LIMIT, |status| !status.is("AuthReady"));
+    home.wait_up_to("demo", "the login fails", LIMIT, |status| !status.is("AuthReady"));
     site.wait_for_user("LoginFailed");
 }

@@ -1,7 +1,7 @@
 //! An API server whose admission webhooks delay or block the operator's writes.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream},
     thread::sleep,
     time::Instant,
 };
@@ -33,7 +33,7 @@ impl Webhook {
     /// With the failure policy `Ignore`, the write then succeeds.
     fn install(namespaces: &[&str], seconds: u32, policy: &str) -> Self {
         let owner = Namespace::create("quorate-webhook");
-        let silent = TcpListener::bind((address_for_api_server(&owner), 0)).unwrap();
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         silent.set_nonblocking(true).unwrap();
         let selector =
             json!({ "key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces });
@@ -69,18 +69,6 @@ impl Webhook {
             self.call.is_some()
         });
     }
-}
-
-/// Returns the address at which the API server reaches this machine. On kind, it has a loopback interface of its own.
-fn address_for_api_server(kubectl: &Namespace) -> IpAddr {
-    let output = "--output=jsonpath={.endpoints[0].addresses[0]}";
-    let server = kubectl.must(&["get", "endpointslice", "kubernetes", "--namespace=default", output], "");
-    let server: IpAddr = server.trim().parse().unwrap();
-    // Connecting a UDP socket selects a route, and sends nothing.
-    let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).unwrap();
-    socket.connect((server, 443)).unwrap();
-    let own = socket.local_addr().unwrap().ip();
-    if own == server { Ipv4Addr::LOCALHOST.into() } else { own }
 }
 
 impl Drop for Webhook {
@@ -161,7 +149,7 @@ fn a_hung_webhook_holds_up_only_its_own_clusters() {
     let names_to_delete = waiting.iter().map(String::as_str);
     hung.kubectl.must(&Vec::from_iter(["delete", "etcdcluster"].into_iter().chain(names_to_delete)), "");
     drop(webhook);
-    hung.wait("demo", "the restart is done", SECONDS(120), |status| {
+    hung.wait_up_to("demo", "the restart is done", SECONDS(480), |status| {
         status.is("Ready") && status.operation.is_none()
     });
     wait_until("the status is current again", || shown(&hung).is("Ready"));

@@ -28,9 +28,6 @@ use crate::{
 
 /// How often the status is polled. Each poll is a call to an API server that has little CPU to spare.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A wait is given its usual duration on an idle machine, and times out after this multiple of it, or after
-/// [`WAIT_TIMEOUT`] if that is longer.
-const TIMEOUT_FACTOR: u32 = 4;
 
 /// Disables TLS. TLS has its own tests, and the other tests are simpler without certificates.
 pub const IN_PLAIN_TEXT: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
@@ -132,7 +129,12 @@ impl TestNamespace {
     }
 
     /// Waits until `done` accepts the status, and returns the time taken.
-    pub fn wait(
+    pub fn wait(&self, name: &str, description: &str, done: impl Fn(&ClusterStatus) -> bool) -> Duration {
+        self.wait_up_to(name, description, WAIT_TIMEOUT, done)
+    }
+
+    /// Like `wait`, for a change that takes minutes.
+    pub fn wait_up_to(
         &self,
         name: &str,
         description: &str,
@@ -146,7 +148,6 @@ impl TestNamespace {
             if done(&status) {
                 return elapsed;
             }
-            let limit = WAIT_TIMEOUT.max(limit * TIMEOUT_FACTOR);
             assert!(
                 elapsed < limit,
                 "{description}: timed out after {limit:?}\n{}",
@@ -168,7 +169,7 @@ impl TestNamespace {
 
     /// Waits until the cluster is ready with `size` members.
     pub fn wait_ready(&self, name: &str, size: i64) -> Duration {
-        self.wait(name, &format!("{size} ready"), Duration::from_secs(60), |status| {
+        self.wait(name, &format!("{size} ready"), |status| {
             status.is("Ready") && status.ready_members == size && status.size == size
         })
     }
@@ -176,7 +177,7 @@ impl TestNamespace {
     /// Waits until the cluster `demo` is ready with its current spec.
     pub fn wait_applied(&self) -> Duration {
         let generation = self.wait_for(self.api::<EtcdCluster>().get("demo")).unwrap().metadata.generation;
-        self.wait("demo", "the spec is applied", Duration::from_secs(90), |status| {
+        self.wait_up_to("demo", "the spec is applied", Duration::from_secs(360), |status| {
             status.observed_generation == generation && status.is("Ready")
         })
     }

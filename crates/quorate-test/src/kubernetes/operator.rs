@@ -9,18 +9,22 @@ const SYSTEM: &str = "quorate-system";
 
 /// Returns the leading replica's API server calls since it started, by verb and resource.
 pub fn calls(kubectl: &Namespace) -> BTreeMap<(String, String), u64> {
+    calls_in(&metrics(kubectl))
+}
+
+/// Like [`calls`], for the operator with these metrics.
+pub fn calls_in(metrics: &str) -> BTreeMap<(String, String), u64> {
     let mut calls = BTreeMap::new();
-    for line in lines(&metrics(kubectl), "quorate_kubernetes_calls_total{") {
+    for line in lines(metrics, "quorate_kubernetes_calls_total{") {
         let of = (label(line, "verb").unwrap(), label(line, "kind").unwrap());
         *calls.entry(of).or_default() += count(line);
     }
     calls
 }
 
-/// Returns how many etcd requests of this kind the leading replica has sent since it started.
-pub fn call_count(kubectl: &Namespace, call: &str) -> u64 {
-    let metrics = metrics(kubectl);
-    let all = lines(&metrics, "quorate_etcd_request_duration_seconds_count{");
+/// Returns how many etcd requests of this kind the operator with these metrics has sent since it started.
+pub fn call_count(metrics: &str, call: &str) -> u64 {
+    let all = lines(metrics, "quorate_etcd_request_duration_seconds_count{");
     all.filter(|line| label(line, "call").as_deref() == Some(call)).map(count).sum()
 }
 

@@ -6,12 +6,9 @@ use super::{
     Platform, USER,
     client::{Endpoint, Files},
 };
-use crate::{
-    SECONDS,
-    kubernetes::{
-        PVC,
-        namespace::{TestNamespace, secret},
-    },
+use crate::kubernetes::{
+    PVC,
+    namespace::{TestNamespace, secret},
 };
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
@@ -62,7 +59,7 @@ impl Platform for TestNamespace {
     fn lose(&mut self, members: &[&MemberStatus]) {
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
         self.delete_all_with_data(&names);
-        self.wait("demo", "the loss of data is reported", SECONDS(30), |status| {
+        self.wait("demo", "the loss of data is reported", |status| {
             let lost = status.condition("QuorumLost");
             // The deleted members keep their quorum until the kubelet has stopped them.
             status.leader.is_none() && lost.is_some_and(|lost| lost.reason == "MajorityDataLost")

@@ -105,18 +105,19 @@ fn apply_ca(namespace: &TestNamespace, name: &str, ca: &Authority) {
 /// Waits until the members trust only these CAs. Meanwhile, no member may accept plain text or refuse the operator.
 fn wait_for_cas(namespace: &TestNamespace, mount: &Mount<'_>, [peer, client]: [&str; 2]) {
     let trusts = |file, ca| member_files(namespace, file).iter().all(|bundle| bundle == ca);
-    let elapsed = namespace.wait("demo", "the members trust only the new CAs", SECONDS(180), |status| {
-        sleep(SECONDS(2));
-        mount.refresh();
-        for transport in namespace.members().into_iter().map(|member| member.spec.transport) {
-            assert_eq!([transport.peer.listen, transport.client.listen], [Listen::Tls; 2]);
-        }
-        assert_ne!(status.condition("Degraded").unwrap().reason, "RoleMissing");
-        status.is("Ready")
-            && step(status).is_none()
-            && trusts("peer-ca.crt", peer)
-            && trusts("client-ca.crt", client)
-    });
+    let elapsed =
+        namespace.wait_up_to("demo", "the members trust only the new CAs", SECONDS(720), |status| {
+            sleep(SECONDS(2));
+            mount.refresh();
+            for transport in namespace.members().into_iter().map(|member| member.spec.transport) {
+                assert_eq!([transport.peer.listen, transport.client.listen], [Listen::Tls; 2]);
+            }
+            assert_ne!(status.condition("Degraded").unwrap().reason, "RoleMissing");
+            status.is("Ready")
+                && step(status).is_none()
+                && trusts("peer-ca.crt", peer)
+                && trusts("client-ca.crt", client)
+        });
     println!("the CAs were replaced after {:.0} s", elapsed.as_secs_f64());
 }
 
@@ -128,7 +129,7 @@ fn step(status: &ClusterStatus) -> Option<&str> {
 fn assert_no_failed_write(load: Load) {
     let outcome = load.finish();
     println!("{outcome}");
-    outcome.assert_most_acknowledged("the change of CA");
+    outcome.assert_uninterrupted("the change of CA");
     assert_eq!((outcome.rejected, outcome.lost), (0, 0));
 }
 
@@ -159,7 +160,7 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
 
     let (mount, members, pods) = (Mount::new(&namespace), namespace.names(), restarts(&namespace));
     let load = mount.load();
-    namespace.wait("demo", "a renewal reaches the members", SECONDS(120), |_| {
+    namespace.wait_up_to("demo", "a renewal reaches the members", SECONDS(480), |_| {
         sleep(SECONDS(2));
         !member_files(&namespace, "server.crt").contains(&first)
     });
@@ -173,7 +174,7 @@ fn certificates_are_renewed_and_follow_two_renewals_of_the_ca() {
 
     // A change of the spec updates the existing Certificate.
     apply(&namespace, &peer, &format!("{client}, extraNames: [etcd.example.com]"));
-    namespace.wait("demo", "the added name reaches the members", SECONDS(120), |_| {
+    namespace.wait_up_to("demo", "the added name reaches the members", SECONDS(480), |_| {
         sleep(SECONDS(2));
         member_files(&namespace, "server.crt")
             .iter()
@@ -238,7 +239,7 @@ fn the_source_of_certificates_changes_without_plain_text() {
     // A member that joins in the middle of the change needs certificates that the others accept.
     let lost = namespace.follower();
     namespace.delete_with_data(&lost);
-    namespace.wait("demo", "the member is replaced", SECONDS(60), |status| {
+    namespace.wait("demo", "the member is replaced", |status| {
         status.ready_members == 3 && status.members.iter().all(|member| member.name != lost)
     });
     let load = mount.load();

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 use quorate_api::EtcdBackup;
 use quorate_kubernetes::labels;
-use quorate_test::{SECONDS, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
+use quorate_test::{kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
 
 use crate::{
     adoption::{etcdctl, until},
@@ -23,7 +23,7 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
         "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {{name: now}}\nspec: {{cluster: demo, {store}}}"
     );
     home.kubectl.must(&["apply", "--filename", "-"], &format!("{secret}---\n{backup}"));
-    home.wait("demo", "a verified backup", SECONDS(60), |status| status.backup.is_some());
+    home.wait("demo", "a verified backup", |status| status.backup.is_some());
     // Velero restores an object without its status, and the backup must not run again.
     let read = || home.wait_for(home.api::<EtcdBackup>().get("now")).unwrap();
     let finished =

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Allows for two rolling restarts, plus two minutes before and after the new CA starts issuing certificates.
-const ROTATED: Duration = Duration::from_secs(420);
+const ROTATED: Duration = Duration::from_secs(900);
 
 /// A member's etcd process: the Pod UID, the first certificate that it presented, and when its Secret was
 /// first seen with a different certificate.
@@ -59,7 +59,7 @@ fn cas_are_rotated_under_load() {
     let now = format!("quorate.dev/rotateCertificates={}", Timestamp::now());
     namespace.kubectl.must(&["annotate", "etcd", "demo", &now], "");
     let (swapped, process, requested) = (Cell::new(None), RefCell::default(), Cell::new(Instant::now()));
-    let elapsed = namespace.wait("demo", "CA rotation", ROTATED, |status| {
+    let elapsed = namespace.wait_up_to("demo", "CA rotation", ROTATED, |status| {
         if swapped.get().is_none() && requested.get().elapsed() > Duration::from_secs(1) {
             requested.set(Instant::now());
             swapped.set(reload_delay(&namespace, &names[0], &mut process.borrow_mut()));

@@ -36,7 +36,7 @@ fn an_encrypted_backup_restores_the_data_and_the_cas() {
     let recorders =
         || home.kubectl.must(&["get", "pods", "--selector=quorate.dev/records", "--output=name"], "");
     home.apply_spec("demo", &backup(""));
-    home.wait("demo", "changes are recorded", SECONDS(90), |status| {
+    home.wait_up_to("demo", "changes are recorded", SECONDS(360), |status| {
         status.is("Recording") && status.is("BackedUp")
     });
     let plain = recorders();

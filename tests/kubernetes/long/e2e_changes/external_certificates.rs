@@ -42,7 +42,7 @@ fn authentication_with_external_peer_certificates_keeps_all_members_in_service()
             status.condition("Degraded").is_some_and(|condition| condition.reason == "RoleMissing");
         degraded && status.ready == "3/3" && status.is("Available") && status.leader.is_some()
     };
-    namespace.wait("demo", "the missing role is reported", ROLLOUT_TIMEOUT, |_| lacks_role());
+    namespace.wait_up_to("demo", "the missing role is reported", ROLLOUT_TIMEOUT, |_| lacks_role());
     let member = namespace.follower();
     let before = namespace.pod_uid(&member);
     namespace.delete_pod(&member);
@@ -52,7 +52,7 @@ fn authentication_with_external_peer_certificates_keeps_all_members_in_service()
             && lacks_role()
     });
     etcdctl("--user root:secret auth disable");
-    namespace.wait("demo", "the cluster is healthy", ROLLOUT_TIMEOUT, |status| {
+    namespace.wait_up_to("demo", "the cluster is healthy", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready") && !status.is("Degraded")
     });
 }
@@ -70,7 +70,7 @@ fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore()
     let spec = "size: 3\nauth: {mode: Enabled}\ntls:\n  \
          client: {mode: Secret, secretName: my-server, clientSecretName: my-client, serverOnly: true}";
     home.apply_spec("demo", spec);
-    home.wait("demo", "the cluster is ready", ROLLOUT_TIMEOUT, |status| {
+    home.wait_up_to("demo", "the cluster is ready", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready") && status.is("AuthReady")
     });
     eventually("the user has credentials", || secret(&home, "for-app").is_some());
@@ -94,7 +94,7 @@ fn server_side_tls_with_certificates_in_secrets_is_never_open_during_a_restore()
     let anonymous = gateway.keep_trying(move || members());
     let before = home.status("demo").cluster_id;
     home.quorate(&["restore", "demo", "--yes"]);
-    home.wait("demo", "the restore", ROLLOUT_TIMEOUT, |status| {
+    home.wait_up_to("demo", "the restore", ROLLOUT_TIMEOUT, |status| {
         status.cluster_id != before && status.is("Ready")
     });
     assert!(can_put());
@@ -121,7 +121,7 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
         home.apply_spec("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{backup}\n{tls}"));
     };
     let wait_recording = || {
-        home.wait("demo", "the cluster is recorded", ROLLOUT_TIMEOUT, |status| {
+        home.wait_up_to("demo", "the cluster is recorded", ROLLOUT_TIMEOUT, |status| {
             ["Ready", "AuthReady", "BackedUp", "Recording"].iter().all(|condition| status.is(condition))
         })
     };
@@ -141,10 +141,10 @@ fn a_backup_is_restored_after_a_change_of_the_source() {
     assert!(secret(&home, "demo-client") == before);
     patch_ca(json!({"stringData": ca}));
 
-    home.wait("demo", "the managed CA is dropped", ROLLOUT_TIMEOUT, |_| {
+    home.wait_up_to("demo", "the managed CA is dropped", ROLLOUT_TIMEOUT, |_| {
         secret(&home, "demo-client-ca").is_none()
     });
-    home.wait("demo", "no member trusts the managed CA", ROLLOUT_TIMEOUT, |status| {
+    home.wait_up_to("demo", "no member trusts the managed CA", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready")
             && member_files(&home, "client-ca.crt").iter().all(|ca| ca == authority.certificate())
     });
@@ -181,7 +181,7 @@ fn a_corrected_certificate_is_used_while_a_member_is_down() {
         etcdctl(&home, &Vec::from_iter(command.split(' ')));
     }
     let wait_degraded = |reason: &str| {
-        home.wait("demo", reason, ROLLOUT_TIMEOUT, |status| {
+        home.wait_up_to("demo", reason, ROLLOUT_TIMEOUT, |status| {
             status.condition("Degraded").is_some_and(|condition| condition.reason == reason)
         })
     };
@@ -196,7 +196,7 @@ fn a_corrected_certificate_is_used_while_a_member_is_down() {
     );
 
     connect_as("keeper");
-    home.wait("demo", "the lost member is replaced", ROLLOUT_TIMEOUT, |status| {
+    home.wait_up_to("demo", "the lost member is replaced", ROLLOUT_TIMEOUT, |status| {
         status.is("Ready")
             && !status.is("Degraded")
             && status.members.iter().all(|member| member.name != lost)

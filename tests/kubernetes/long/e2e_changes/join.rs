@@ -27,7 +27,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
         format!("size: 3\nbootstrap: {{join: {{endpoints: ['{}:{port}']}}}}", url.replace("NAME", "old-0"))
     };
     let refused = |name, words| {
-        namespace.wait(name, words, LIMIT, |status| {
+        namespace.wait_up_to(name, words, LIMIT, |status| {
             status.condition("SpecApplied").is_some_and(|condition| condition.message.contains(words))
         })
     };
@@ -39,7 +39,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
     let listed = || etcdctl(&namespace, "old-0", "member list");
     let old = listed();
     namespace.apply("tried", &spec(2379));
-    namespace.wait("tried", "a new member is ready", LIMIT, |status| {
+    namespace.wait_up_to("tried", "a new member is ready", LIMIT, |status| {
         status.members.iter().any(|member| member.ready && member.name.starts_with("tried"))
     });
     namespace.quorate(&["join", "abandon", "tried", "--wait"]);
@@ -47,7 +47,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
     assert_eq!((listed(), &*etcdctl(&namespace, "old-0", "get --prefix /quorate")), (old, ""));
 
     namespace.apply("demo", &spec(2379));
-    namespace.wait("demo", "BothServe", LIMIT, at("BothServe"));
+    namespace.wait_up_to("demo", "BothServe", LIMIT, at("BothServe"));
     // `kubectl replace` also drops this annotation.
     namespace.kubectl.must(&["annotate", "etcd", "demo", "quorate.dev/join-"], "");
     namespace.apply("second", &spec(2379));
@@ -59,7 +59,7 @@ fn a_plaintext_cluster_is_migrated_and_exported() {
         format!("quorate.dev/join={uid}/{}", json!(join)),
     ];
     namespace.kubectl.must(&["annotate", "etcd", "second", &formed, &record], "");
-    namespace.wait("second", "a manually copied migration record is also rejected", LIMIT, |status| {
+    namespace.wait_up_to("second", "a manually copied migration record is also rejected", LIMIT, |status| {
         status.conditions.iter().any(|condition| {
             condition.status == "Unknown" && condition.message.contains("is migrating these members")
         })
@@ -127,7 +127,7 @@ podTemplate:
     namespace.kubectl.must(&APPLY, &user("billing", "{prefix: /billing/, may: Read}"));
     finish(&namespace);
     namespace.apply("demo", &format!("{spec}\nversion: 3.6.18"));
-    namespace.wait("demo", "upgraded", LIMIT, |status| {
+    namespace.wait_up_to("demo", "upgraded", LIMIT, |status| {
         status.is("Ready") && status.version.as_deref() == Some("3.6.18")
     });
     eventually("the user's Secret exists", || secret(&namespace, "billing-etcd").is_some());
@@ -139,5 +139,5 @@ podTemplate:
     assert_eq!(etcdctl(&namespace, &namespace.leader(), &get), "kept");
     let backup = "apiVersion: quorate.dev/v1alpha1\nkind: EtcdBackup\nmetadata: {name: now}\nspec: {cluster: demo, store: {claimName: backups}}";
     namespace.kubectl.must(&APPLY, &format!("{}---\n{backup}", quorate_test::kubernetes::PVC));
-    namespace.wait("demo", "a verified backup", LIMIT, |status| status.backup.is_some());
+    namespace.wait_up_to("demo", "a verified backup", LIMIT, |status| status.backup.is_some());
 }

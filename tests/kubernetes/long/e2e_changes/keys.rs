@@ -97,8 +97,9 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     );
     namespace.apply_spec("demo", &format!("size: 3\nauth: {{mode: Enabled}}\n{backup}"));
     namespace.wait_ready("demo", 3);
-    namespace
-        .wait("demo", "changes are recorded", SECONDS(120), |status| status.holds(ConditionType::Recording));
+    namespace.wait_up_to("demo", "changes are recorded", SECONDS(480), |status| {
+        status.holds(ConditionType::Recording)
+    });
     let log = ["logs", "--selector=quorate.dev/records=demo", "--container=backup", "--tail=-1"];
     until(
         "the base backup exists",

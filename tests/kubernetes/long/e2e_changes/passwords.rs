@@ -11,7 +11,7 @@ use quorate_test::{
 use crate::tls::eventually;
 
 const APPLY: [&str; 3] = ["apply", "--filename", "-"];
-const LIMIT: Duration = Duration::from_secs(400);
+const LIMIT: Duration = Duration::from_secs(900);
 const KEYS: [&str; 3] = ["etcd-ca.crt", "etcd.crt", "etcd.key"];
 
 #[test]
@@ -21,7 +21,7 @@ fn a_client_that_has_not_logged_in_gets_no_access_not_even_during_an_upgrade() {
         home.apply("demo", &format!("size: 3\nversion: {version}\ntls: {{{tls}}}\nauth: {{mode: Enabled}}"));
         let generation =
             home.kubectl.must(&["get", "etcd/demo", "--output=jsonpath={.metadata.generation}"], "");
-        home.wait("demo", version, LIMIT, |status| {
+        home.wait_up_to("demo", version, LIMIT, |status| {
             status.observed_generation == generation.parse().ok() && status.is("Ready")
         });
     };

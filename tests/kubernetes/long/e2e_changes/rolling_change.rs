@@ -43,7 +43,7 @@ impl Rolled<'_> {
         self.served.min_ready();
         namespace.apply("demo", spec);
         meanwhile(namespace);
-        let elapsed = namespace.wait("demo", description, ROLLOUT_TIMEOUT, |status| {
+        let elapsed = namespace.wait_up_to("demo", description, ROLLOUT_TIMEOUT, |status| {
             status.updated_members == 3 && status.is("Ready") && status.is("SpecApplied") && done(namespace)
         });
         std::thread::sleep(SECONDS(1));
@@ -65,10 +65,10 @@ fn flagged(namespace: &TestNamespace) -> usize {
 
 /// Pauses a rolling update after it has reached a member, and then resumes it.
 fn paused(namespace: &TestNamespace, spec: &str) {
-    let started =
-        namespace.wait("demo", "the first member is updated", ROLLOUT_TIMEOUT, |_| flagged(namespace) > 0);
+    let started = namespace
+        .wait_up_to("demo", "the first member is updated", ROLLOUT_TIMEOUT, |_| flagged(namespace) > 0);
     namespace.apply("demo", &format!("{spec}\npaused: true"));
-    let reported = namespace.wait("demo", "paused", SECONDS(10), |status| status.is("Paused"));
+    let reported = namespace.wait("demo", "paused", |status| status.is("Paused"));
     let (changed, pods) = (flagged(namespace), namespace.pod_uids());
     println!("paused {:.1} s after {started:.1?}, {changed} members updated", reported.as_secs_f64());
     assert!((1..3).contains(&changed), "{changed} members are updated");
@@ -89,7 +89,7 @@ fn assert_version_kept_when_unset(namespace: &TestNamespace, flags: &str) {
     let cluster =
         namespace.wait_for(namespace.api::<EtcdCluster>().get("demo")).expect("the request succeeds");
     assert_eq!(cluster.spec.version, None);
-    namespace.wait("demo", "a spec without a version", SECONDS(10), |status| {
+    namespace.wait("demo", "a spec without a version", |status| {
         status.observed_generation == cluster.metadata.generation && status.is("Ready")
     });
     let status = namespace.status("demo");

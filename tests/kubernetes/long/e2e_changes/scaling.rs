@@ -32,7 +32,7 @@ fn members_are_replaced_one_by_one_for_larger_volumes_under_load() {
     let policy = format!("{}\n  resizePolicy: Replace", spec("standard", "2Gi"));
     namespace.apply("demo", &policy);
     wait_not_applied(&namespace, &["members have the desired storage; still to be replaced"]);
-    let elapsed = namespace.wait("demo", "all members have larger volumes", SECONDS(180), |status| {
+    let elapsed = namespace.wait_up_to("demo", "all members have larger volumes", SECONDS(720), |status| {
         status.is("Ready") && status.is("SpecApplied") && status.updated_members == 3
     });
     std::thread::sleep(SECONDS(1));

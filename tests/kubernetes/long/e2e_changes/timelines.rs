@@ -31,7 +31,7 @@ fn an_empty_cluster_does_not_hide_the_backups_of_a_lost_one() {
 
     let from = format!("{{store: {{claimName: backups}}, cluster: {}/demo}}", namespace.kubectl.name());
     namespace.apply("second", &format!("size: 3\nbootstrap: {{from: {from}}}"));
-    namespace.wait("second", "the restore is refused", SECONDS(30), |status| {
+    namespace.wait("second", "the restore is refused", |status| {
         status
             .operation
             .as_ref()
@@ -87,9 +87,9 @@ fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     // The kubelet takes up to a minute and a half to update the mounted Secret.
     namespace.kubectl.must(&["apply", "--filename", "-"], &new_secret);
     let prefix = dirs[1].path().join("backups/etcd");
-    namespace.wait("demo", "the recorder writes to the new store", SECONDS(90), |_| prefix.exists());
+    namespace.wait_up_to("demo", "the recorder writes to the new store", SECONDS(360), |_| prefix.exists());
     request_check(&namespace, "moved");
-    namespace.wait("demo", "the new store is restorable", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "the new store is restorable", SECONDS(360), |status| {
         status.holds(ConditionType::BackedUp) && has_range(status) && location(status) != first
     });
 
@@ -98,7 +98,7 @@ fn the_status_follows_a_changed_secret_and_an_emptied_store() {
     until("the recorder is gone", || recorders(&namespace), String::is_empty);
     fs::remove_dir_all(prefix).unwrap();
     request_check(&namespace, "emptied");
-    namespace.wait("demo", "the loss is reported", SECONDS(30), |status| {
+    namespace.wait("demo", "the loss is reported", |status| {
         status.get(ConditionType::BackedUp).is_some_and(|reported| reported.is_false()) && !has_range(status)
     });
 }

@@ -7,7 +7,7 @@ use quorate_test::kubernetes::{
 
 use crate::{
     load_report::planned,
-    tls::{DISABLED, REPORT_TIMEOUT, TLS_MIGRATION_TIMEOUT},
+    tls::{DISABLED, TLS_MIGRATION_TIMEOUT},
 };
 
 /// TLS only.
@@ -19,7 +19,7 @@ fn a_cluster_moves_to_tls_and_back_under_load() {
     let names = namespace.names();
     // An existing cluster keeps its TLS mode when the `tls` field is removed from its spec.
     namespace.apply_spec("demo", "size: 3");
-    namespace.wait("demo", "a spec without tls", REPORT_TIMEOUT, |status| {
+    namespace.wait("demo", "a spec without tls", |status| {
         status.observed_generation == Some(2) && status.is("SpecApplied") && status.is("Ready")
     });
     assert!(namespace.status("demo").members.iter().all(|member| member.client_url.starts_with("http://")));
@@ -34,7 +34,7 @@ fn a_cluster_moves_to_tls_and_back_under_load() {
         if to == Direction::Tls {
             clients::fetch(&namespace, dir.path());
         }
-        let elapsed = namespace.wait("demo", description, TLS_MIGRATION_TIMEOUT, |status| {
+        let elapsed = namespace.wait_up_to("demo", description, TLS_MIGRATION_TIMEOUT, |status| {
             status.updated_members == 3
                 && status.is("Ready")
                 && status.is("SpecApplied")

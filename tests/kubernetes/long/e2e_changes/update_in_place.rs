@@ -2,7 +2,7 @@
 
 use quorate_test::kubernetes::namespace::TestNamespace;
 
-use crate::update_in_place::{UPDATE_TIMEOUT, memory, pods};
+use crate::update_in_place::{memory, pods};
 
 #[test]
 fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
@@ -17,7 +17,7 @@ fn a_limit_removed_from_the_spec_is_removed_from_every_pod() {
     namespace.apply("demo", &limits("cpu: 1, memory: 512Mi"));
     namespace.wait_ready("demo", 3);
     namespace.apply("demo", &limits("cpu: 1"));
-    namespace.wait("demo", "no Pod has a memory limit", UPDATE_TIMEOUT, |status| {
+    namespace.wait("demo", "no Pod has a memory limit", |status| {
         status.is("Ready")
             && status.is("SpecApplied")
             && pods(&namespace).iter().all(|pod| memory(pod).is_none())

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use quorate_kubernetes::labels;
 use quorate_test::{
-    SECONDS,
     kubernetes::namespace::{TestNamespace, secret},
     tree::{output_text, run, tool},
 };
@@ -134,7 +133,7 @@ fn the_status_names_what_a_rollback_leaves_in_place() {
         release.helm(&[&["upgrade", "--install", CLUSTER, "charts/etcd-cluster", "--wait"], values].concat());
     };
     let reports = |kind: &str, text: &str| {
-        release.namespace.wait(CLUSTER, text, SECONDS(60), |status| {
+        release.namespace.wait(CLUSTER, text, |status| {
             status.condition(kind).is_some_and(|condition| condition.message.contains(text))
         });
     };

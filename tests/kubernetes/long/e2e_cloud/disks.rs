@@ -20,7 +20,7 @@ use crate::long::e2e_nodes::reported;
 /// Waits for a message about a member whose data is intact, and returns it.
 fn progress(namespace: &TestNamespace, expected: &str) -> String {
     let message = || namespace.status("demo").condition("Progressing").unwrap().message.clone();
-    namespace.wait("demo", expected, SECONDS(60), |status| {
+    namespace.wait("demo", expected, |status| {
         let all = format!("{:?}", status.conditions);
         assert!(!all.contains("delete pvc") && !all.contains("revert"), "{all}");
         status.condition("Progressing").is_some_and(|condition| condition.message.contains(expected))
@@ -110,13 +110,13 @@ fn small_volumes_are_reported_before_and_after_they_are_full() {
     assert!(namespace.status("demo").is("Ready"));
 
     // A write can fail while a quorum still has room.
-    namespace.wait("demo", "the volumes are full", SECONDS(120), |status| {
+    namespace.wait_up_to("demo", "the volumes are full", SECONDS(480), |status| {
         write_values(namespace, 100, 1_000_000) == 0 && status.is("QuorumLost")
     });
     assert!(!reported(namespace, "QuorumLost", "True MajorityDown", "expand the volumes").contains("revert"));
     let names = namespace.names();
     apply("3Gi");
-    namespace.wait("demo", "the volumes have grown", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "the volumes have grown", SECONDS(360), |status| {
         status.is("Ready") && status.condition("AtRisk").is_none()
     });
     assert_eq!(namespace.names(), names);

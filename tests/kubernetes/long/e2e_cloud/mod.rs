@@ -3,6 +3,8 @@
 mod disks;
 mod network;
 
+use std::{io::ErrorKind, net::TcpStream};
+
 use quorate_test::{
     SECONDS,
     kubernetes::{
@@ -56,11 +58,14 @@ fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     // The Pods on the drained node keep their disks, and move within their zone.
     site.apply_recorded();
     let (namespace, names) = (&site.namespace, site.namespace.names());
+    // The policy admits only other members to the peer port, and drops everything else.
+    let peer = format!("{}:2380", namespace.address(&names[0])).parse().unwrap();
+    assert_eq!(TcpStream::connect_timeout(&peer, SECONDS(3)).unwrap_err().kind(), ErrorKind::TimedOut);
     let drained = recorder_node(&site);
     namespace
         .kubectl
         .must(&["drain", &drained, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=5m"], "");
-    namespace.wait("demo", "the node is empty", SECONDS(60), |status| !placement(status).contains(&drained));
+    namespace.wait("demo", "the node is empty", |status| !placement(status).contains(&drained));
     site.wait_for_backups();
     namespace.kubectl.must(&["uncordon", &drained], "");
 
@@ -68,7 +73,7 @@ fn every_operation_a_drain_and_a_dead_node_under_a_default_deny_policy() {
     site.put("before", "kept");
     nodes(&["off", &dead]);
     follow(namespace, &reported(namespace, "Degraded", "True HostsUnhealthy", "out-of-service"));
-    namespace.wait("demo", "the member has moved", SECONDS(60), |status| !placement(status).contains(&dead));
+    namespace.wait("demo", "the member has moved", |status| !placement(status).contains(&dead));
     site.wait_for_backups();
     assert_eq!((namespace.names(), site.get("before").as_deref()), (names, Some("kept")));
 

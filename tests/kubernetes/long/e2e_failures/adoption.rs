@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{ResourceExt, api::ListParams};
-use quorate_test::{SECONDS, kubernetes::namespace::TestNamespace};
+use quorate_test::kubernetes::namespace::TestNamespace;
 
 use crate::adoption::{delete, etcdctl, has_key, until};
 
@@ -37,7 +37,7 @@ fn volumes_are_deleted_or_retained_according_to_the_last_deletion_policy() {
     assert_eq!(owned(), 0, "PVCs must be retained by default");
     for (policy, expected) in [("Delete", 3), ("Retain", 0), ("Delete", 3)] {
         namespace.apply("demo", &format!("size: 3\ndeletionPolicy: {policy}"));
-        namespace.wait("demo", policy, SECONDS(10), |status| owned() == expected && status.is("SpecApplied"));
+        namespace.wait("demo", policy, |status| owned() == expected && status.is("SpecApplied"));
     }
     delete(&namespace);
     until("the PVCs were deleted", || namespace.pvcs(), Vec::is_empty);
@@ -48,7 +48,7 @@ fn a_service_of_another_owner_is_not_modified() {
     let namespace = TestNamespace::new("quorate-foreign");
     namespace.kubectl.must(&["create", "service", "clusterip", "demo", "--tcp=80:80"], "");
     namespace.apply("demo", "size: 3");
-    namespace.wait("demo", "a condition names the Service", SECONDS(20), |status| {
+    namespace.wait("demo", "a condition names the Service", |status| {
         status.conditions.iter().any(|condition| {
             condition.message.contains("Service demo already exists and is not managed by the operator")
         })
@@ -64,7 +64,7 @@ fn a_service_of_another_owner_is_not_modified() {
 fn a_namespace_is_deleted_without_hanging_even_when_etcd_is_down() {
     let namespace = TestNamespace::with_cluster("quorate-namespace", 3);
     namespace.delete_all_with_data(&namespace.names()[..2]);
-    namespace.wait("demo", "QuorumLost", SECONDS(20), |status| status.is("QuorumLost"));
+    namespace.wait("demo", "QuorumLost", |status| status.is("QuorumLost"));
     // The namespace controller needs several rate-limited passes, and also deletes the namespaces of other tests.
     namespace.kubectl.must(&["delete", "namespace", namespace.kubectl.name(), "--timeout=300s"], "");
 }
@@ -74,7 +74,7 @@ fn a_member_object_that_is_deleted_is_recreated_from_its_volume() {
     let namespace = TestNamespace::with_cluster("quorate-object", 3);
     let name = namespace.follower();
     namespace.kubectl.must(&["delete", "etcdmember", &name], "");
-    namespace.wait("demo", "the same three members are ready", SECONDS(60), |status| {
+    namespace.wait("demo", "the same three members are ready", |status| {
         status.is("Ready")
             && status.members.iter().any(|member| member.name == name)
             && namespace.members().len() == 3

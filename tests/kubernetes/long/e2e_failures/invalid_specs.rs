@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_plan::status::ClusterStatus;
 use quorate_test::kubernetes::namespace::TestNamespace;
 
 use crate::{
-    invalid_specs::{CONDITION_TIMEOUT, LATE_CORRECTION, assert_reported_and_recovers},
+    invalid_specs::{LATE_CORRECTION, assert_reported_and_recovers},
     storage,
 };
 
@@ -57,15 +58,17 @@ fn clusters_that_are_stuck_do_not_block_other_clusters() {
             "size: 3\nstorage: {emptyDir: {}}\npodTemplate: {spec: {nodeSelector: {disk: made-of-cheese}}}";
         namespace.apply(name, nowhere);
     }
+    let is_stuck = |status: &ClusterStatus| {
+        status.ready_members == 0
+            && status.conditions.iter().any(|condition| condition.message.contains("scheduled"))
+    };
     for name in &stuck {
-        namespace.wait(name, "the unschedulable Pod is reported", CONDITION_TIMEOUT, |status| {
-            status.conditions.iter().any(|condition| condition.message.contains("scheduled"))
-        });
+        namespace.wait(name, "the unschedulable Pod is reported", is_stuck);
     }
     namespace.scale(5);
-    let noticed = namespace.wait("demo", "scaling starts", Duration::from_secs(2), |status| {
-        status.operation.as_ref().is_some_and(|operation| operation.member.is_some())
-    });
     namespace.wait_ready("demo", 5);
-    println!("with {STUCK} stuck clusters, scaling started after {:.1} s", noticed.as_secs_f64());
+    for name in &stuck {
+        let status = namespace.status(name);
+        assert!(is_stuck(&status), "{name} is no longer stuck: {status:?}");
+    }
 }

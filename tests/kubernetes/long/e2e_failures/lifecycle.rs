@@ -27,7 +27,7 @@ fn the_leader_is_removed_without_a_gap() {
             connect(&url).await.unwrap().move_leader(id).await.expect("leadership is transferred");
         });
     }
-    namespace.wait("demo", "the youngest member is the leader", SECONDS(20), |status| {
+    namespace.wait("demo", "the youngest member is the leader", |status| {
         status.leader.as_ref() == Some(&youngest)
     });
     let load = namespace.load(RATE);

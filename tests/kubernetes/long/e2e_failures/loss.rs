@@ -20,7 +20,7 @@ fn all_pods_deleted_at_once_come_back_with_the_data() {
     for name in &before {
         namespace.delete_pod(name);
     }
-    let elapsed = namespace.wait("demo", "not available", SECONDS(20), |status| !status.is("Ready"));
+    let elapsed = namespace.wait("demo", "not available", |status| !status.is("Ready"));
     let elapsed = elapsed + namespace.wait_ready("demo", 3);
     interrupted("all Pods deleted", elapsed, load);
     assert_one_state(&namespace, "all Pods deleted");
@@ -60,7 +60,7 @@ fn an_emptied_data_directory_never_loses_an_acknowledged_write() {
         }
         let description =
             if running { "volume emptied while etcd is running" } else { "volume emptied, etcd killed" };
-        let elapsed = namespace.wait("demo", description, SECONDS(30), all_ready(&name, false));
+        let elapsed = namespace.wait("demo", description, all_ready(&name, false));
         unplanned(description, elapsed, &load.finish());
         assert_one_state(&namespace, description);
     }

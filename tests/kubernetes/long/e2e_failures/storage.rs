@@ -25,7 +25,7 @@ fn a_full_volume_is_reported_and_its_member_kept() {
         .output()
         .unwrap();
     assert!(String::from_utf8_lossy(&filled.stderr).contains("No space left"), "{filled:?}");
-    let reported = namespace.wait("demo", "no space left on device, in a condition", SECONDS(30), |status| {
+    let reported = namespace.wait("demo", "no space left on device, in a condition", |status| {
         let degraded = status.condition("Degraded");
         degraded.is_some_and(|condition| {
             condition.message.contains("no space left on device") && condition.message.contains(&member)
@@ -71,7 +71,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
     volumes.add(3, None);
     let load = namespace.load(100);
     namespace.delete_pod(&lost);
-    namespace.wait("demo", "the unschedulable Pod is reported", SECONDS(30), |status| {
+    namespace.wait("demo", "the unschedulable Pod is reported", |status| {
         status
             .condition("Degraded")
             .is_some_and(|condition| condition.message.contains("cannot be scheduled"))
@@ -80,7 +80,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
     assert_eq!(namespace.names(), names, "the member must be kept while its node may return");
     let taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
     namespace.kubectl.must(&["taint", "node", &node, taint], "");
-    let elapsed = namespace.wait("demo", "a new member", SECONDS(60), |status| {
+    let elapsed = namespace.wait("demo", "a new member", |status| {
         status.is("Ready")
             && status.ready_members == 3
             && status.members.iter().all(|member| member.name != lost)
@@ -96,7 +96,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
     namespace
         .kubectl
         .must(&["annotate", "etcdmember", &namespace.follower(), "quorate.dev/replace-requested=now"], "");
-    namespace.wait("demo", "a member on that node", SECONDS(60), |status| {
+    namespace.wait("demo", "a member on that node", |status| {
         status.is("Ready")
             && status.ready_members == 3
             && status.members.iter().any(|member| !names.contains(&member.name))
@@ -110,7 +110,7 @@ fn a_member_on_a_permanently_lost_node_is_replaced() {
 fn replaced(namespace: &TestNamespace, lost: &str, description: &str) {
     let load = namespace.load(50);
     namespace.delete_pod(lost);
-    let elapsed = namespace.wait("demo", description, SECONDS(60), |status| {
+    let elapsed = namespace.wait("demo", description, |status| {
         status.is("Ready")
             && status.ready_members == 3
             && status.members.iter().all(|member| member.name != lost)

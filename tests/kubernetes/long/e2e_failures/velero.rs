@@ -69,7 +69,7 @@ fn a_restored_namespace_returns_without_manual_steps() {
 
     lose(&namespace);
     restore(&namespace, &backup);
-    namespace.wait("demo", "the cluster is back", SECONDS(120), |status| {
+    namespace.wait_up_to("demo", "the cluster is back", SECONDS(480), |status| {
         status.is("Ready") && status.ready_members == 3
     });
     namespace.kubectl.must(&user_is_ready, "");
@@ -82,7 +82,7 @@ fn a_restored_namespace_returns_without_manual_steps() {
     exported.retain(|object| object["kind"] == "EtcdCluster");
     lose(&namespace);
     namespace.kubectl.must(&["create", "--filename", "-"], &exported[0].to_string());
-    namespace.wait("demo", "VolumesLeft", SECONDS(20), |status| {
+    namespace.wait("demo", "VolumesLeft", |status| {
         status.condition("SpecApplied").is_some_and(|condition| condition.reason == "VolumesLeft")
     });
 }
@@ -94,7 +94,7 @@ fn a_cluster_that_is_restored_without_its_data_does_not_start_empty() {
     lose(&namespace);
     namespace.kubectl.must(&["delete", "pvc", "--all"], "");
     restore(&namespace, &backup);
-    namespace.wait("demo", "the status names the way", SECONDS(20), |status| {
+    namespace.wait("demo", "the status names the way", |status| {
         status
             .condition("Ready")
             .is_some_and(|condition| condition.message.contains("set spec.bootstrap.from"))

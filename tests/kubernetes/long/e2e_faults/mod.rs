@@ -7,6 +7,7 @@
 
 mod connection;
 mod crash_loop;
+mod idle;
 mod kills;
 mod manual_changes;
 mod observation;

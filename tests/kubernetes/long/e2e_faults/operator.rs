@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use quorate_test::{hosts::succeeded, ports::free_port};
 use tempfile::TempDir;
 
 use super::{connection::Connection, proxy::Proxy, script::Script};
@@ -17,6 +18,8 @@ const PRINTED_LINES: usize = 40;
 pub struct Operator {
     child: Child,
     log: PathBuf,
+    /// Where the process serves its metrics.
+    address: String,
     /// The process's connection through the proxy.
     pub connection: Arc<Connection>,
     _dir: TempDir,
@@ -41,10 +44,11 @@ impl Operator {
         let dir = tempfile::tempdir().unwrap();
         let (kubeconfig, log) = (dir.path().join("kubeconfig"), dir.path().join("log"));
         std::fs::write(&kubeconfig, config(&server)).unwrap();
+        let address = format!("127.0.0.1:{}", free_port());
         let mut command = Command::new(binary);
         command
             .args(["operator", "--image", "quorate:dev", "--cluster-domain", "cluster.local"])
-            .args(["--lease-namespace", namespaces[0], "--http", "127.0.0.1:0"])
+            .args(["--lease-namespace", namespaces[0], "--http", &address])
             .args(namespaces.iter().flat_map(|namespace| ["--namespace", namespace]))
             .env("KUBECONFIG", &kubeconfig)
             .stdout(Stdio::null())
@@ -55,7 +59,7 @@ impl Operator {
         };
         let child = command.spawn().unwrap();
         connection.of(child.id());
-        Self { child, log, connection, _dir: dir }
+        Self { child, log, address, connection, _dir: dir }
     }
 
     /// Returns the exit status if the process has exited.
@@ -66,6 +70,11 @@ impl Operator {
     /// Kills the process.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
+    }
+
+    pub fn metrics(&self) -> String {
+        let url = format!("http://{}/metrics", self.address);
+        succeeded(Command::new("curl").args(["--fail", "--noproxy", "*", &url]).output().unwrap())
     }
 
     /// Returns the process's log.

@@ -59,7 +59,7 @@ fn only_the_leader_writes_and_an_unreadable_member_blocks_only_its_own_cluster()
     };
     let right = other.status("demo").version.expect("a version");
     version("x");
-    other.wait("demo", "the unreadable member is reported", SECONDS(30), named);
+    other.wait("demo", "the unreadable member is reported", named);
     let before = scenario.observe().members.len();
     scenario.namespace.scale(5);
     scenario

@@ -1,12 +1,9 @@
 //! The change log and `quorate recover` when nodes die.
 
-use quorate_test::{
-    SECONDS,
-    kubernetes::{
-        PVC,
-        machines::{LOCAL, ON_ADDED_NODES, cluster, member_on, nodes, prepare},
-        namespace::TestNamespace,
-    },
+use quorate_test::kubernetes::{
+    PVC,
+    machines::{LOCAL, ON_ADDED_NODES, cluster, member_on, nodes, prepare},
+    namespace::TestNamespace,
 };
 
 use super::{follow, reported};
@@ -36,10 +33,8 @@ fn another_recorder_starts_when_its_node_dies() {
 
     nodes(&["off", &node]);
     etcdctl(&namespace, &["put", "key", "after"]);
-    let unnoticed =
-        namespace.wait("demo", "the loss is noticed", SECONDS(60), |status| !status.is("Recording"));
-    let replaced =
-        namespace.wait("demo", "another recorder works", SECONDS(60), |status| status.is("Recording"));
+    let unnoticed = namespace.wait("demo", "the loss is noticed", |status| !status.is("Recording"));
+    let replaced = namespace.wait("demo", "another recorder works", |status| status.is("Recording"));
     println!("noticed after {unnoticed:.1?}, and recording again after {:.1?}", unnoticed + replaced);
     assert!(kubectl.must(&placed, "").split(' ').any(|other| other != node));
     nodes(&["on", &node]);

@@ -23,16 +23,15 @@ use crate::{consistency::assert_one_state, load_report::interrupted};
 /// Returns the message.
 pub fn reported(namespace: &TestNamespace, kind: &str, verdict: &str, expected: &str) -> String {
     let message = std::cell::RefCell::default();
-    let elapsed =
-        namespace.wait("demo", &format!("{kind} is {verdict}: {expected}"), SECONDS(60), |status| {
-            let found = status
-                .condition(kind)
-                .filter(|condition| format!("{} {}", condition.status, condition.reason) == verdict);
-            found
-                .filter(|condition| condition.message.contains(expected))
-                .map(|condition| message.replace(condition.message.clone()))
-                .is_some()
-        });
+    let elapsed = namespace.wait("demo", &format!("{kind} is {verdict}: {expected}"), |status| {
+        let found = status
+            .condition(kind)
+            .filter(|condition| format!("{} {}", condition.status, condition.reason) == verdict);
+        found
+            .filter(|condition| condition.message.contains(expected))
+            .map(|condition| message.replace(condition.message.clone()))
+            .is_some()
+    });
     println!("{kind} is {verdict} after {:.1} s: {}", elapsed.as_secs_f64(), message.borrow());
     message.into_inner()
 }
@@ -49,7 +48,7 @@ pub fn follow(namespace: &TestNamespace, message: &str) {
 }
 
 fn wait_until_replaced(namespace: &TestNamespace, member: &str) -> Duration {
-    namespace.wait("demo", "the member is replaced", SECONDS(120), |status| {
+    namespace.wait_up_to("demo", "the member is replaced", SECONDS(480), |status| {
         status.is("Ready") && status.members.iter().all(|item| item.name != member)
     })
 }
@@ -92,7 +91,7 @@ fn a_dead_node_is_named_and_its_member_is_replaced_once_the_node_is_out_of_servi
     let message = reported(&namespace, "AtRisk", "True MembersShareNode", "has 2 of 3 voters");
     namespace.kubectl.must(&["uncordon", "node5", "node6"], "");
     follow(&namespace, &message);
-    namespace.wait("demo", "each member has its own node", SECONDS(60), |status| {
+    namespace.wait("demo", "each member has its own node", |status| {
         status.is("Ready") && status.condition("AtRisk").is_none_or(|risk| risk.reason != "MembersShareNode")
     });
     assert_one_state(&namespace, "a node is lost");

@@ -64,7 +64,7 @@ impl Site {
     }
 
     pub fn wait_for_backups(&self) {
-        self.namespace.wait("demo", "backups and the change log work", SECONDS(90), |status| {
+        self.namespace.wait_up_to("demo", "backups and the change log work", SECONDS(360), |status| {
             status.is("Ready") && status.is("Recording") && status.is("BackedUp")
         });
     }

@@ -50,7 +50,7 @@ fn the_production_example_authenticates_and_has_verified_encrypted_backups() {
     let (_cloud, store_secret) = s3(&home, &terminal.path("buckets"));
     home.kubectl.must(&APPLY, &store_secret.replace("name: s3", "name: backup-keys"));
     home.quorate(&["backup", "demo"]);
-    home.wait("demo", "the cluster is healthy", SECONDS(180), |status| {
+    home.wait_up_to("demo", "the cluster is healthy", SECONDS(720), |status| {
         ["Ready", "SpecApplied", "AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
     });
 

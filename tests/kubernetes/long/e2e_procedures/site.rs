@@ -93,7 +93,7 @@ impl Site {
     }
 
     pub fn wait(&self, description: &str, done: impl Fn(&ClusterStatus) -> bool) {
-        println!("{description} after {:.1?}", self.home.wait("demo", description, SECONDS(90), done));
+        println!("{description} after {:.1?}", self.home.wait_up_to("demo", description, SECONDS(360), done));
     }
 
     pub fn wait_for_reason(&self, kind: &str, reason: &str) {

@@ -58,7 +58,7 @@ fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
     kubectl.eventually(&["exec", ahead, "--container=etcd", "--", "etcdctl", "put", "key", "late"]);
     namespace.delete_all_with_data(&names[2..]);
     reported(&namespace, "QuorumLost", "True MajorityDataLost", "3 of 5");
-    namespace.wait("demo", "no member leads", SECONDS(60), |status| status.leader.is_none());
+    namespace.wait("demo", "no member leads", |status| status.leader.is_none());
     kubectl.must(&["delete", "quota", "team"], "");
     let compared = [format!("{behind} (revision 1)"), format!("from the data of member {ahead}")];
     wait_for_prompt(&namespace, &[&compared[0], &compared[1]]);
@@ -99,7 +99,7 @@ fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
     namespace.kubectl.must(&["delete", "quota", "team"], "");
     // Between the deletions of the PVCs and of the Pods, a rescue would create another PVC.
     namespace.apply("demo", "size: 3\npaused: true");
-    namespace.wait("demo", "paused", SECONDS(10), |status| status.is("Paused"));
+    namespace.wait("demo", "paused", |status| status.is("Paused"));
     namespace.delete_all_with_data(&namespace.names()[1..]);
     namespace.apply("demo", "size: 3");
     limit(&namespace, "persistentvolumeclaims", 4);

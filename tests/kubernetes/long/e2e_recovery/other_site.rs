@@ -23,11 +23,11 @@ fn a_cluster_waits_for_the_replica_and_starts_from_an_extra_backup() {
     home.apply("demo", &format!("size: 3\nbackup: {{{}, {policy}}}", store("a")));
     let from = format!("{{{}, cluster: {}/demo}}", store("replica"), home.kubectl.name());
     other.apply("demo", &format!("size: 3\nbootstrap: {{from: {from}}}"));
-    home.wait("demo", "changes are recorded", SECONDS(60), |status| status.is("Recording"));
+    home.wait("demo", "changes are recorded", |status| status.is("Recording"));
 
     for revision in [2, 3] {
         etcdctl(&home, &["put", "large", &"x".repeat(20_000)]);
-        home.wait("demo", "an extra backup is verified", SECONDS(60), |status| {
+        home.wait("demo", "an extra backup is verified", |status| {
             status.backup.as_ref().is_some_and(|backup| backup.revision == revision)
         });
     }
@@ -41,7 +41,7 @@ fn a_cluster_waits_for_the_replica_and_starts_from_an_extra_backup() {
         operator::metrics(&home.kubectl).lines().any(|line| line == series)
     };
     // An idle cluster is reconciled only once a minute.
-    home.wait("demo", "the backlog is published", SECONDS(120), is_published);
+    home.wait_up_to("demo", "the backlog is published", SECONDS(480), is_published);
     let extra =
         home.kubectl.must(&["get", "etcdbackups", "--selector=quorate.dev/extra", "--output=name"], "");
     assert_eq!(extra.lines().count(), 2, "{extra}");
@@ -53,7 +53,7 @@ fn a_cluster_waits_for_the_replica_and_starts_from_an_extra_backup() {
     home.kubectl.must(&["delete", "etcd", "demo", "--cascade=foreground"], "");
 
     let refused = |cause: &str| {
-        other.wait("demo", cause, SECONDS(60), |status| {
+        other.wait("demo", cause, |status| {
             assert_eq!(status.cluster_id, None, "the cluster must not start");
             status.operation.as_ref().is_some_and(|operation| operation.reason.contains(cause))
         })

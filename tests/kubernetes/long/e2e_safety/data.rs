@@ -102,7 +102,7 @@ fn pods_that_lost_their_owners_are_replaced_one_at_a_time() {
     let namespace = cluster("quorate-ownerless", "size: 3");
     let (names, pods) = (namespace.names(), namespace.pod_uids());
     namespace.kubectl.must(&["delete", "etcdmembers", "--all", "--cascade=orphan", "--wait=false"], "");
-    namespace.wait("demo", "all Pods are new", SECONDS(90), |status| {
+    namespace.wait_up_to("demo", "all Pods are new", SECONDS(360), |status| {
         let left = namespace.pods();
         assert!(left.len() >= 2, "only {left:?} are left");
         status.is("Ready") && namespace.pod_uids().iter().all(|uid| uid.is_some() && !pods.contains(uid))

@@ -23,7 +23,7 @@ fn assert_key_is_kept(namespace: &TestNamespace) {
 
 /// Waits until the reason and the message of a condition contain all of `expected`.
 fn wait_for(namespace: &TestNamespace, condition: &str, expected: &[&str]) {
-    namespace.wait("demo", &format!("{condition} has {expected:?}"), SECONDS(45), |status| {
+    namespace.wait("demo", &format!("{condition} has {expected:?}"), |status| {
         let Some(found) = status.condition(condition) else { return false };
         let text = format!("{} {}: {}", found.status, found.reason, found.message);
         expected.iter().all(|part| text.contains(part)).then(|| println!("{condition}={text}")).is_some()
