@@ -19,8 +19,12 @@ jobs:
     needs: version
     uses: ./.github/workflows/check.yaml
 
+  long:
+    needs: version
+    uses: ./.github/workflows/long.yaml
+
   build:
-    needs: check
+    needs: [check, long]
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]

@@ -3,19 +3,22 @@
 use crate::checkout::Checkout;
 
 const TABLE: &str = "
-[suite first]
-[suite second]
-[needs nodes]
-tests local::long::second::on_nodes
+[group one]
+first
+[group other]
+second
+[needs kubernetes]
+local::long::second::on_kubernetes
 ";
 
 /// Logs each test that it runs, and then runs the commands in the variable `ON_<test>`.
 const CARGO: &str = r#"#!/usr/bin/env bash
 case $* in
+  *--no-run*) echo "${@:4}" >~/compiled ;;
   *kubernetes*--list*) echo 'Running main.rs (deps/kubernetes-0a)'; echo 'permissions::audit: test' ;;
   *--list*)
     echo 'Running main.rs (deps/local-0a)'
-    printf '%s: test\n' short long::first::{one,two} long::second::{three,on_nodes} ;;
+    printf '%s: test\n' short long::first::{one,two} long::second::{three,on_kubernetes} ;;
   *--exact*)
     arguments=$*
     for test in ${arguments#*--exact}; do
@@ -27,13 +30,13 @@ case $* in
 esac
 "#;
 
-const EVERY_TEST: &str = "short audit one two three on_nodes";
+const EVERY_TEST: &str = "short audit one two three on_kubernetes";
 const PASSED: &str = "main passed, e2e passed, first passed, second passed";
 
 fn checkout() -> Checkout {
     let checkout = Checkout::new(TABLE, &["suites", "results", "test"]);
     checkout.run(&format!(
-        "mkdir -p ~/bin tests/local/long/{{first,second}}
+        "mkdir -p ~/bin tests/{{local/long/{{first,second}},kubernetes}}; touch tests/{{local,kubernetes}}/main.rs
          cat >~/bin/cargo <<'END'\n{CARGO}END
          echo 'exit 1' >scripts/tool; echo 'exit 0' >scripts/test-etcd; chmod +x ~/bin/* scripts/*
          git config --global user.name Test; git config --global user.email test@example.com
@@ -44,7 +47,7 @@ fn checkout() -> Checkout {
 
 /// Runs a command, and returns its exit code, the tests that ran, and the results in the table.
 fn run(checkout: &Checkout, command: &str) -> [String; 3] {
-    let machine = "export PATH=~/bin:$PATH QUORATE_NODES=true QUORATE_LOAD_IMAGE=true";
+    let machine = "export PATH=~/bin:$PATH KUBECONFIG=unused";
     [
         &format!("{machine}; : >~/ran; set +e; {command} >~/output; echo $?"),
         "xargs <~/ran",
@@ -59,7 +62,7 @@ fn an_interrupted_run_continues_and_a_named_suite_always_runs() {
     let run = |command| run(&checkout, command);
     let interrupted = run("ON_one='kill $RUNNER' bash -c 'RUNNER=$$ exec scripts/test all'");
     assert_eq!(interrupted, ["143", "short audit one two", ""]);
-    assert_eq!(run("scripts/test all"), ["0", "one two three on_nodes", PASSED]);
+    assert_eq!(run("scripts/test all"), ["0", "one two three on_kubernetes", PASSED]);
     assert_eq!(run("scripts/test all"), ["0", "", PASSED]);
     assert_eq!(run("scripts/test first"), ["0", "one two", "first passed"]);
 }
@@ -85,7 +88,7 @@ fn only_a_whole_suite_on_unchanged_files_passes() {
     assert_eq!(run("ON_short='touch new' scripts/test main"), ["0", "short", "main outdated"]);
     assert_eq!(run("rm new; ON_audit='exit 0' scripts/test e2e"), ["1", "audit", "e2e failed"]);
     assert_eq!(run("QUORATE_TEST_FILTER=one scripts/test first"), ["0", "one", "first filtered"]);
-    assert_eq!(run("QUORATE_NODES= scripts/test second"), ["0", "three", "second incomplete"]);
+    assert_eq!(run("KUBECONFIG= scripts/test second"), ["0", "three", "second incomplete"]);
     assert_eq!(run("scripts/test all"), ["0", EVERY_TEST, PASSED]);
     assert_eq!(run("QUORATE_TEST_FILTER=one scripts/test all")[..2], ["0", "one"]);
     assert_eq!(run("QUORATE_TEST_FILTER=typo scripts/test first")[..2], ["1", ""]);
@@ -107,4 +110,31 @@ fn a_result_belongs_to_the_files_and_the_settings() {
     for _ in 0..2 {
         assert_eq!(run("rm -rf .git; scripts/test all"), ["0", EVERY_TEST, PASSED]);
     }
+}
+
+#[test]
+fn an_edited_page_outdates_only_the_suites_that_read_it() {
+    let checkout = checkout();
+    let after = |edit: &str| {
+        run(&checkout, &format!("{edit}; ON_one='echo read.md >>$QUORATE_TEST_READS' scripts/test all"))
+    };
+    assert_eq!(after("touch read.md"), ["0", EVERY_TEST, PASSED]);
+    assert_eq!(after("touch new.md"), ["0", "short", PASSED]);
+    assert_eq!(after("echo edited >read.md"), ["0", "short one two", PASSED]);
+    assert_eq!(run(&checkout, "ON_short='rm new.md' scripts/test main"), ["0", "short", "main outdated"]);
+}
+
+#[test]
+fn only_what_was_asked_for_is_compiled_and_run() {
+    let checkout = checkout();
+    for (command, tests, flags) in [
+        ("scripts/test main", "short", "--lib --test=local"),
+        ("QUORATE_TEST_FILTER=^local::short scripts/test main", "short", "--test=local"),
+        ("QUORATE_TEST_FILTER='^other::a|short' scripts/test main", "short", "--lib --test=local"),
+        ("scripts/test all one", "one two", "--features long --test=local"),
+    ] {
+        assert_eq!(run(&checkout, command)[..2], ["0", tests], "{command}");
+        assert_eq!(checkout.run("cat ~/compiled"), format!("{flags} --no-run"), "{command}");
+    }
+    assert_eq!(run(&checkout, "scripts/test all typo"), ["1", "", ""]);
 }

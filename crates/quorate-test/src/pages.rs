@@ -2,11 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-/// The root directory of the repository.
-pub const ROOT: &str = {
-    let own = env!("CARGO_MANIFEST_DIR");
-    own.split_at(own.len() - "/crates/quorate-test".len()).0
-};
+use crate::tree;
+pub use crate::tree::ROOT;
 
 /// A fenced block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,8 +30,7 @@ impl Page {
     /// Reads a page, given its path relative to the repository.
     pub fn read(path: impl AsRef<Path>) -> Self {
         let path = path.as_ref().to_owned();
-        let text = std::fs::read_to_string(Path::new(ROOT).join(&path))
-            .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let text = tree::read(path.to_str().unwrap());
         Self { path, text }
     }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::Write,
     path::{Path, PathBuf},
     process::{Command, Output},
 };
@@ -10,7 +11,11 @@ use std::{
 use quorate_util::yaml;
 use serde_json::Value;
 
-use crate::pages::ROOT;
+/// The root directory of the repository.
+pub const ROOT: &str = {
+    let own = env!("CARGO_MANIFEST_DIR");
+    own.split_at(own.len() - "/crates/quorate-test".len()).0
+};
 
 /// Objects by kind, namespace and name.
 pub type Objects = BTreeMap<(String, String, String), Value>;
@@ -20,8 +25,12 @@ pub fn path(relative: &str) -> PathBuf {
     Path::new(ROOT).join(relative)
 }
 
-/// Reads a file in the repository.
+/// Reads a file in the repository. Tells `scripts/test`, for which a suite's result depends only on the pages that it read.
 pub fn read(relative: &str) -> String {
+    if let Some(list) = std::env::var_os("QUORATE_TEST_READS") {
+        let mut list = fs::File::options().append(true).open(list).unwrap();
+        list.write_all(format!("{relative}\n").as_bytes()).unwrap();
+    }
     fs::read_to_string(path(relative)).unwrap_or_else(|error| panic!("{relative}: {error}"))
 }
 
