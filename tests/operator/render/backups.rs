@@ -90,7 +90,7 @@ fn the_stored_lineage_does_not_depend_on_the_message() {
 }
 
 #[test]
-fn the_pods_inherit_the_identity_and_the_nodes_of_the_members() {
+fn the_pods_inherit_the_identity_and_the_nodes_of_the_members_but_not_their_priority() {
     let affinity = "{nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: []}}, \
                     podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: a}]}}";
     let template =
@@ -98,13 +98,14 @@ fn the_pods_inherit_the_identity_and_the_nodes_of_the_members() {
     let member = member(&format!("{{size: 3, podTemplate: {template}}}"));
     for pod in pods(&restored("store: {claimName: a}", 0), &member) {
         let spec = &pod.unwrap()["spec"];
-        assert_eq!(
-            (&spec["serviceAccountName"], &spec["priorityClassName"]),
-            (&json!("etcd"), &json!("high"))
-        );
+        assert_eq!((&spec["serviceAccountName"], &spec["priorityClassName"]), (&json!("etcd"), &Value::Null));
         assert!(
             spec["affinity"]["nodeAffinity"].is_object() && spec["affinity"]["podAntiAffinity"].is_null()
         );
+    }
+    let own = restored("store: {claimName: a}, podTemplate: {spec: {priorityClassName: backups}}", 0);
+    for pod in pods(&own, &member) {
+        assert_eq!(pod.unwrap()["spec"]["priorityClassName"], "backups");
     }
 }
 

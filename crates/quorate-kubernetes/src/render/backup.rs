@@ -31,14 +31,11 @@ const WORK: &str = "work";
 /// The default path of the etcd binary in its image.
 const ETCD: &str = "/usr/local/bin/etcd";
 /// The Pod spec fields that these Pods inherit from the members' Pod template. They also inherit the node affinity.
-const SHARED: [&str; 6] = [
-    "imagePullSecrets",
-    "nodeSelector",
-    "priorityClassName",
-    "securityContext",
-    "serviceAccountName",
-    "tolerations",
-];
+///
+/// The PriorityClass is left out, because the cluster serves without these Pods. They cannot have the members' priority
+/// without preempting applications: Kubernetes rejects a `preemptionPolicy` that differs from that of the class.
+const SHARED: [&str; 5] =
+    ["imagePullSecrets", "nodeSelector", "securityContext", "serviceAccountName", "tolerations"];
 /// The disk space in MiB that a Pod needs besides the data: Quorate's binary, and the WAL of the test restore.
 const OVERHEAD_MIB: i64 = 256;
 /// The time after which Kubernetes ends a Pod that only reads the store, even if its creator is gone.

@@ -36,7 +36,7 @@ pub(crate) fn credentials_pod(
 }
 
 /// Returns the parts of a member's Pod that may be needed to reach the store, or to be admitted to the namespace, as
-/// the template of a backup Pod.
+/// the template of a backup Pod. This includes the priority, because the cluster cannot start without this Pod.
 fn store_access(member: &EtcdMember) -> Value {
     let of_member =
         member.spec.pod_template.as_ref().map(|all| reserved::strip_pod(all).0).unwrap_or_default();
@@ -46,7 +46,10 @@ fn store_access(member: &EtcdMember) -> Value {
     let etcd = template::container(Some(&of_member), "containers", labels::CONTAINER);
     let mut container = pick(etcd, &["env", "envFrom", "resources", "securityContext", "volumeMounts"]);
     container.insert("name".into(), labels::BACKUP_CONTAINER.into());
-    let mut spec = pick(of_member.get("spec"), &["dnsConfig", "dnsPolicy", "hostAliases", "volumes"]);
+    let mut spec = pick(
+        of_member.get("spec"),
+        &["dnsConfig", "dnsPolicy", "hostAliases", "priorityClassName", "volumes"],
+    );
     spec.insert("containers".into(), json!([container]));
     let variables = member.spec.options.extra_env.iter();
     let env: Vec<_> = variables.map(|(name, value)| json!({"name": name, "value": literal(value)})).collect();

@@ -54,6 +54,15 @@ fn the_production_example_authenticates_and_has_verified_encrypted_backups() {
         ["Ready", "SpecApplied", "AuthReady", "BackedUp", "Recording"].iter().all(|kind| status.is(kind))
     });
 
+    let admitted = "--selector=app.kubernetes.io/name=etcd-backup,app.kubernetes.io/instance=demo";
+    let priorities =
+        home.kubectl.must(&["get", "pods", admitted, "--output=jsonpath={.items[*].spec.priority}"], "");
+    assert!(!priorities.is_empty(), "the NetworkPolicy must select the backup Pods");
+    assert!(
+        priorities.split_whitespace().all(|priority| priority == "0"),
+        "backup Pods must not preempt: {priorities}"
+    );
+
     let reason = ["get", "etcduser/app", "--output=jsonpath={.status.conditions[*].reason}"];
     until("the user is granted access", || home.kubectl.must(&reason, ""), |reason| reason == "Granted");
     for (name, text) in secret(&home, "app-etcd").unwrap() {
