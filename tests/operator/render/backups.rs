@@ -110,6 +110,29 @@ fn the_pods_inherit_the_identity_and_the_nodes_of_the_members_but_not_their_prio
 }
 
 #[test]
+fn a_template_cannot_change_the_labels_that_select_the_pods() {
+    let with_labels = |entries: &str| {
+        restored(&format!("store: {{url: s3://a}}, podTemplate: {{metadata: {{labels: {{{entries}}}}}}}"), 0)
+    };
+    let rendered = |cluster: &EtcdCluster| {
+        pods(cluster, &member("{size: 3}")).map(|pod| pod.unwrap()["metadata"]["labels"].clone())
+    };
+    let expected = rendered(&with_labels("team: a"));
+    assert!(expected.iter().all(|all| all["team"] == "a" && all[labels::APP_NAME] == "etcd-backup"));
+    for key in labels::RESERVED.into_iter().chain([labels::BACKUP_OF, labels::RECORDS]) {
+        for value in ["shop", "null"] {
+            let cluster = with_labels(&format!("team: a, {key}: {value}"));
+            assert_eq!(rendered(&cluster), expected, "{key}: {value}");
+            let message = render::not_applied(&cluster.spec).concat();
+            assert!(
+                message.starts_with(&format!("spec.backup.podTemplate.metadata.labels.{key} ")),
+                "{message}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_large_database_gets_scratch_space_without_restarting_the_recorder() {
     let rendered =
         |backup: &str, bytes| pods(&restored(backup, bytes), &member("{size: 3}")).map(Result::unwrap);

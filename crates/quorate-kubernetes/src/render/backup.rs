@@ -17,6 +17,7 @@ use super::{
     peer_domain,
     pod::{binary_volume, container_security_context, etcd_path, guard, literal, pod_security_context},
     requests::{ResourceDefaults, fit_into_limits},
+    reserved,
     restore::{lineage, optional_secret, source_volumes, store_volumes, unmounted},
     secret::client_urls,
     template,
@@ -251,6 +252,7 @@ fn merged(
     if let Some(desired) = desired {
         template::check(desired).map_err(invalid)?;
         fit_into_limits(&mut pod, desired);
+        let (desired, _) = reserved::strip_backup_pod(desired);
         // Take only labels and annotations. Otherwise the user could choose a namespace in which they have
         // no permissions.
         let part = |pointer| {

@@ -96,7 +96,9 @@ pub fn not_applied(spec: &EtcdClusterSpec) -> Vec<String> {
     let schedule =
         spec.backup.as_ref().and_then(|policy| quorate_backup::schedule::not_applied(&policy.schedule));
     let backup = spec.backup.as_ref().and_then(unusable_policy);
-    pods.chain(services).chain(variables).chain(schedule).chain(backup).collect()
+    let backup_pods = spec.backup.iter().filter_map(|policy| policy.pod_template.as_ref());
+    let backup_pods = backup_pods.flat_map(|template| reserved::strip_backup_pod(template).1);
+    pods.chain(services).chain(variables).chain(schedule).chain(backup).chain(backup_pods).collect()
 }
 
 /// Returns why neither backups nor a change log can be written as `policy` defines them.

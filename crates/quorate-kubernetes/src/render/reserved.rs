@@ -60,7 +60,7 @@ pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
     let mut strip = Strip::default();
     let mut template = template.clone();
     let root = "spec.podTemplate";
-    strip.metadata(root, &mut template);
+    strip.metadata(root, &mut template, &[]);
     if let Some(spec) = strip.object(root, &mut template, "spec") {
         let path = &format!("{root}.spec");
         strip.fields(path, spec, POD_FIELDS);
@@ -88,12 +88,26 @@ pub(super) fn strip_pod(template: &Value) -> (Value, Vec<String>) {
     (template, strip.ignored)
 }
 
+/// Returns the template of a backup Pod without the reserved metadata, and a message for each removed field.
+///
+/// NetworkPolicies admit these Pods by their labels, and a member's labels would attract client traffic.
+pub(super) fn strip_backup_pod(template: &Value) -> (Value, Vec<String>) {
+    let mut strip = Strip::default();
+    let mut template = template.clone();
+    strip.metadata(
+        "spec.backup.podTemplate",
+        &mut template,
+        &[labels::BACKUP_OF, labels::RECORDS, labels::STORE],
+    );
+    (template, strip.ignored)
+}
+
 /// Returns the client Service's template without the reserved fields, and a message for each removed field.
 pub(super) fn strip_service(template: &Value) -> (Value, Vec<String>) {
     let mut strip = Strip::default();
     let mut template = template.clone();
     let root = "spec.services.client";
-    strip.metadata(root, &mut template);
+    strip.metadata(root, &mut template, &[]);
     if let Some(spec) = strip.object(root, &mut template, "spec") {
         let path = &format!("{root}.spec");
         strip.fields(path, spec, SERVICE_FIELDS);
@@ -150,7 +164,8 @@ impl Strip {
         }
     }
 
-    fn metadata(&mut self, root: &str, template: &mut Value) {
+    /// Removes the reserved metadata. `own` has the keys that only this kind of object reserves.
+    fn metadata(&mut self, root: &str, template: &mut Value, own: &[&str]) {
         let Some(metadata) = self.object(root, template, "metadata") else { return };
         let path = &format!("{root}.metadata");
         metadata.retain(|field, _| {
@@ -168,6 +183,7 @@ impl Strip {
             let Some(entries) = metadata.get_mut(field).and_then(Value::as_object_mut) else { continue };
             entries.retain(|key, _| {
                 let reserved = labels::RESERVED.contains(&key.as_str())
+                    || own.contains(&key.as_str())
                     || [labels::FINGERPRINT, labels::CHANGED_IN_PLACE].contains(&key.as_str());
                 if reserved {
                     self.ignore(

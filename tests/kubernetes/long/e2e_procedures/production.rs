@@ -9,6 +9,7 @@ use quorate_test::{
     terminal::Terminal,
     tree,
 };
+use serde_json::json;
 
 use crate::{adoption::until, backup::s3};
 
@@ -79,4 +80,14 @@ fn the_production_example_authenticates_and_has_verified_encrypted_backups() {
     let key = format!("--from-file={}", terminal.path("key.txt").display());
     home.kubectl.must(&["create", "secret", "generic", "backup-identity", &key], "");
     home.quorate(&["backup", "verify", "demo", "--latest", "--identity-secret=backup-identity"]);
+
+    // The usual labels of a chart must not replace those that the NetworkPolicy admits.
+    let labels =
+        json!({"app.kubernetes.io/name": "shop", "app.kubernetes.io/instance": "shop", "team": "shop"});
+    let patch = json!({"spec": {"backup": {"podTemplate": {"metadata": {"labels": labels}}}}});
+    home.kubectl.must(&["patch", "etcdcluster/demo", "--type=merge", &format!("--patch={patch}")], "");
+    let labeled =
+        || home.kubectl.must(&["get", "pods", &format!("{admitted},team=shop"), "--output=name"], "");
+    until("the NetworkPolicy selects the new recorder", labeled, |pods| pods.contains("demo-recorder-"));
+    home.quorate(&["backup", "demo"]);
 }
