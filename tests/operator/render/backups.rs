@@ -174,6 +174,20 @@ fn a_pod_that_verifies_requests_memory_for_the_database() {
 }
 
 #[test]
+fn the_init_container_takes_no_more_quota_than_the_backup_container() {
+    for (guard, expected) in [(json!({}), "200m"), (json!({"requests": {"cpu": "300m"}}), "500m")] {
+        let template = json!({"spec": {
+            "initContainers": [{"name": "guard", "resources": guard}],
+            "containers": [{"name": "backup", "resources": {"limits": {"cpu": "200m"}}}],
+        }});
+        let cluster = restored(&format!("store: {{url: s3://a}}, podTemplate: {template}"), 0);
+        for pod in pods(&cluster, &member("{size: 3}")) {
+            assert_eq!(pod.unwrap()["spec"]["initContainers"][0]["resources"]["limits"]["cpu"], expected);
+        }
+    }
+}
+
+#[test]
 fn a_directory_is_a_store_only_on_a_persistent_volume() {
     for (url, volume, fits) in [
         ("file:///mnt/nfs/etcd", "nfs: {server: a, path: /}", true),

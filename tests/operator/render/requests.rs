@@ -26,6 +26,20 @@ fn a_default_request_never_exceeds_a_limit_of_the_template() {
 }
 
 #[test]
+fn the_init_container_takes_no_more_quota_than_etcd() {
+    let guard =
+        |spec| with_template(&json!({"spec": spec}))["spec"]["initContainers"][0]["resources"].clone();
+    let small =
+        json!({"requests": {"cpu": "5m", "memory": "8Mi"}, "limits": {"cpu": "400m", "memory": "60Mi"}});
+    let etcd = json!([{"name": "etcd", "resources": small}]);
+    assert_eq!(guard(json!({"containers": etcd})), small);
+    assert_eq!(guard(json!({"resources": small})), small);
+    assert_eq!(guard(json!({"resources": {"limits": {"cpu": 2, "memory": "1Gi"}}})), guard(json!({})));
+    let own = json!([{"name": "guard", "resources": {"limits": {"cpu": "1"}}}]);
+    assert_eq!(guard(json!({"containers": etcd, "initContainers": own}))["limits"]["cpu"], "1");
+}
+
+#[test]
 fn a_member_of_an_earlier_release_keeps_its_resources() {
     let mut member = member("{size: 3}");
     member.metadata.annotations = None;

@@ -94,25 +94,37 @@ impl ResourceDefaults {
     }
 }
 
-/// Lowers the default requests in `pod` to what `template` allows, before that template is merged. Kubernetes rejects
-/// a request above the container's limit, or above the Pod's own limit or request.
+/// Lowers the default requests and limits in `pod` to what `template` allows, before that template is merged.
+///
+/// Kubernetes rejects a request above the container's limit, and a value above that of the Pod. A ResourceQuota charges
+/// the larger of the init container and the main container, so the former also stays within the latter.
 pub(super) fn fit_into_limits(pod: &mut Value, template: &Value) {
-    for list in ["containers", "initContainers"] {
-        let Some(container) = pod.pointer_mut(&format!("/spec/{list}/0")) else { continue };
-        let name = container.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let ceilings = [
-            template::container(Some(template), list, &name).and_then(|own| own.pointer("/resources/limits")),
-            template.pointer("/spec/resources/limits"),
-            template.pointer("/spec/resources/requests"),
-        ];
-        for (kind, request) in
-            container.pointer_mut("/resources/requests").and_then(Value::as_object_mut).into_iter().flatten()
-        {
-            for ceiling in ceilings.iter().flatten().filter_map(|ceiling| ceiling.get(kind)) {
-                if amount(ceiling).is_some_and(|ceiling| Some(ceiling) < amount(request)) {
-                    request.clone_from(ceiling);
-                }
-            }
+    let resources = |list: &'static str| {
+        let name = pod.pointer(&format!("/spec/{list}/0/name"))?.as_str()?;
+        template::container(Some(template), list, name)?.get("resources")
+    };
+    let (main, init) = (resources("containers"), resources("initContainers"));
+    let whole = template.pointer("/spec/resources");
+    for kind in ["cpu", "memory", "ephemeral-storage"] {
+        let [requests, limits] =
+            ["requests", "limits"].map(|field| [main, whole, init].map(|of| of?.get(field)?.get(kind)));
+        let ([_, pod_request, init_request], [main_limit, pod_limit, _]) = (requests, limits);
+        let path = |list: &str, field: &str| format!("/spec/{list}/0/resources/{field}/{kind}");
+        lower(pod, &path("containers", "requests"), &[main_limit, pod_limit, pod_request]);
+        lower(pod, &path("initContainers", "requests"), &[requests, limits].concat());
+        // A lower limit could fall below the template's request.
+        if init_request.is_none() {
+            lower(pod, &path("initContainers", "limits"), &limits);
+        }
+    }
+}
+
+/// Lowers the quantity at `path`, if there is one, to the lowest of `ceilings`.
+fn lower(pod: &mut Value, path: &str, ceilings: &[Option<&Value>]) {
+    let Some(default) = pod.pointer_mut(path) else { return };
+    for ceiling in ceilings.iter().copied().flatten() {
+        if amount(ceiling).is_some_and(|ceiling| Some(ceiling) < amount(default)) {
+            default.clone_from(ceiling);
         }
     }
 }

@@ -3,9 +3,10 @@
 use std::fs;
 
 use quorate_test::{
-    kubectl::{CommandOutput, Namespace},
+    kubectl::{CommandOutput, Namespace, TIMEOUT_FLAG},
     kubernetes::namespace::TestNamespace,
 };
+use quorate_util::yaml;
 use serde_json::{Value, json};
 
 use crate::{
@@ -81,7 +82,14 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
     release.run(
         &[&["upgrade"], &chart[..], &["--set=rbac.aggregateEditTo={admin},deletionProtection=true"]].concat(),
     );
-    team.is_allowed("admin", "create -f -", DEMO);
+    // The team's quota is exactly what the manifest asks for.
+    team.home.kubectl.must(&["create", "quota", "team", "--hard=limits.cpu=1200m"], "");
+    let enforced = r"--for=jsonpath={.status.hard.limits\.cpu}=1200m";
+    team.home.kubectl.must(&["wait", "resourcequota/team", enforced, TIMEOUT_FLAG], "");
+    let mut demo: Value = yaml::from_str(DEMO).unwrap();
+    let etcd = json!({"name": "etcd", "resources": {"limits": {"cpu": "400m"}}});
+    demo["spec"]["podTemplate"] = json!({"spec": {"containers": [etcd]}});
+    team.is_allowed("admin", "create -f -", &demo.to_string());
     team.is_forbidden("edit", "delete etcdcluster demo", "");
     team.is_allowed("admin", "label etcdcluster demo quorate.dev/protected=true", "");
     team.home.wait_ready("demo", 3);
