@@ -13,6 +13,8 @@ use crate::{
 
 /// How many objects [`Store::sample_log`] reads between two backups. They fit into one page of a listing.
 const SAMPLE: usize = 900;
+/// The suffixes that S3 reserves for the names of directory buckets and of their access points.
+const DIRECTORY_BUCKETS: [&str; 2] = ["--x-s3", "--xa-s3"];
 
 impl Store {
     /// Adds to a timeline the part of its change log from `after` to the revision `until`, or to the end.
@@ -116,9 +118,10 @@ impl Store {
         self.inner.list_with_offset(Some(&path(dir)), &path(offset))
     }
 
-    /// Object stores list in the order of the keys, but a directory is listed in any order.
+    /// Object stores list in the order of the keys, but a directory or an S3 directory bucket is listed in any order.
     fn is_ordered(&self) -> bool {
-        self.base != DISK
+        let bucket = self.base.trim_end_matches('/');
+        self.base != DISK && !DIRECTORY_BUCKETS.iter().any(|suffix| bucket.ends_with(suffix))
     }
 }
 
@@ -142,4 +145,27 @@ fn add(timeline: &mut StoredTimeline, object: &ObjectMeta) -> Option<(i64, i64)>
 fn has_hole(timeline: &StoredTimeline) -> bool {
     let Some((base, end)) = timeline.base_point(None).zip(timeline.log.last_revision()) else { return false };
     chain(timeline.log.segments.clone(), base.revision, Some(RecoveryTarget::Revision(end))).gap.is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timeline::fixtures::at;
+
+    #[tokio::test]
+    async fn the_listing_of_a_directory_bucket_does_not_stop_early() {
+        // A directory stands in for the bucket, because it is also listed in any order.
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Store::open(dir.path().to_str().unwrap(), &[]).unwrap();
+        let life = format!("{}/_/demo/1", disk.prefix());
+        for revision in [3, 1, 5, 2, 4] {
+            let name =
+                SegmentName { life: life.clone(), first: revision, last: revision, time: at(revision) };
+            disk.put(&name.key(), Vec::new()).await.unwrap();
+        }
+        for (bucket, expected) in [("a--usw2-az1--x-s3", 5), ("a--usw2-az1--xa-s3", 5), ("general", 1)] {
+            let store = Store { base: format!("s3://{bucket}/"), ..disk.clone() };
+            assert_eq!(store.start_of_log(&life, |_| true).await.unwrap().len(), expected, "{bucket}");
+        }
+    }
 }
