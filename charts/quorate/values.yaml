@@ -59,7 +59,8 @@ rbac:
   # `edit` and `admin`. By default, they and `view` can only read them.
   aggregateEditTo: []
 
-# -- Refuse to delete an EtcdCluster with the label `quorate.dev/protected: "true"`, its namespace, and the CRDs.
+# -- Refuse to delete an EtcdCluster with the label `quorate.dev/protected: "true"`, its namespace, its Helm release, the
+# objects with the label `quorate.dev/protected-with: CLUSTER`, and the CRDs.
 deletionProtection: false
 
 serviceAccount:

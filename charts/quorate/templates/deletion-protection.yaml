@@ -1,5 +1,5 @@
 {{- /*
-A policy that denies every deletion that it matches, and its binding. Takes a dict with `root` and `resource`.
+A policy that denies deletions, and its binding. Takes a dict with `root` and `resource`.
 A policy's name cannot contain the colon of quorate.clusterName, but no namespace name can contain a dot either.
 */ -}}
 {{- define "quorate.denyDeletion" }}
@@ -21,7 +21,7 @@ metadata:
 spec:
   policyName: {{ $name }}
   validationActions: [Deny]
-  {{- if eq .resource "namespaces" }}
+  {{- if has .resource (list "namespaces" "dependents") }}
   paramRef:
     selector: {matchLabels: {quorate.dev/protected: "true"}}
     parameterNotFoundAction: Allow
@@ -33,10 +33,31 @@ matchConstraints:
   objectSelector: {matchLabels: {quorate.dev/protected: "true"}}
   resourceRules:
   - {operations: [DELETE], apiGroups: [quorate.dev], apiVersions: ["*"], resources: [etcdclusters]}
+  # Without their PriorityClass, member Pods cannot be recreated. It has no namespace in which to find its cluster.
+  - {operations: [DELETE], apiGroups: [scheduling.k8s.io], apiVersions: ["*"], resources: [priorityclasses]}
 validations:
 - expression: "false"
   reason: Forbidden
-  message: the cluster is protected; to delete it, first remove its label quorate.dev/protected
+  message: the object is protected; to delete it, first remove its label quorate.dev/protected
+{{- end }}
+
+{{- /*
+Helm, kubectl and GitOps tools go on to delete the other objects after one refusal. This label differs from the cluster's,
+which commonLabels also puts on every EtcdUser: removing a user from a release must revoke its access.
+*/ -}}
+{{- define "quorate.protect.dependents" -}}
+paramKind: {apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster}
+failurePolicy: Ignore
+matchConstraints:
+  objectSelector: {matchExpressions: [{key: quorate.dev/protected-with, operator: Exists}]}
+  resourceRules:
+  - {operations: [DELETE], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"], scope: Namespaced}
+validations:
+- expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
+  reason: Forbidden
+  messageExpression: >-
+    "the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
+    this object, remove the object's label quorate.dev/protected-with"
 {{- end }}
 
 {{- /* A namespace that is being deleted would keep its protected EtcdCluster, but lose the Pods, PVCs and Secrets. */ -}}
@@ -70,7 +91,7 @@ validations:
 {{- end }}
 
 {{- if .Values.deletionProtection }}
-{{- range list "clusters" "namespaces" "crds" }}
+{{- range list "clusters" "dependents" "namespaces" "crds" }}
 {{- include "quorate.denyDeletion" (dict "root" $ "resource" .) }}
 {{- end }}
 {{- end }}

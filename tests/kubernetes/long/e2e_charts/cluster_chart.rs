@@ -74,6 +74,43 @@ impl Release {
     }
 }
 
+/// Asserts that the application of a protected release survives `helm uninstall`. The policies apply to all namespaces, so
+/// this is a part of the test that installs them.
+pub(super) fn assert_a_refused_uninstall_deletes_nothing() {
+    let release = Release::new();
+    let (namespace, kubectl) = (&release.namespace, &release.namespace.kubectl);
+    let protected = r#"--set-json=etcd.commonLabels={"quorate.dev/protected": "true"}"#;
+    let guest = r#"--set-json=etcd.users.guest={"spec": {"access": [{"prefix": "/guest/", "may": "Read"}]}}"#;
+    release.deploy(&[protected, guest]);
+    let objects = [
+        "configmap/shop",
+        "etcduser/shop-etcd-app",
+        "secret/shop-etcd-app-etcd",
+        "secret/shop-etcd-guest-etcd",
+    ];
+    let uids = || release.get(&objects, "{.items[*].metadata.uid}");
+    let before = uids();
+    let refusal =
+        output_text(&run(&tool("helm"), &["uninstall", "shop", "--namespace", kubectl.name()])).unwrap_err();
+    assert!(refusal.contains("the EtcdCluster shop-etcd is protected"), "{refusal}");
+    assert!(release.etcdctl().contains("OK"));
+    release.helm(&["rollback", "shop", "1"]);
+    assert_eq!(uids(), before);
+
+    release.deploy(&[protected]);
+    until("a removed user is revoked", || secret(namespace, "shop-etcd-guest-etcd").is_none(), |gone| *gone);
+
+    // A GitOps prune runs no hook.
+    kubectl.must(&["label", "etcduser/shop-etcd-app", "quorate.dev/protected-with=shop-etcd"], "");
+    let prune = || kubectl.run(&["delete", "etcduser/shop-etcd-app", "--dry-run=server"], "");
+    assert!(prune().err.contains("the EtcdCluster shop-etcd is protected"));
+    kubectl.must(&["label", "etcdcluster", CLUSTER, "quorate.dev/protected-"], "");
+    until("the protection ends", || prune().ok, |allowed| *allowed);
+    release.helm(&["uninstall", "shop", "--wait"]);
+    let left = ["etcdclusters,etcdusers,configmaps", "--selector=app.kubernetes.io/instance=shop"];
+    assert_eq!(release.get(&left, "{.items[*].metadata.name}"), "");
+}
+
 #[test]
 fn a_release_is_upgraded_without_restarts_and_keeps_its_data_when_uninstalled() {
     let release = Release::new();

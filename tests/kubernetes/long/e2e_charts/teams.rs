@@ -108,9 +108,17 @@ fn a_namespace_administrator_manages_a_protected_cluster() {
         format!("/apis/quorate.dev/v1alpha1/namespaces/{}/etcdclusters", team.home.kubectl.name());
     team.is_forbidden("admin", &format!("delete --raw {collection}"), "");
     assert_eq!(team.home.pod_uids(), pods);
+    let class = format!("priorityclass/{}", team.home.kubectl.name());
+    team.home.kubectl.must(&["create", "priorityclass", team.home.kubectl.name()], "");
+    team.home.kubectl.must(&["label", &class, "quorate.dev/protected=true"], "");
+    team.is_protected("priorityclass", team.home.kubectl.name(), "first remove its label");
+    team.home.kubectl.must(&["label", &class, "quorate.dev/protected-"], "");
+    team.home.kubectl.must(&["delete", &class], "");
     let other = Namespace::create("quorate-other-team");
     other.must(&["delete", "namespace", other.name(), "--dry-run=server"], "");
 
     team.is_allowed("admin", "label etcdcluster demo quorate.dev/protected-", "");
     team.is_allowed("admin", "delete etcdcluster demo", "");
+
+    super::cluster_chart::assert_a_refused_uninstall_deletes_nothing();
 }

@@ -12,7 +12,7 @@ fn render(values: &Value) -> Result<Objects, String> {
     output_text(&run("cp".as_ref(), &["-R", "tests/operator/chart/cluster/parent/.", parent])).unwrap();
     output_text(&run(&tool("helm"), &["package", CHART, "--destination", &format!("{parent}/charts")]))
         .unwrap();
-    helm(&["template", "shop", parent, "--skip-tests"], values).map(|text| objects(&text))
+    helm(&["template", "shop", parent, "--no-hooks"], values).map(|text| objects(&text))
 }
 
 #[test]

@@ -19,9 +19,9 @@ fn helm(arguments: &[&str], values: &Value) -> Result<String, String> {
     output_text(&run(&tool("helm"), &[arguments, &rest].concat()))
 }
 
-/// Renders the release `demo`.
+/// Renders the release `demo`, without its hooks.
 fn render(values: &Value) -> Result<Objects, String> {
-    helm(&["template", "demo", CHART], values).map(|text| objects(&text))
+    helm(&["template", "demo", CHART, "--no-hooks"], values).map(|text| objects(&text))
 }
 
 /// Returns the objects as `KIND/NAME`.

@@ -128,6 +128,17 @@ fn the_backup_volume_is_kept_whatever_the_annotations_say() {
 }
 
 #[test]
+fn a_hook_protects_the_release_and_leaves_each_user_removable() {
+    let values = json!({"commonLabels": {"quorate.dev/protected": "true"}, "users": {"app": {"spec": {"access": []}}}});
+    let all = quorate_test::tree::objects(&helm(&["template", "demo", CHART], &values).unwrap());
+    let hook = &only(&all, "ConfigMap")["metadata"];
+    assert_eq!(hook["annotations"]["helm.sh/hook"], "pre-delete");
+    assert_eq!(hook["annotations"]["helm.sh/hook-delete-policy"], "before-hook-creation,hook-succeeded");
+    assert_eq!(hook["labels"]["quorate.dev/protected-with"], "demo");
+    assert!(only(&all, "EtcdUser")["metadata"]["labels"]["quorate.dev/protected-with"].is_null());
+}
+
+#[test]
 fn the_pod_monitor_scrapes_as_that_of_the_operator_does() {
     let values = json!({"metrics": {"podMonitor": {"enabled": true}}});
     let operator = helm(&["template", "quorate", "charts/quorate", "--set=crds.install=false"], &values);

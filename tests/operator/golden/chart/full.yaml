@@ -563,10 +563,38 @@ spec:
     objectSelector: {matchLabels: {quorate.dev/protected: "true"}}
     resourceRules:
     - {operations: [DELETE], apiGroups: [quorate.dev], apiVersions: ["*"], resources: [etcdclusters]}
+    # Without their PriorityClass, member Pods cannot be recreated. It has no namespace in which to find its cluster.
+    - {operations: [DELETE], apiGroups: [scheduling.k8s.io], apiVersions: ["*"], resources: [priorityclasses]}
   validations:
   - expression: "false"
     reason: Forbidden
-    message: the cluster is protected; to delete it, first remove its label quorate.dev/protected
+    message: the object is protected; to delete it, first remove its label quorate.dev/protected
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: etcd-operator-dependents.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  paramKind: {apiVersion: quorate.dev/v1alpha1, kind: EtcdCluster}
+  failurePolicy: Ignore
+  matchConstraints:
+    objectSelector: {matchExpressions: [{key: quorate.dev/protected-with, operator: Exists}]}
+    resourceRules:
+    - {operations: [DELETE], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"], scope: Namespaced}
+  validations:
+  - expression: oldObject.metadata.labels["quorate.dev/protected-with"] != params.metadata.name
+    reason: Forbidden
+    messageExpression: >-
+      "the EtcdCluster " + params.metadata.name + " is protected; first remove its label quorate.dev/protected, or to delete only
+      this object, remove the object's label quorate.dev/protected-with"
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -633,6 +661,25 @@ metadata:
 spec:
   policyName: etcd-operator-clusters.quorate-system
   validationActions: [Deny]
+---
+# Source: quorate/templates/deletion-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: etcd-operator-dependents.quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+spec:
+  policyName: etcd-operator-dependents.quorate-system
+  validationActions: [Deny]
+  paramRef:
+    selector: {matchLabels: {quorate.dev/protected: "true"}}
+    parameterNotFoundAction: Allow
 ---
 # Source: quorate/templates/deletion-protection.yaml
 apiVersion: admissionregistration.k8s.io/v1
