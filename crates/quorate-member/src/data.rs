@@ -11,7 +11,7 @@ use quorate_plan::{Contents, version::Minor};
 use quorate_util::files::{self, FileError};
 use rustix::fs::{Access, access};
 
-const DATABASE: &str = "member/snap/db";
+pub(crate) const DATABASE: &str = "member/snap/db";
 
 /// Observes a data directory. Without a write-ahead log or without a database, a member has lost state that it
 /// acknowledged to its peers.
@@ -104,7 +104,8 @@ impl<'d> Closing<'d> {
     }
 }
 
-fn database_open(data: &Path) -> std::io::Result<bool> {
+/// Returns whether a process has locked the database.
+pub(crate) fn database_open(data: &Path) -> std::io::Result<bool> {
     match File::open(data.join(DATABASE))?.try_lock_shared() {
         Ok(()) => Ok(false),
         Err(TryLockError::WouldBlock) => Ok(true),

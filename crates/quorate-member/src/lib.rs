@@ -13,6 +13,7 @@
 
 pub mod binary;
 mod compat;
+pub mod damage;
 pub mod data;
 mod flags;
 pub mod guard;

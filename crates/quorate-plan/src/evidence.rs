@@ -1,47 +1,54 @@
-//! Finds evidence about a member's data in the last lines of its log.
+//! Finds evidence about a member's data in the result of an inspection and in the last lines of its log.
 
-/// Log messages that etcd emits only when its data is corrupt, each with its meaning. Each was observed on a
-/// real server or comes from the named part of etcd's source.
-const CORRUPTION: &[(&str, &str)] = &[
-    // raft: the leader expects entries that this member once had (measured with an emptied data directory).
-    ("is out of range [lastIndex(", "its raft log lost entries that it had acknowledged"),
-    // server/storage/wal: a checksum mismatch in the write-ahead log.
-    ("walpb: crc mismatch", "its write-ahead log has a checksum mismatch"),
-    ("wal: crc mismatch", "its write-ahead log has a checksum mismatch"),
-    // server/etcdserver/api/snap: a checksum mismatch in a raft snapshot.
-    ("snap: crc mismatch", "its raft snapshot has a checksum mismatch"),
-    // go.etcd.io/bbolt: both meta pages are invalid, or a page is inconsistent.
-    ("invalid database", "its database file is corrupt"),
-    ("assertion failed: Page expected to be", "its database file is corrupt"),
-    ("page already freed", "its database file is corrupt"),
-    // server/storage: the error of "failed to recover v3 backend from snapshot". An I/O error causes the same panic.
-    (
-        "failed to find database snapshot file (snap: snapshot file doesn't exist)",
-        "its database is older than its raft snapshot",
-    ),
-];
+mod compat;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::compat::of_corruption;
+
+/// What an inspection of a member's files found after etcd had crashed. Guards and agents send these names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Integrity {
+    /// The files show no damage.
+    Intact,
+    /// A page or a record of the database is invalid.
+    CorruptDatabase,
+    /// The database lacks entries that the log no longer replays.
+    StaleDatabase,
+    /// A record of the write-ahead log is invalid, and is not a torn write.
+    CorruptLog,
+    /// The write-ahead log does not lead from a raft snapshot to the last committed entry.
+    IncompleteLog,
+    /// The inspection has no result, or one that only a later release knows.
+    #[serde(other)]
+    Unknown,
+}
 
 /// The message about v2 data. A raft snapshot removes v2 requests from the log, and the flag makes etcd ignore v2
 /// keys in that snapshot. The text must be short enough for [`shorten`].
 pub const V2_DATA: &str = "etcd 3.6 cannot start on v2 data; to discard it, run 3.5 with spec.etcd.snapshotCount: 1 and \
                            spec.etcd.extraArgs: {v2-deprecation: write-only-skip-check}, then upgrade";
 
-/// Describes the data corruption that a log proves, if any. An unavailable image, a port conflict, a full
-/// disk or an out-of-memory kill is never evidence of corruption.
-pub fn of_corruption(log: &str) -> Option<String> {
-    let (text, meaning) = CORRUPTION.iter().find(|(text, _)| log.contains(text))?;
-    let line = log.lines().rev().find(|line| line.contains(text)).unwrap_or_default();
-    Some(format!("{meaning} ({})", shorten(line)))
+/// Describes the proven damage to the data of a crash-looping member. etcd crashes in the same ways on damage and on an I/O
+/// error or a full disk, so the proof comes from the files. `integrity` is `None` if the observer is too old to inspect them.
+pub(crate) fn of_damage(is_truncated: bool, integrity: Option<Integrity>, log: &str) -> Option<String> {
+    let damage = match integrity {
+        _ if is_truncated => "its database file is truncated",
+        Some(Integrity::CorruptDatabase) => "its database file is corrupt",
+        Some(Integrity::StaleDatabase) => "its database is older than its raft snapshot",
+        Some(Integrity::CorruptLog) => "its write-ahead log is corrupt",
+        Some(Integrity::IncompleteLog) => "its write-ahead log is incomplete",
+        Some(Integrity::Intact | Integrity::Unknown) => return of_lost_entries(log),
+        None => return of_corruption(log),
+    };
+    Some(format!("{damage} (last log line: {})", shorten(exit_cause(log).unwrap_or("none"))))
 }
 
-/// Describes the proven damage to the data of a crash-looping member. etcd dies of SIGBUS on a truncated database, but
-/// also on an I/O error or a full disk, so only the length of the file is proof.
-pub(crate) fn of_damage(is_truncated: bool, log: &str) -> Option<String> {
-    if !is_truncated {
-        return of_corruption(log);
-    }
-    let cause = shorten(exit_cause(log).unwrap_or("none"));
-    Some(format!("its database file is truncated (last log line: {cause})"))
+/// Describes the one loss that the files cannot show. A log that has lost its end is a valid, shorter log. Only the leader
+/// knows that the member had acknowledged more, and raft panics when the leader refers to those entries.
+fn of_lost_entries(log: &str) -> Option<String> {
+    let line = log.lines().rfind(|line| is_fatal(line) && line.contains("is out of range [lastIndex("))?;
+    Some(format!("its raft log lost entries that it had acknowledged ({})", shorten(line)))
 }
 
 /// Returns whether etcd's initial corruption check found a peer with different data. The check cannot tell
@@ -215,8 +222,24 @@ mod tests {
     #[test]
     fn a_bus_error_is_evidence_only_with_a_truncated_file() {
         let log = "fatal error: fault\n[signal SIGBUS: bus error code=0x2]\n\ngoroutine 1";
-        assert_eq!(of_damage(false, log), None);
-        assert!(of_damage(true, log).unwrap().contains("SIGBUS"));
+        assert_eq!(of_damage(false, None, log), None);
+        assert!(of_damage(true, None, log).unwrap().contains("SIGBUS"));
+    }
+
+    #[test]
+    fn the_inspection_decides_unless_entries_were_lost() {
+        let lost = "panic: tocommit(41) is out of range [lastIndex(7)]";
+        for (integrity, log, is_damaged) in [
+            (Some(Integrity::CorruptDatabase), "panic: q8zt", true),
+            (Some(Integrity::CorruptLog), "", true),
+            (Some(Integrity::Intact), "panic: invalid database", false),
+            (Some(Integrity::Unknown), "panic: invalid database", false),
+            (None, "panic: invalid database", true),
+            (Some(Integrity::Intact), lost, true),
+            (Some(Integrity::Intact), r#"{"level":"warn","key":"is out of range [lastIndex("}"#, false),
+        ] {
+            assert_eq!(of_damage(false, integrity, log).is_some(), is_damaged, "{integrity:?}: {log}");
+        }
     }
 
     #[test]

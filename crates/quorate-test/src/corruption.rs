@@ -1,4 +1,4 @@
-//! Corrupts a value in the database of a member. bbolt has no page checksums, so etcd does not notice.
+//! Corrupts the database of a member. bbolt has no page checksums, so etcd does not notice a changed value.
 
 use std::{fs::File, os::unix::fs::FileExt, path::Path};
 
@@ -22,4 +22,28 @@ pub fn corrupt(data_dir: &Path, mark: &str) {
     wait_until("the value to be committed", overwrite);
     // A commit may copy the page meanwhile.
     wait_until("no copy to be left", || !overwrite());
+}
+
+/// Returns the page size of a database.
+pub fn page_size(database: &[u8]) -> usize {
+    u32::from_ne_bytes(database[24..28].try_into().unwrap()) as usize
+}
+
+/// Returns, for each branch page, the offsets of the eight-byte IDs of its first two children.
+pub fn branch_children(database: &[u8]) -> Vec<(usize, usize)> {
+    let size = page_size(database);
+    let is_branch = |(id, page): &(usize, &[u8])| {
+        page[..8] == (*id as u64).to_ne_bytes() && page[8..10] == 1_u16.to_ne_bytes()
+    };
+    let branches = database.chunks(size).enumerate().filter(is_branch);
+    let children: Vec<_> = branches.map(|(id, _)| (id * size + 24, id * size + 40)).collect();
+    assert!(!children.is_empty(), "the database is too small to have a branch page");
+    children
+}
+
+/// Makes two elements of each branch page point to the same child.
+pub fn duplicate_child(database: &mut [u8]) {
+    for (first, second) in branch_children(database) {
+        database.copy_within(first..first + 8, second);
+    }
 }

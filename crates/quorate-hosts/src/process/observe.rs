@@ -31,7 +31,7 @@ use super::{
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     files: Vec<Option<SystemTime>>,
-    members: Vec<(MemberName, bool, Contents)>,
+    members: Vec<(MemberName, bool, Contents, Option<Contents>)>,
 }
 
 /// Returns the names of the existing members.
@@ -124,6 +124,7 @@ impl Members {
                 }
             }
         }
+        let contents = process_state.inspect(&member_dir, file, contents);
         // An empty directory does not mean data loss until the member's first process has been seen to write
         // data.
         Ok((
@@ -170,6 +171,7 @@ impl Members {
                     name.clone(),
                     process_state.process.as_ref().is_some_and(ProcessId::is_alive),
                     contents(&member_dir.data()),
+                    process_state.inspected(),
                 )
             })
             .collect();

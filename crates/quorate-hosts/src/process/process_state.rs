@@ -15,13 +15,16 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_plan::{MemberName, Process, elapsed};
+use quorate_member::damage::Inspection;
+use quorate_plan::{Contents, MemberName, Process, elapsed, evidence::Integrity};
 
 use self::oom::OomCounter;
 use super::{child::ProcessId, cluster_dir::MemberDir, state::MemberFile};
 
 /// A process that ran this long before it exited is not in a crash loop.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
+/// The number of consecutive exits that are a crash loop. The first restart does not wait for an inspection.
+const CRASH_LOOP: u32 = 2;
 /// How many bytes are read from the end of a log to explain an exit.
 const TAIL: u64 = 16 * 1024;
 
@@ -32,6 +35,12 @@ pub(super) struct ProcessState {
     pub(super) process: Option<ProcessId>,
     /// The number of consecutive unexpected exits.
     failures: u32,
+    /// Whether the last exit left a stack trace.
+    panicked: bool,
+    /// The inspection of the data since the last exit, in a crash loop.
+    inspection: Option<Inspection>,
+    /// Whether that inspection was still running at the last observation, or had found damage.
+    holds_start: bool,
     /// When the last exit was noticed.
     exited_at: Option<Timestamp>,
     oom_counter: Option<OomCounter>,
@@ -88,8 +97,11 @@ impl ProcessState {
         if self.exit_requested.take().is_none() && !self.stopping {
             crash::Stderr::open(member_dir).log_exit(name, None);
         }
+        let panicked = !self.stopping && crash::Stderr::open(member_dir).crash().is_some();
         self.failures = match (self.stopping, elapsed(process.started(now), now) >= STABLE_UPTIME) {
             (true, _) => 0,
+            // etcd may need minutes to reach the damaged page of a large database.
+            (_, true) if panicked && self.panicked => CRASH_LOOP,
             (_, true) => 1,
             _ => self.failures + 1,
         };
@@ -99,9 +111,39 @@ impl ProcessState {
             tracing::error!(member = %name, "the kernel killed etcd for lack of memory");
         }
         self.exited_at = Some(now);
+        self.panicked = panicked;
+        self.inspection = None;
         self.process = None;
         self.stopping = false;
         std::mem::take(&mut self.unproven) && !data_present
+    }
+
+    /// Inspects the data of a crash-looping member in the background, and adds what is known so far to `contents`.
+    pub(super) fn inspect(
+        &mut self,
+        member_dir: &MemberDir,
+        file: &MemberFile,
+        contents: Contents,
+    ) -> Contents {
+        if self.process.is_some() || self.failures < CRASH_LOOP || contents != Contents::Present {
+            (self.inspection, self.holds_start) = (None, false);
+            return contents;
+        }
+        // An administrator may have repaired the files.
+        self.inspection.take_if(|inspection| inspection.is_outdated());
+        let start = || Inspection::start(&member_dir.data(), file.version.minor());
+        let result = self.inspection.get_or_insert_with(start).result();
+        self.holds_start = match result {
+            Some(Contents::Inspected(found)) => !matches!(found, Integrity::Intact | Integrity::Unknown),
+            Some(_) => false,
+            None => true,
+        };
+        result.unwrap_or(Contents::Inspected(Integrity::Unknown))
+    }
+
+    /// Returns the result of the inspection, once there is one.
+    pub(super) fn inspected(&self) -> Option<Contents> {
+        self.inspection.as_ref()?.result()
     }
 
     /// Clears past failures after a template change, so that the member starts without a backoff.
@@ -122,7 +164,8 @@ impl ProcessState {
             return Process::NotStarted;
         }
         Process::Exited {
-            at: self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH),
+            // Keep the backoff from elapsing, because a start would discard the result before the planner sees it.
+            at: if self.holds_start { now } else { self.exited_at.unwrap_or(Timestamp::UNIX_EPOCH) },
             failures: self.failures,
             last_words: if self.failures == 0 { String::new() } else { last_output(member_dir) },
         }

@@ -46,14 +46,13 @@ impl EtcdLog {
         tokio::time::timeout(END_TIMEOUT, receiver).await.ok()?.ok()
     }
 
-    /// Prints `report` and the lines that explain the exit.
-    pub async fn repeat_cause(&self, status: ExitStatus, report: &ExitReport) {
+    /// Returns the lines that explain the exit.
+    pub async fn cause(&self, status: ExitStatus) -> Recent {
         let mut recent = self.finish().await.unwrap_or_default();
         if let Some(signal) = status.signal() {
             recent.push(&format!("etcd was killed by signal {signal}"));
         }
-        // There is nowhere to report that the log is broken.
-        let _ = io::stderr().write_all(recent.summary(report).as_bytes());
+        recent
     }
 }
 
@@ -69,10 +68,16 @@ fn forward(from: impl Read, mut to: impl Write) -> Recent {
 }
 
 /// The last lines of a log, without stack traces.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Recent(VecDeque<String>);
 
 impl Recent {
+    /// Prints `report`, followed by these lines.
+    pub fn print(&self, report: &ExitReport) {
+        // There is nowhere to report that the log is broken.
+        let _ = io::stderr().write_all(self.clone().summary(report).as_bytes());
+    }
+
     fn push(&mut self, line: &str) {
         // A log entry is JSON, or begins with its time.
         let is_entry = line.starts_with(|first: char| first == '{' || first.is_ascii_digit());
@@ -110,7 +115,8 @@ mod tests {
 
     /// Returns what the operator learns from a container in which etcd has printed `log`.
     fn last_words(log: &str) -> String {
-        let (mut output, report) = (Vec::new(), ExitReport { data_after_exit: DataReport::Truncated });
+        let (mut output, report) =
+            (Vec::new(), ExitReport { data_after_exit: DataReport::Truncated, integrity: None });
         let summary = forward(log.as_bytes(), &mut output).summary(&report);
         assert_eq!(output, log.as_bytes());
         output.extend(summary.bytes());

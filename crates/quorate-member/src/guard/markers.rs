@@ -79,7 +79,7 @@ impl Markers {
                 DataReport::Unreadable(error)
             }
             (Contents::Truncated, ..) => DataReport::Truncated,
-            (Contents::Present | Contents::Terminating, ..) => DataReport::Present,
+            (Contents::Present | Contents::Inspected(_) | Contents::Terminating, ..) => DataReport::Present,
         }
     }
 

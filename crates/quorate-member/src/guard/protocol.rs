@@ -8,7 +8,7 @@ use quorate_backup::Source;
 use quorate_pki::{Password, SecretKey, seal, unseal};
 use quorate_plan::{
     Admission, Blocker, Contents, EtcdOptions, EtcdVersion, MemberName, Shortage, Side, Snapshot, Space,
-    Transport, compat, version::Minor,
+    Transport, compat, evidence::Integrity, version::Minor,
 };
 use serde::{Deserialize, Serialize};
 
@@ -222,15 +222,25 @@ impl From<DataReport> for Contents {
 pub struct ExitReport {
     /// The state of the volume.
     pub data_after_exit: DataReport,
+    /// What the inspection of present data found. A guard up to 2b27563 inspects nothing.
+    pub integrity: Option<Integrity>,
 }
 
 impl ExitReport {
-    /// Splits a container's termination message into the report and etcd's log. There is no report if the guard was
+    /// Returns what the report proves about the data.
+    pub fn contents(self) -> Contents {
+        match (self.data_after_exit, self.integrity) {
+            (DataReport::Present, Some(integrity)) => Contents::Inspected(integrity),
+            (data, _) => data.into(),
+        }
+    }
+
+    /// Splits a container's termination message into the last report and etcd's log. There is no report if the guard was
     /// killed, or is from a release up to 7304d5e.
     pub fn split(message: &str) -> (Option<Self>, &str) {
-        for line in message.split_inclusive('\n') {
+        for line in message.split_inclusive('\n').rev() {
             if let (Ok(report), Some((before, after))) =
-                (serde_json::from_str(line), message.split_once(line))
+                (serde_json::from_str(line), message.rsplit_once(line))
             {
                 return (Some(report), if after.is_empty() { before } else { after });
             }
@@ -327,6 +337,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_last_exit_report_of_any_release_is_read() {
+        let early = json!({ "dataAfterExit": "Present", "integrity": "Unknown" });
+        for (fields, expected) in [
+            (r#""Present""#, Contents::Present),
+            (r#""Present","integrity":"CorruptLog""#, Contents::Inspected(Integrity::CorruptLog)),
+            (r#""Present","integrity":"OfALaterRelease""#, Contents::Inspected(Integrity::Unknown)),
+            (r#""Truncated","integrity":"Unknown""#, Contents::Truncated),
+        ] {
+            let message = format!("{early}\ncause\n{{\"dataAfterExit\":{fields}}}\ncause\n");
+            let (report, log) = ExitReport::split(&message);
+            assert_eq!((report.unwrap().contents(), log), (expected, "cause\n"));
+        }
+    }
 
     #[test]
     fn the_code_decides_and_only_an_old_guards_message_is_parsed() {

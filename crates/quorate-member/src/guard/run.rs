@@ -5,7 +5,7 @@
 use std::{io, net::SocketAddr, path::PathBuf, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use quorate_etcd::http::Http;
-use quorate_plan::{Admission, ClusterState, Stall};
+use quorate_plan::{Admission, ClusterState, Contents, Stall, evidence::Integrity};
 use quorate_util::{shutdown::StopSignals, threads};
 use tokio::{
     net::TcpListener,
@@ -28,7 +28,7 @@ use super::{
     state::SharedState,
     version,
 };
-use crate::{Addresses, data_present, has_log, is_unresponsive};
+use crate::{Addresses, damage::Inspection, data_present, has_log, is_unresponsive};
 
 /// The interval for rechecking whether etcd may start, and for checking the data directory while etcd runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -142,7 +142,7 @@ impl Guard {
                     status = status.to_string(),
                     "etcd exited while forcing a single-member cluster"
                 );
-                return Ok(self.report_exit(status).await);
+                return Ok(self.report_exit(status, signals).await);
             }
         }
         let source = self.state.assignment.restores.as_ref().filter(|_| ready.first);
@@ -170,7 +170,7 @@ impl Guard {
         // A process that never created a log, for example because of an invalid flag, acknowledged nothing.
         self.unmark_if(!seen && !has_log(&self.state.markers.data()));
         match finished.map_err(GuardError::Lost)? {
-            Some(status) => Ok(self.report_exit(status).await),
+            Some(status) => Ok(self.report_exit(status, signals).await),
             None => Ok(0),
         }
     }
@@ -229,9 +229,29 @@ impl Guard {
         Ok(Ready { first, initial_check: first || report.quorum, force_new_cluster })
     }
 
-    /// Prints why etcd has exited, and returns its exit code.
-    async fn report_exit(&self, status: ExitStatus) -> u8 {
-        self.log.repeat_cause(status, &ExitReport { data_after_exit: self.state.markers.inspect() }).await;
+    /// Prints why etcd has exited and whether its data is damaged, and returns its exit code.
+    async fn report_exit(&self, status: ExitStatus, signals: &mut StopSignals) -> u8 {
+        let cause = self.log.cause(status).await;
+        let print = |data_after_exit, integrity| {
+            cause.print(&ExitReport { data_after_exit, integrity: Some(integrity) })
+        };
+        let data = self.state.markers.inspect();
+        // This report counts if the guard is stopped during the inspection.
+        print(data.clone(), Integrity::Unknown);
+        // An inspection would only delay the restart of a member that was killed while it served.
+        let was_killed = status.code().is_none() && self.readiness.has_served();
+        if data == DataReport::Present && !status.success() && !was_killed {
+            let inspection =
+                Inspection::start(&self.state.markers.data(), self.state.assignment.version.minor());
+            tokio::select! {
+                () = signals.received() => {}
+                contents = inspection.finish() => match contents {
+                    Contents::Inspected(integrity) => print(data, integrity),
+                    Contents::Unreadable(error) => print(DataReport::Unreadable(error), Integrity::Unknown),
+                    _ => {}
+                },
+            }
+        }
         etcd::code(status)
     }
 

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use quorate_test::{SECONDS, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace};
+use quorate_test::{
+    SECONDS, corruption::duplicate_child, kubectl::TIMEOUT_FLAG, kubernetes::namespace::TestNamespace,
+};
 
 use super::{assert_key_is_kept, cluster, linger, wait_for};
 use crate::{adoption::until, load_report::planned, moves::wait_until_replaced, storage::volume_dir};
@@ -76,13 +78,16 @@ fn a_damaged_database_is_named_and_replaced() {
     let database = |member: &str| volume_dir(&namespace, member).join("data/member/snap/db");
     let stale = fs::read(database(&names[0])).unwrap();
     let load = namespace.load(20);
-    (0..50).for_each(|_| load.wait_for_write());
+    (0..150).for_each(|_| load.wait_for_write());
     load.finish();
     // Only the two meta pages are left.
     let truncated = fs::read(database(&names[1])).unwrap()[..8192].to_vec();
+    let mut corrupt = fs::read(database(&names[2])).unwrap();
+    duplicate_child(&mut corrupt);
     for (member, contents, expected) in [
         (&names[0], stale, "failed to recover v3 backend from snapshot"),
         (&names[1], truncated, "its database file is truncated"),
+        (&names[2], corrupt, "its database file is corrupt"),
     ] {
         // The running etcd keeps the old file.
         let path = database(member);

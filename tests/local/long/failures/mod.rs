@@ -1,5 +1,6 @@
 //! The long suite `failures`.
 
+mod damage;
 mod divergence;
 mod explain;
 mod faults;

@@ -66,7 +66,7 @@ fn after_crash(facts: &Facts<'_>) -> Option<Contents> {
     let ContainerView { running: None, ended: Some(termination), .. } = &facts.pod?.container else {
         return None;
     };
-    let found = Contents::from(ExitReport::split(&termination.message).0?.data_after_exit);
+    let found = ExitReport::split(&termination.message).0?.contents();
     (found != Contents::Absent).then_some(found)
 }
 

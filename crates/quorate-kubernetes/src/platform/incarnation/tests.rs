@@ -424,6 +424,9 @@ fn the_exit_report_tells_damage_from_an_io_error() {
     };
     assert!(evidence(r#""Truncated""#, "[signal SIGBUS").unwrap().contains("SIGBUS"));
     assert_eq!(evidence(r#""Present""#, "[signal SIGBUS"), None);
+    assert!(evidence(r#""Present","integrity":"CorruptDatabase""#, "panic: q8zt").is_some());
+    assert_eq!(evidence(r#""Present","integrity":"Intact""#, "panic: invalid database"), None);
+    assert!(evidence(r#""Present""#, "panic: invalid database").is_some(), "an older guard");
     assert_eq!(evidence(r#"{"Unreadable":"I/O error"}"#, "panic: invalid database"), None);
 }
 

@@ -1,0 +1,92 @@
+//! Checks that the database, the log and the raft snapshots fit together, and decides whether a finding is proof.
+
+use std::{
+    collections::BTreeMap,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::atomic::AtomicBool,
+};
+
+use quorate_plan::{evidence::Integrity, version::Minor};
+use quorate_util::files::{self, FileError};
+
+use super::{
+    bolt,
+    reader::{Reader, Stop},
+    records,
+    wal::Log,
+};
+use crate::data::{DATABASE, database_open};
+
+const LOG: &str = "member/wal";
+const SNAPSHOTS: &str = "member/snap";
+
+/// The files of a data directory, each with its inode, its length and the time of its last change.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Listing(BTreeMap<PathBuf, (u64, u64, i64, i64)>);
+
+impl Listing {
+    pub fn of(data: &Path) -> Result<Self, Stop> {
+        let mut all = BTreeMap::new();
+        for dir in [data.join(LOG), data.join(SNAPSHOTS)] {
+            for path in files::names(&dir)?.iter().map(|name| dir.join(name)) {
+                if let Some(file) = files::metadata(&path)?.filter(std::fs::Metadata::is_file) {
+                    all.insert(path, (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
+                }
+            }
+        }
+        Ok(Self(all))
+    }
+}
+
+/// Succeeds if the data is intact.
+pub(super) fn check(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBool) -> Result<(), Stop> {
+    require_unused(data)?;
+    let found = find_damage(data, listing, minor, canceled);
+    if let Err(Stop::Damage(..)) = found {
+        // A failing disk may return wrong bytes in one place and an error in another.
+        listing.0.keys().try_for_each(|path| Reader::open(path, canceled)?.read_all())?;
+    }
+    require_unused(data)?;
+    if Listing::of(data)? == *listing { found } else { Err(Stop::Inconclusive) }
+}
+
+fn require_unused(data: &Path) -> Result<(), Stop> {
+    let is_open =
+        database_open(data).map_err(|error| FileError::io("opening", &data.join(DATABASE), error))?;
+    if is_open { Err(Stop::Inconclusive) } else { Ok(()) }
+}
+
+fn find_damage(data: &Path, listing: &Listing, minor: Minor, canceled: &AtomicBool) -> Result<(), Stop> {
+    let mut applied = 0;
+    bolt::check(&Reader::open(&data.join(DATABASE), canceled)?, &mut |bucket, key, value| {
+        if let (b"meta", b"consistent_index", Some(index)) = (bucket, key, value.first_chunk()) {
+            applied = u64::from_be_bytes(*index);
+        }
+        records::is_valid(bucket, key, value)
+    })?;
+
+    let (mut log, dir) = (Log::default(), data.join(LOG));
+    let mut segments = listing.0.keys().filter(|path| path.starts_with(&dir) && is_segment(path)).peekable();
+    while let Some(path) = segments.next() {
+        log.read(&Reader::open(path, canceled)?, segments.peek().is_none())?;
+    }
+
+    let exists = |name: String| listing.0.contains_key(&data.join(SNAPSHOTS).join(name));
+    // Before 3.7, etcd needs the file of a raft snapshot. The start that failed has renamed any corrupt file.
+    let start =
+        log.start(|term, index| minor >= Minor::V3_7 || exists(format!("{term:016x}-{index:016x}.snap")))?;
+    // If etcd exits while it installs a database from the leader, the next start completes that.
+    if applied < start && !exists(format!("{start:016x}.snap.db")) {
+        let finding = format!("the database is at entry {applied}, and the last raft snapshot at {start}");
+        return Err(Stop::Damage(Integrity::StaleDatabase, finding));
+    }
+    Ok(())
+}
+
+/// etcd ignores files with any other name than `SEQUENCE-INDEX.wal`.
+fn is_segment(path: &Path) -> bool {
+    let is_number = |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let numbers = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".wal")?.split_once('-'));
+    numbers.is_some_and(|(sequence, index)| is_number(sequence) && is_number(index))
+}
