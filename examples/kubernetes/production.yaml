@@ -5,7 +5,7 @@
 # cannot create a PriorityClass, use an existing class (`kubectl get priorityclass`).
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
-metadata: { name: production-etcd }
+metadata: { name: production-etcd, labels: { quorate.dev/protected: "true" } }
 value: 1000000000
 ---
 apiVersion: quorate.dev/v1alpha1
@@ -68,7 +68,7 @@ spec:
 # One user for each application. Its credentials are in the Secret app-etcd.
 apiVersion: quorate.dev/v1alpha1
 kind: EtcdUser
-metadata: { name: app }
+metadata: { name: app, labels: { quorate.dev/protected-with: production } }
 spec:
   cluster: production
   access: [{ prefix: /app/, may: ReadWrite }]
@@ -76,7 +76,7 @@ spec:
 # network-policy.yaml explains these rules, and also restricts outgoing connections.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: { name: production-members }
+metadata: { name: production-members, labels: { quorate.dev/protected-with: production } }
 spec:
   podSelector: { matchLabels: { quorate.dev/cluster: production } }
   policyTypes: [Ingress]
