@@ -34,6 +34,7 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
     let mut clients = Clients::new(Arc::new(Metrics::default()));
     let (compared, generation) = (reported.as_ref().map(compared), observed.generation);
     let mut world = observe_world(observed, &mut clients, Policy::default(), compared).await;
+    world.trials = plan::Trials::waived();
     plan::server_only::restrict(&mut world);
     let mut members = Vec::new();
     for member in &world.incarnations {
@@ -54,10 +55,12 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
     Ok(Explanation { reason: ruling.decision.reason().to_owned(), ..explanation })
 }
 
-/// Returns whether the reconciler waits because of a failed trial or a back-off. An observation shows neither.
+/// Returns whether the decision follows from a failed trial or step, which an observation does not show.
 fn is_held(status: &Status) -> bool {
-    let cause = status.added.decision.as_ref().and_then(DecisionStatus::waiting_on);
-    matches!(cause, Some(WaitingOn::Preparation | WaitingOn::Backoff))
+    status.added.decision.as_ref().is_some_and(|decision| {
+        decision.rule.as_deref() == Some(plan::links::RECONNECT)
+            || matches!(decision.waiting_on(), Some(WaitingOn::Preparation | WaitingOn::Backoff))
+    })
 }
 
 /// Reconstructs the result of the last data comparison from the status that the reconciler published.

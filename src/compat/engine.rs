@@ -99,7 +99,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the step was rejected or its response was lost.
     pub async fn carry_out(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        self.0.execute(&world.into(), &step.into()).await
+        engine::compat::execute(&mut self.0, world.into(), step).await
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure.

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_test::{kubernetes::namespace::TestNamespace, load::RATE};
+use quorate_test::{
+    etcd::WRONG_OPTIONS,
+    kubernetes::namespace::{IN_PLAIN_TEXT, TestNamespace},
+    load::RATE,
+};
 
 use crate::load_report::planned;
 
@@ -76,7 +80,17 @@ fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     planned("all restarted", &outcome);
     outcome.assert_drained(3);
 
-    let crashes = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}";
+    let previous = namespace.pod_uids();
+    for (options, error) in WRONG_OPTIONS.iter().rev().take(2) {
+        namespace.apply_spec("demo", &format!("size: 3\n{IN_PLAIN_TEXT}\netcd: {{{options}}}"));
+        namespace.wait("demo", error, |status| {
+            status.condition("SpecApplied").is_some_and(|condition| condition.message.contains(error))
+        });
+        assert_eq!(namespace.pod_uids(), previous, "{options}");
+    }
+
+    // With another Pod template, the running Pod cannot try the flag.
+    let crashes = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}\npodTemplate: {spec: {terminationGracePeriodSeconds: 31}}";
     stops_at_one(&namespace, "a flag that makes etcd exit", crashes, &["auth: invalid auth options"]);
     let nowhere = "size: 3\nimage: localhost:1/etcd:v0.0.0";
     stops_at_one(&namespace, "a wrong image", nowhere, &["localhost:1/etcd:v0.0.0"]);

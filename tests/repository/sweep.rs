@@ -23,12 +23,12 @@ fn assert_covers(size: usize, applies: fn(Cell) -> bool) {
 
 #[test]
 fn every_seed_covers_all_operations_and_faults_with_the_fewest_cells() {
-    assert_covers(9, |_| true);
-    assert_covers(9, |cell| !matches!(cell.fault, Fault::AdmissionRefusal | Fault::OtherUser));
+    assert_covers(10, |_| true);
+    assert_covers(10, |cell| !matches!(cell.fault, Fault::AdmissionRefusal | Fault::OtherUser));
     // No other fault may take the only operation of this fault.
-    assert_covers(9, |cell| cell.fault != Fault::IoError || cell.operation == Operation::Move);
+    assert_covers(10, |cell| cell.fault != Fault::IoError || cell.operation == Operation::Move);
     // Two faults need the same operation.
-    assert_covers(10, |cell| {
+    assert_covers(11, |cell| {
         !matches!(cell.fault, Fault::IoError | Fault::FullDisk) || cell.operation == Operation::Move
     });
 }

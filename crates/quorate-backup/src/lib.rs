@@ -77,7 +77,7 @@ pub use self::{
     salvage::{SalvageError, Salvaged, salvage},
     supervise::supervise,
     take::{BackupError, LiveCluster, source},
-    temporary_etcd::{EtcdBinaries, TemporaryEtcd, ToolError},
+    temporary_etcd::{EtcdBinaries, TemporaryEtcd, ToolError, reserve_port},
 };
 
 /// A progress callback. It receives the current activity, the amount done and the total. Both amounts are 0

@@ -302,7 +302,10 @@ impl TemporaryEtcd {
 
 /// Returns a free port, and a socket that keeps the kernel from assigning the port to another program. etcd can still
 /// listen there, because both sockets allow reuse and this one does not listen.
-fn reserve_port() -> io::Result<(u16, TcpSocket)> {
+///
+/// # Errors
+/// Fails if no socket can be bound.
+pub fn reserve_port() -> io::Result<(u16, TcpSocket)> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
     socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;

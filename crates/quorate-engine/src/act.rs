@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_etcd::{Class, Failure, MemberClient};
-use quorate_plan::{MemberId, Membership, Step, World, maintenance::NOSPACE};
+use quorate_etcd::{Class, Failure, IdleStream, MemberClient};
+use quorate_plan::{MemberId, MemberName, Membership, Step, World, maintenance::NOSPACE};
 
 use super::{
     auth::{AuthCache, password_for},
-    links,
     maintenance::Maintenance,
     observe::{Clients, preferred_client},
     platform::Platform,
@@ -66,13 +65,6 @@ pub(super) async fn run_step<P: Platform>(
     if matches!(step, Step::Remove { .. } | Step::Discard { .. }) {
         platform.confirm(step).await.map_err(refused)?;
     }
-    // etcd defers a membership change while the member that received it counts too few connected voters.
-    let after_change = |client, result| async move {
-        if let Err(Failure { class: Class::RetryAfter(_), .. }) = result {
-            Box::pin(links::reconnect(platform, clients, world, client)).await;
-        }
-        accept_done(result)
-    };
     let done_by_platform = match step {
         Step::Reserve { name, serial, recipe: template, admission, predecessor } => {
             match world.incarnations.iter().find(|member| Some(&member.name) == predecessor.as_ref()) {
@@ -87,6 +79,12 @@ pub(super) async fn run_step<P: Platform>(
         Step::Start { name, check } => platform.start(name, *check).await,
         Step::Stop { name } => platform.stop(name).await,
         Step::Recreate { name, recipe: template } => platform.recreate(name, template).await,
+        // Trials change nothing, and run during the next observation.
+        Step::Try { .. } => Ok(()),
+        Step::UpdateInPlace { name } => platform.update_in_place(name).await,
+        Step::Reconnect { name, peer } => {
+            return Box::pin(reconnect(platform, clients, world, name, *peer)).await;
+        }
         Step::Snapshot { name, to } => platform.snapshot(name, *to).await,
         Step::AddAuthority { side } => platform.add_authority(*side).await,
         Step::UseAuthority { side, id } => platform.use_authority(*side, id).await,
@@ -111,7 +109,7 @@ pub(super) async fn run_step<P: Platform>(
         }
         Step::AddLearner { peer_url, .. } => {
             let client = client_for(clients, world, None)?;
-            return after_change(client, client.add_learner(peer_url).await.map(drop)).await;
+            return accept_done(client.add_learner(peer_url).await.map(drop));
         }
         Step::Promote { id, .. } => return accept_done(client_for(clients, world, None)?.promote(*id).await),
         Step::MoveLeader { from, to, .. } => {
@@ -143,10 +141,25 @@ pub(super) async fn run_step<P: Platform>(
         // Send the request to another member: the removed member could exit before it responds.
         Step::Remove { id, .. } | Step::Retire { id, .. } => {
             let client = client_for(clients, world, Some(*id))?;
-            return after_change(client, client.remove(*id).await).await;
+            return accept_done(client.remove(*id).await);
         }
     };
     done_by_platform.map_err(refused)
+}
+
+async fn reconnect(
+    platform: &impl Platform,
+    clients: &Clients,
+    world: &World,
+    name: &MemberName,
+    peer: MemberId,
+) -> Result<(), StepError> {
+    let stream = world.incarnations.iter().find(|member| member.name == *name).and_then(|member| {
+        let report = member.report.as_ref()?;
+        Some(IdleStream { cluster_id: report.cluster_id, follower: report.id, version: member.version, peer })
+    });
+    let (client, stream) = clients.get(name).zip(stream).ok_or(StepError::NobodyToAsk)?;
+    platform.reopen_stream(name, client, stream).await.map_err(StepError::Platform)
 }
 
 /// Disarms the alarms of removed members. An alarm outlives its member and keeps blocking all writes.

@@ -94,3 +94,21 @@ impl From<&crate::Pass> for Pass {
         }
     }
 }
+
+/// Runs a released step. A released decision has no step that reconnects a follower, so that follows a deferral at once.
+///
+/// # Errors
+/// Returns the error of `step`.
+pub async fn execute<P: crate::Platform>(
+    engine: &mut crate::Engine<P>,
+    mut world: quorate_plan::World,
+    step: &Step,
+) -> Result<(), crate::StepError> {
+    let Err(error) = engine.execute(&world, &step.into()).await else { return Ok(()) };
+    engine.links.observe(&mut world, &engine.clients).await;
+    if let Some(reconnect) = quorate_plan::links::reconnection(&world, jiff::Timestamp::now()) {
+        // The next attempt at `step` reports a lasting failure.
+        let _ = Box::pin(engine.execute(&world, &reconnect)).await;
+    }
+    Err(error)
+}

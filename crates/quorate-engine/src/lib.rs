@@ -72,8 +72,8 @@ use quorate_plan::{
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, maintenance::Maintenance, poll_interval::PollInterval,
-    server_only::ServerOnlyGate, trials::Trials,
+    auth::AuthCache, connection_limit::Connections, links::Links, maintenance::Maintenance,
+    poll_interval::PollInterval, server_only::ServerOnlyGate, trials::Trials,
 };
 
 /// The reconciler of one cluster.
@@ -91,12 +91,15 @@ pub struct Engine<P> {
     /// The generation of the spec that `trials` and `attempts` belong to.
     generation: Option<i64>,
     trials: Trials,
+    links: Links,
     attempts: Option<Attempts>,
     published: Option<Status>,
     settled: bool,
     /// Whether authentication was last known to be required but not enabled.
     awaits_authentication: bool,
     published_at: Option<Instant>,
+    /// When clients could first learn of the latest drain.
+    drain_published: Option<Timestamp>,
     poll_interval: PollInterval,
     last_error: LastError,
 }
@@ -138,8 +141,6 @@ struct Observation {
     generation: Option<i64>,
     /// The members whose first start is not recorded yet.
     first_starts: Vec<MemberName>,
-    /// Whether slow trials have run since the members were queried.
-    is_outdated: bool,
 }
 
 impl<P: Platform> Engine<P> {
@@ -159,11 +160,13 @@ impl<P: Platform> Engine<P> {
             maintenance: Maintenance::default(),
             generation: None,
             trials: Trials::default(),
+            links: Links::default(),
             attempts: None,
             published,
             settled: false,
             awaits_authentication: false,
             published_at: None,
+            drain_published: None,
             poll_interval: PollInterval::default(),
             last_error: LastError::default(),
         }
@@ -235,11 +238,12 @@ impl<P: Platform> Engine<P> {
     async fn pass_in_span(&mut self) -> Result<Pass, P::Error> {
         let started = Instant::now();
         let unapplied = self.platform.ensure().await?;
-        let (observation, now, ruling) = self.observe_and_decide(&unapplied).await?;
-        let Observation { world, generation, first_starts, .. } = observation;
+        let (observation, now, ruling) = self.observe_and_decide(self.settled, &unapplied).await?;
+        let Observation { mut world, generation, first_starts } = observation;
         self.record_starts(&first_starts).await;
         self.attempts = plan::retries::after(&world, &ruling.decision, now);
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
+        let has_drained = routing::add_drains(&mut world, &outcomes, now);
         let shown = shown(&ruling.decision, &outcomes, idle_time);
         let previous = self.status();
         let mut released = plan::status::describe(&world, &shown, generation, previous, now);
@@ -258,6 +262,7 @@ impl<P: Platform> Engine<P> {
         };
         self.platform.end_pass(&world, &visible).await;
         self.publish(visible).await?;
+        self.drain_published = has_drained.then(Timestamp::now).or(self.drain_published);
         let delay = self.until_publishable(&status).map_or(idle_time, |delay| delay.min(idle_time));
         Ok(Pass { status, decision: ruling.decision, outcomes, rest: delay })
     }
@@ -276,7 +281,7 @@ impl<P: Platform> Engine<P> {
     /// # Errors
     /// Fails if the platform cannot be observed.
     pub async fn observe(&mut self) -> Result<(World, Option<i64>), P::Error> {
-        let Observation { world, generation, .. } = self.observe_with(false, &[]).await?;
+        let (Observation { world, generation, .. }, ..) = self.observe_and_decide(false, &[]).await?;
         Ok((world, generation))
     }
 
@@ -286,18 +291,16 @@ impl<P: Platform> Engine<P> {
     /// decision is made again from the readiness that the members report directly.
     async fn observe_and_decide(
         &mut self,
+        mut trust_kubelet: bool,
         unapplied: &[String],
     ) -> Result<(Observation, Timestamp, Ruling), P::Error> {
-        let mut trust_kubelet = self.settled;
+        self.trials.expire();
         loop {
             let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
-            // The second observation reuses the results of the trials.
-            if observation.is_outdated {
-                observation = Box::pin(self.observe_with(false, unapplied)).await?;
-            }
-            let now = Timestamp::now();
-            let ruling = plan::apply_rules(&observation.world, now);
-            if !trust_kubelet || ruling.decision == Decision::Settled {
+            let decided = Box::pin(self.trials.decide(&mut observation.world, &self.platform)).await;
+            if let Some((now, ruling)) = decided
+                && (!trust_kubelet || ruling.decision == Decision::Settled)
+            {
                 return Ok((observation, now, ruling));
             }
             trust_kubelet = false;
@@ -337,11 +340,11 @@ impl<P: Platform> Engine<P> {
         if std::mem::replace(&mut self.generation, generation) != generation {
             (self.trials, self.attempts) = Default::default();
         }
+        self.delay_drains(&mut world);
         world.attempts.clone_from(&self.attempts);
-        let is_outdated = Box::pin(self.trials.observe(&mut world, &self.platform)).await;
-        Box::pin(links::observe(&mut world, &self.clients)).await;
+        Box::pin(self.links.observe(&mut world, &self.clients)).await;
         self.compare(&world);
-        Ok(Observation { world, generation, first_starts, is_outdated })
+        Ok(Observation { world, generation, first_starts })
     }
 
     /// Records first starts before any step runs, so that they survive a crash of the operator.
@@ -382,7 +385,11 @@ impl<P: Platform> Engine<P> {
     /// Fails if the step was rejected or its response was lost. The step is not retried: the next
     /// observation shows whether it took effect.
     pub async fn execute(&mut self, world: &World, step: &Step) -> Result<(), StepError> {
-        act::run_step(&self.platform, &self.clients, &mut self.auth, &mut self.maintenance, world, step).await
+        let result =
+            act::run_step(&self.platform, &self.clients, &mut self.auth, &mut self.maintenance, world, step)
+                .await;
+        self.links.record(world, &self.clients, step, &result);
+        result
     }
 
     /// Logs a failed step. Consecutive failures with the same error produce only one warning.

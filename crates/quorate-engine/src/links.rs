@@ -1,47 +1,68 @@
-//! Reads the [connections](quorate_plan::links) between members, and renews those that etcd wrongly reports as down.
+//! Reads the [connections](quorate_plan::links) between members, when a decision depends on them.
+
+use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_etcd::{IdleStream, MemberClient};
-use quorate_plan::{World, links};
+use quorate_etcd::{Class, Failure, active_peers};
+use quorate_plan::{Deferral, MemberId, Step, World, links};
+use tokio::time::Instant;
 
-use super::{observe::Clients, platform::Platform};
+use super::{
+    act::StepError,
+    observe::{Clients, preferred_client},
+};
 
-/// Asks the followers for their connections, when a decision depends on them.
-pub(super) async fn observe(world: &mut World, clients: &Clients) {
-    let due = links::due(world, Timestamp::now());
-    let members = world.incarnations.iter_mut().filter(|member| due.contains(&member.name));
-    join_all(members.map(|member| async move {
-        let Some(client) = clients.get(&member.name) else { return };
-        let peers = quorate_etcd::active_peers(client).await.inspect_err(|error| {
-            tracing::debug!(member = %member.name, %error, "failed to read the member's connections");
+/// How long a reconnection is attempted before the membership change is attempted again.
+const RECONNECT_PERIOD: Duration = Duration::from_secs(10);
+
+/// Remembers which member last deferred a membership change, and when.
+#[derive(Default)]
+pub(super) struct Links(Option<(MemberId, Instant)>);
+
+impl Links {
+    /// Takes the result of a step into account.
+    pub(super) fn record(
+        &mut self,
+        world: &World,
+        clients: &Clients,
+        step: &Step,
+        result: &Result<(), StepError>,
+    ) {
+        let removed = match step {
+            Step::AddLearner { .. } => None,
+            Step::Remove { id, .. } | Step::Retire { id, .. } => Some(*id),
+            Step::Reconnect { .. } if result.is_ok() => None,
+            _ => return,
+        };
+        let is_deferred = matches!(result, Err(StepError::Etcd(Failure { class: Class::RetryAfter(_), .. })));
+        let asked = preferred_client(clients, world, removed).filter(|_| is_deferred);
+        self.0 = asked.and_then(|asked| {
+            let (report, _) =
+                clients.responding(world).find(|(_, client)| client.endpoint() == asked.endpoint())?;
+            Some((report.id, Instant::now()))
         });
-        // An error proves no connection. The other end can still prove one.
-        member.active_peers = Some(peers.unwrap_or_default());
-    }))
-    .await;
-}
+    }
 
-/// Makes the member of `client` dial the serving followers that it has marked as inactive. The next attempt of the
-/// membership change reports a lasting failure.
-pub(super) async fn reconnect(
-    platform: &impl Platform,
-    clients: &Clients,
-    world: &World,
-    client: &MemberClient,
-) {
-    let report = clients.responding(world).find(|(_, other)| other.endpoint() == client.endpoint());
-    let (Some((peer, _)), Ok(active)) = (report, quorate_etcd::active_peers(client).await) else { return };
-    join_all(links::marked_inactive(world, peer, &active).into_iter().map(|(member, follower)| async move {
-        let Some(client) = clients.get(&member.name) else { return };
-        let stream =
-            IdleStream { cluster_id: peer.cluster_id, follower, version: member.version, peer: peer.id };
-        match platform.reopen_stream(&member.name, client, stream).await {
-            Ok(()) => {
-                tracing::info!(member = %member.name, "reconnected a member that etcd had marked as inactive")
-            }
-            Err(error) => tracing::debug!(member = %member.name, %error, "failed to reconnect the member"),
-        }
-    }))
-    .await;
+    /// Adds the connections to the observation.
+    pub(super) async fn observe(&self, world: &mut World, clients: &Clients) {
+        world.deferral = self.deferral(world, clients).await;
+        let due = links::due(world, Timestamp::now());
+        let members = world.incarnations.iter_mut().filter(|member| due.contains(&member.name));
+        join_all(members.map(|member| async move {
+            let Some(client) = clients.get(&member.name) else { return };
+            let peers = active_peers(client).await.inspect_err(|error| {
+                tracing::debug!(member = %member.name, %error, "failed to read the member's connections");
+            });
+            // An error proves no connection. The other end can still prove one.
+            member.active_peers = Some(peers.unwrap_or_default());
+        }))
+        .await;
+    }
+
+    async fn deferral(&self, world: &World, clients: &Clients) -> Option<Deferral> {
+        let (by, _) = self.0.filter(|(_, at)| at.elapsed() < RECONNECT_PERIOD)?;
+        let (_, client) = clients.responding(world).find(|(report, _)| report.id == by)?;
+        Some(Deferral { by, active_peers: active_peers(client).await.ok()? })
+    }
 }

@@ -245,6 +245,8 @@ pub async fn observe_world(
         rejected_logins: [].into(),
         attempts: None,
         failed_switch: Default::default(),
+        trials: Default::default(),
+        deferral: None,
         findings: Findings::default(),
         policy,
     }

@@ -10,15 +10,14 @@ use std::{
 use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind, Record,
-    Side, Sides, Snapshot, Step, Successor, Transport, World,
+    Admission, Change, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind,
+    Record, Side, Sides, Snapshot, Step, Successor, Transport, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::Backups,
     certificates::Certificates,
     hosts::Host,
     join::Join,
-    preparation::Change,
     restore::Withdrawal,
     status::{AddedStatus, OptionalPart, Status},
     transport::AuthorityId,
@@ -79,7 +78,8 @@ pub trait Platform {
     type Error: Error + Send + Sync + 'static;
 
     /// Creates or repairs the cluster-wide resources, such as Services, and the members' resources other than
-    /// etcd. Returns a status message for each part of the spec that could not be applied.
+    /// etcd. Nothing in this stage may keep a member from serving. Returns a status message
+    /// for each part of the spec that could not be applied.
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
@@ -148,6 +148,11 @@ pub trait Platform {
         name: &MemberName,
         template: &MemberTemplate,
     ) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Applies the change that [`Incarnation::in_place`] reports as due. A platform that reports none needs no
+    /// implementation.
+    fn update_in_place(&self, _name: &MemberName) -> impl Future<Output = Result<(), Self::Error>> {
+        async { Ok(()) }
+    }
     /// Starts saving a snapshot from a member. Later observations report the result.
     fn snapshot(&self, name: &MemberName, to: Minor) -> impl Future<Output = Result<(), Self::Error>>;
     /// Reopens a stream of the follower `name`, through a caller that the follower's peer port accepts.

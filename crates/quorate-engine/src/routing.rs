@@ -2,13 +2,36 @@
 
 use jiff::Timestamp;
 use quorate_plan::{
-    MemberName, World, links,
+    Draining, MemberName, Step, World, links,
     status::{self, ClusterStatus, Role},
 };
 
-use super::{Engine, Platform};
+use super::{Engine, Outcome, Platform};
+
+/// Adds the drains that have just begun to the observation, so that this pass already withdraws their members. The next
+/// pass may take longer than the drain. Returns whether there are any.
+pub(super) fn add_drains(world: &mut World, outcomes: &[Outcome], now: Timestamp) -> bool {
+    let mut has_drained = false;
+    for member in &mut world.incarnations {
+        if outcomes.contains(&Outcome { step: Step::Drain { name: member.name.clone() }, error: None }) {
+            (member.draining, has_drained) = (Some(Draining { since: now, spread: None }), true);
+        }
+    }
+    has_drained
+}
 
 impl<P: Platform> Engine<P> {
+    /// Counts the time for clients to move from when they could learn of the drain.
+    pub(super) fn delay_drains(&self, world: &mut World) {
+        // A clock that was set back must not extend the wait.
+        let Some(published) = self.drain_published.filter(|at| *at <= Timestamp::now()) else { return };
+        for spread in
+            world.incarnations.iter_mut().filter_map(|member| member.draining.as_mut()?.spread.as_mut())
+        {
+            *spread = published.max(*spread);
+        }
+    }
+
     /// Routes clients to the members that are in service, and away from the others. `status` describes `world`.
     ///
     /// No member enters service while the spec asks for authentication that is not enabled yet.

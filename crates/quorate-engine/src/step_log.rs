@@ -116,6 +116,9 @@ fn describe(step: &Step) -> Description<'_> {
             subject.version = Some(*to);
             ("enabled downgrade", "enable downgrade")
         }
+        Step::Try { .. } => ("tried change of member", "try change of member"),
+        Step::UpdateInPlace { .. } => ("updated member in place", "update member in place"),
+        Step::Reconnect { .. } => ("reconnected member", "reconnect member"),
         Step::CancelDowngrade => ("canceled downgrade", "cancel downgrade"),
         Step::AdvanceLog => ("advanced raft log", "advance raft log"),
         Step::AddAuthority { side } => {

@@ -1,13 +1,10 @@
-//! Has the platform try the [pending changes](quorate_plan::preparation) of running voters.
+//! Has the platform run the [trials](quorate_plan::Trials) that the planner asks for.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_plan::{
-    Incarnation, MemberName, Sides, Step, World,
-    preparation::{self, Change},
-};
+use quorate_plan::{Change, Incarnation, MemberName, Ruling, Sides, Step, Trial, World, apply_rules};
 use tokio::time::{Instant, timeout};
 
 use super::platform::Platform;
@@ -25,23 +22,15 @@ const SWITCH_INTERVAL: Duration = Duration::from_secs(15);
 /// The recent results.
 #[derive(Default)]
 pub(super) struct Trials {
-    changes: Vec<Trial>,
+    recent: Vec<Recent>,
     failed_switch: Sides<Option<(Instant, String)>>,
 }
 
-#[derive(Clone)]
-struct Trial {
-    subject: Subject,
-    result: Result<(), String>,
-    expires: Instant,
-}
-
-#[derive(Clone, PartialEq)]
-struct Subject {
-    member: MemberName,
-    change: Change,
+struct Recent {
+    trial: Trial,
     /// A drained member is about to go down, so its trial is repeated.
-    is_drained: bool,
+    was_drained: bool,
+    expires: Instant,
 }
 
 impl Trials {
@@ -52,39 +41,59 @@ impl Trials {
         }
     }
 
-    /// Adds the failed trials to the observation. Returns whether the observation has become outdated in the meantime.
-    pub(super) async fn observe(&mut self, world: &mut World, platform: &impl Platform) -> bool {
+    /// Forgets the results that are too old for a new pass.
+    pub(super) fn expire(&mut self) {
+        self.recent.retain(|recent| Instant::now() < recent.expires);
+    }
+
+    /// Calls the planner until it has all the results that it needs. Returns its ruling with the time of the call, or
+    /// `None` if the observation has become outdated in the meantime.
+    pub(super) async fn decide(
+        &mut self,
+        world: &mut World,
+        platform: &impl Platform,
+    ) -> Option<(Timestamp, Ruling)> {
         world.failed_switch = Sides::each(|side| {
             let (at, error) = self.failed_switch.get(side).as_ref()?;
             (at.elapsed() < SWITCH_INTERVAL).then(|| error.clone())
         });
-        let (due, start) = (preparation::due(world, Timestamp::now()), Instant::now());
-        self.changes =
-            join_all(due.into_iter().map(|(member, change)| self.run(platform, member, change))).await;
-        for Trial { subject, result, .. } in &self.changes {
-            if let Err(cause) = result
-                && let Some(member) =
-                    world.incarnations.iter_mut().find(|member| member.name == subject.member)
-            {
-                subject.change.refuse(member, cause.clone());
-            }
-        }
-        start.elapsed() > SLOW
-    }
-
-    async fn run(&self, platform: &impl Platform, member: &Incarnation, change: Change) -> Trial {
-        let subject = Subject { member: member.name.clone(), change, is_drained: member.draining.is_some() };
+        self.recent.retain(|recent| {
+            let member = find(world, &recent.trial.member);
+            member.is_some_and(|member| recent.was_drained || member.draining.is_none())
+        });
         let start = Instant::now();
-        if let Some(known) =
-            self.changes.iter().find(|trial| trial.subject == subject && start < trial.expires)
-        {
-            return known.clone();
+        while start.elapsed() <= SLOW {
+            world.trials.finished = self.recent.iter().map(|recent| recent.trial.clone()).collect();
+            let now = Timestamp::now();
+            let ruling = apply_rules(world, now);
+            let requested = ruling.decision.steps().iter().filter_map(|step| match step {
+                Step::Try { name, change } => Some(run(platform, find(world, name)?, change)),
+                _ => None,
+            });
+            let finished = join_all(requested).await;
+            if finished.is_empty() {
+                return Some((now, ruling));
+            }
+            self.recent.extend(finished);
         }
-        let result = match timeout(TIMEOUT, platform.prepare(member, &subject.change)).await {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("the checks did not finish within {} s", TIMEOUT.as_secs())),
-        };
+        None
+    }
+}
+
+fn find<'w>(world: &'w World, name: &MemberName) -> Option<&'w Incarnation> {
+    world.incarnations.iter().find(|member| member.name == *name)
+}
+
+async fn run(platform: &impl Platform, member: &Incarnation, change: &Change) -> Recent {
+    let start = Instant::now();
+    let result = match timeout(TIMEOUT, platform.prepare(member, change)).await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("the checks did not finish within {} s", TIMEOUT.as_secs())),
+    };
+    Recent {
+        trial: Trial { member: member.name.clone(), change: change.clone(), result },
+        was_drained: member.draining.is_some(),
         // Slow trials leave most of the time to the other work of the reconciler.
-        Trial { subject, result, expires: Instant::now() + VALIDITY.max(start.elapsed() * 4) }
+        expires: Instant::now() + VALIDITY.max(start.elapsed() * 4),
     }
 }

@@ -72,8 +72,8 @@ pub fn rotation_window(platform: &KubernetesPlatform) -> Option<Duration> {
     Tls::rotation_window(platform.objects.cluster().ok()?.spec.tls.as_ref())
 }
 
-/// The released `Platform::ensure`. The released trait has neither the step that withdraws a restore that a guard has
-/// refused, nor a way to report the missing role, so this stage does both.
+/// The released `Platform::ensure`. The released trait cannot withdraw a restore that a guard has refused, report
+/// the missing role or update a Pod in place, so this stage does all three.
 ///
 /// # Errors
 /// Fails if one of the cluster's objects cannot be written.
@@ -94,7 +94,11 @@ pub async fn ensure(platform: &KubernetesPlatform) -> Result<Vec<String>, Kubern
         platform.discard(&member).await?;
         platform.withdraw_restore(&Withdrawal::Source(reason)).await?;
     }
-    platform.ensure().await
+    let mut unapplied = platform.ensure().await?;
+    if !cluster.spec.paused {
+        unapplied.extend(Box::pin(platform.update_all_in_place()).await.err().map(|error| error.to_string()));
+    }
+    Ok(unapplied)
 }
 
 /// Parses the request to replace a cluster's data, if there is one.

@@ -70,6 +70,8 @@ pub const RESOURCE_DEFAULTS: &str = "quorate.dev/resource-defaults";
 pub const EVICTION: &str = "quorate.dev/eviction";
 /// Annotation on a Pod whose CPU or memory the operator has resized in place.
 pub const RESIZED: &str = "quorate.dev/resized";
+/// Annotation on an EtcdMember: when its last update in place took effect.
+pub(crate) const UPDATED_IN_PLACE: &str = "quorate.dev/updated-in-place";
 /// Pod annotation: when a certificate in the member's Secret was last replaced.
 pub(crate) const CERTIFICATES_CHANGED: &str = "quorate.dev/certificates-changed";
 /// Annotation on a finished EtcdBackup: its name, a slash, and its status as JSON. Tools such as Velero restore an

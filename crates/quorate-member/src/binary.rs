@@ -27,17 +27,6 @@ pub fn version_line(binary: &Path, argument: &str) -> io::Result<String> {
     first_line(child.stdout.take(), child)
 }
 
-/// Has etcd parse its flags without starting, and returns its complaint if it has one. Blocks until then.
-///
-/// # Errors
-/// See [`version_line`].
-pub fn rejected_flag(binary: &Path, flags: &[String]) -> io::Result<Option<String>> {
-    let mut command = subprocess::command(binary, &["--version".to_owned()]);
-    let mut child = command.as_std_mut().args(flags).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-    let line = first_line(child.stderr.take(), child)?;
-    Ok((line.starts_with("invalid ") || line.starts_with("flag provided but not defined")).then_some(line))
-}
-
 fn first_line(output: Option<impl Read + Send + 'static>, mut child: Child) -> io::Result<String> {
     let (sender, receiver) = mpsc::channel();
     let read = move || {

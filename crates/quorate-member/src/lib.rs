@@ -21,6 +21,7 @@ mod joining;
 mod readyz;
 mod snapshots;
 mod space;
+pub mod trial;
 pub mod v2;
 mod versioned_flags;
 

@@ -152,6 +152,11 @@ impl Decision {
         Self::Act { steps, operation, reason: reason.into(), gives_up: None }
     }
 
+    /// Returns a decision that consists of [`Step::Try`].
+    pub(super) fn trials(operation: Operation, steps: Vec<Step>) -> Self {
+        Self::act(operation, steps, "trying the change before it reaches a member")
+    }
+
     /// Marks the steps of this decision as giving up a member that has failed.
     pub(super) fn giving_up(mut self, member: &Incarnation, failure: Failure) -> Self {
         if let Self::Act { gives_up, .. } = &mut self {

@@ -147,6 +147,8 @@ pub fn none(size: i64) -> World {
         rejected_logins: [].into(),
         attempts: None,
         failed_switch: Default::default(),
+        trials: crate::Trials::waived(),
+        deferral: None,
         membership: Membership::Unknown { why: "nobody answers".into(), hearsay: Vec::new() },
         certificates: Sides::default(),
         snapshots: Vec::new(),

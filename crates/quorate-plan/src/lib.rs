@@ -41,7 +41,6 @@ mod named;
 pub mod options;
 pub mod passwords;
 mod policy;
-pub mod preparation;
 mod presence;
 mod probe_errors;
 mod quorum;
@@ -82,10 +81,10 @@ pub use step::Step;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, Attempts, Blocker, CLOCKS_DIFFER, ClusterState, Contents, Data, Desired, Draining, Drift,
-    DriftCause, Eviction, FailedMember, Failure, Incarnation, Listed, MemberTemplate, Membership, OldMember,
-    Peer, PlatformKind, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Space, Stall,
-    Successor, Unprepared, World, elapsed,
+    Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Contents, Data, Deferral, Desired,
+    Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace, InPlaceChange, Incarnation,
+    Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report, Resources,
+    Shortage, Snapshot, SnapshotState, Space, Stall, Successor, Trial, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -20,8 +20,9 @@ use jiff::Timestamp;
 use crate::{
     decision::{Decision, WaitingOn},
     name::{MemberId, MemberName},
+    step::Step,
     view::{ListedMember, View, view_of},
-    world::{Incarnation, Process, Report, World, waited},
+    world::{Deferral, Process, World, waited},
 };
 
 /// How long a member's previous address may be cached: twice the 30 s of AKS and kube-dns, because caches are layered.
@@ -51,21 +52,30 @@ pub fn withheld(world: &World, now: Timestamp) -> Vec<MemberName> {
     view.voters.iter().filter(waits).filter_map(|entry| Some(entry.incarnation?.name.clone())).collect()
 }
 
-/// Returns the serving followers that are missing from the `active` peers of the member with the report `of`. The leader is
-/// never included, because reconnecting it would interrupt the replication.
-pub fn marked_inactive<'w>(
-    world: &'w World,
-    of: &Report,
-    active: &BTreeSet<MemberId>,
-) -> Vec<(&'w Incarnation, MemberId)> {
-    let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
-    reports
-        .filter(|(_, report)| {
-            report.ready && report.cluster_id == of.cluster_id && report.leader != Some(report.id)
-        })
-        .map(|(member, report)| (member, report.id))
-        .filter(|(_, id)| *id != of.id && !active.contains(id))
-        .collect()
+/// The name of the rule that [reconnects](reconnection) a follower.
+pub const RECONNECT: &str = "reconnect";
+
+/// Returns the step that reconnects a serving follower, if the member that deferred a membership change has marked one as
+/// inactive. The leader is never reconnected, because that would interrupt the replication.
+pub fn reconnection(world: &World, now: Timestamp) -> Option<Step> {
+    let (Deferral { by, active_peers }, view) = (world.deferral.as_ref()?, view_of(world, now)?);
+    let mut inactive =
+        followers(&view).filter(|entry| entry.listed.id != *by && !active_peers.contains(&entry.listed.id));
+    inactive.find_map(|entry| Some(Step::Reconnect { name: entry.incarnation?.name.clone(), peer: *by }))
+}
+
+/// Puts a [`reconnection`] before the next attempt at a membership change.
+pub(crate) fn reconnect(view: &View<'_>, decision: &Decision) -> Option<Decision> {
+    let [Step::AddLearner { .. } | Step::Remove { .. } | Step::Retire { .. }] = decision.steps() else {
+        return None;
+    };
+    let step = reconnection(view.world, view.now)?;
+    let reason = format!(
+        "{}; reconnecting {} first, which is serving although etcd has marked it as inactive",
+        decision.reason(),
+        step.member()
+    );
+    Some(Decision::act(decision.operation()?.clone(), vec![step], reason))
 }
 
 /// Returns why a voter that is serving does not enter service yet.

@@ -7,7 +7,7 @@ use super::{
     restore::Withdrawal,
     transport::{AuthorityId, Side, Transport},
     version::Minor,
-    world::{Admission, MemberTemplate},
+    world::{Admission, Change, MemberTemplate},
 };
 
 /// A single effect on the platform or on etcd. A decision has no other effects.
@@ -81,6 +81,17 @@ pub enum Step {
         /// The new member template.
         recipe: Box<MemberTemplate>,
     },
+    /// Try what would follow if a member went down, without disturbing the member.
+    Try { name: MemberName, change: Box<Change> },
+    /// Give a member the labels, annotations, CPU and memory of the spec, without a restart.
+    UpdateInPlace { name: MemberName },
+    /// Make a member dial a serving follower that it has marked as inactive.
+    Reconnect {
+        /// The follower.
+        name: MemberName,
+        /// The member that dials.
+        peer: MemberId,
+    },
     /// Take and keep a snapshot of the data before the first member changes its minor version.
     Snapshot {
         /// The member to take the snapshot from.
@@ -149,6 +160,9 @@ impl Step {
             Step::Remove { .. } => "Remove",
             Step::Stop { .. } => "Stop",
             Step::Recreate { .. } => "Renew",
+            Step::Try { .. } => "Try",
+            Step::UpdateInPlace { .. } => "UpdateInPlace",
+            Step::Reconnect { .. } => "Reconnect",
             Step::Snapshot { .. } => "Snapshot",
             Step::EnableDowngrade { .. } => "EnableDowngrade",
             Step::AdvanceLog => "AdvanceLog",
@@ -184,6 +198,9 @@ impl Step {
             | Step::Stop { name }
             | Step::Defragment { name }
             | Step::Recreate { name, .. }
+            | Step::Try { name, .. }
+            | Step::UpdateInPlace { name }
+            | Step::Reconnect { name, .. }
             | Step::Snapshot { name, .. }
             | Step::UpdatePeerUrl { name, .. }
             | Step::Discard { name } => &name.0,

@@ -319,3 +319,16 @@ macro_rules! test_each_version {
         }
     };
 }
+
+/// Values of `spec.etcd` that pass validation but make every etcd version exit, each with a part of etcd's error.
+pub const WRONG_OPTIONS: [(&str, &str); 9] = [
+    ("extraArgs: {no-such-flag: 'yes'}", "flag provided but not defined: -no-such-flag"),
+    ("extraArgs: {max-txn-ops: many}", "invalid value"),
+    ("extraArgs: {tls-max-version: TLS9}", "TLS version"),
+    ("extraArgs: {cipher-suites: ROT13}", "cipher suite"),
+    ("extraArgs: {tls-min-version: TLS1.3, tls-max-version: TLS1.2}", "greater than max version"),
+    ("extraArgs: {auth-token: nonsense}", "invalid auth options"),
+    ("extraArgs: {version: 'true'}", "exit status: 0"),
+    ("extraArgs: {auth-token: 'jwt,priv-key=/missing,sign-method=RS256'}", "invalid auth options"),
+    ("extraEnv: {GOMEMLIMIT: 2Gi}", "malformed GOMEMLIMIT"),
+];

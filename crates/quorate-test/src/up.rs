@@ -259,7 +259,11 @@ impl Up {
 
     /// Returns the PIDs of the cluster's etcd processes.
     pub fn processes(&self) -> Vec<i32> {
-        processes_below(&self.dir())
+        let is_member = |pid: &i32| {
+            fs::read_to_string(format!("/proc/{pid}/cmdline"))
+                .is_ok_and(|flags| !flags.is_empty() && !flags.contains("--name=trial\0"))
+        };
+        processes_below(&self.dir()).into_iter().filter(is_member).collect()
     }
 }
 

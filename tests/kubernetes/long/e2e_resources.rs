@@ -204,17 +204,39 @@ fn a_limit_that_the_containers_do_not_have_is_not_reported_as_applied() {
 }
 
 #[test]
-fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_removed() {
+fn a_mistyped_cpu_limit_reaches_one_member() {
+    let namespace = cluster("quorate-mistyped", "limits: {cpu: 2}");
+    let (leader, pods) = (namespace.leader(), namespace.pod_uids());
+    apply(&namespace, "limits: {cpu: 2m}");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RolloutStopped, "1 of 3 members updated");
+    // The update would go on within this time.
+    std::thread::sleep(SECONDS(40));
+    let limits = "--output=jsonpath={.items[*].spec.containers[0].resources.limits.cpu}";
+    assert_eq!(namespace.kubectl.must(&["get", "pods", limits], "").matches("2m").count(), 1);
+    namespace
+        .kubectl
+        .must(&["exec", &leader, "--container=etcd", "--", "etcdctl", "put", "other", "key"], "");
+    assert_recovers(&namespace, "limits: {cpu: 2}");
+    assert_eq!(namespace.pod_uids(), pods);
+}
+
+#[test]
+fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_raised() {
     let namespace = cluster("quorate-throttled", "limits: {cpu: 1}");
     let load = namespace.load(200);
     apply(&namespace, "limits: {cpu: 30m}");
     wait_for_reason(&namespace, ConditionType::CpuPressure, Reason::CpuThrottled, "resources.limits.cpu");
-    apply(&namespace, "requests: {cpu: 1m}, limits: {cpu: 1m}");
+    // The update stops at one member, but a limit can also become too low later.
+    let tiny = json!({"spec": {"containers": [{"name": "etcd", "resources": {"requests": {"cpu": "1m"}, "limits": {"cpu": "1m"}}}]}});
+    for name in namespace.names() {
+        namespace
+            .kubectl
+            .must(&["patch", "pod", &name, "--subresource=resize", "--patch", &tiny.to_string()], "");
+    }
     wait_until_all_are_down(&namespace);
     load.abandon();
-    // Kubernetes cannot remove a limit in place.
-    assert_recovers(&namespace, "");
-    assert!(!namespace.status("demo").holds(ConditionType::CpuPressure));
+    assert_recovers(&namespace, "requests: {cpu: 200m}, limits: {cpu: 2}");
+    namespace.wait("demo", "the shortage has ended", |status| !status.holds(ConditionType::CpuPressure));
 }
 
 #[test]

@@ -1,11 +1,16 @@
-//! Flags that etcd does not support, which make it exit at startup.
+//! Flags, values and environment variables that make etcd exit at startup.
 
 use std::time::Duration;
 
 use quorate_plan::version::Minor;
-use quorate_test::{etcd::binary, up::Up};
+use quorate_test::{
+    etcd::{WRONG_OPTIONS, binary, wait_until},
+    load::{Load, RATE},
+    up::Up,
+};
+use rustix::process::Signal;
 
-use super::{ids, wait_for};
+use super::{member_processes, wait_for};
 
 const ETCD_ERROR: &str = "flag provided but not defined: -no-such-flag";
 
@@ -27,28 +32,6 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     up.wait_ready(3);
     assert_eq!(up.names(), names, "the members that could not start formed the cluster");
 
-    // In a running cluster, the flag is tried before any member is stopped.
-    let (before, processes) = (up.status(), up.processes());
-    up.write_manifest(&bad);
-    wait_for(&up, "SpecApplied", "False", &["could not start again", ETCD_ERROR]);
-    assert_eq!(up.processes(), processes);
-
-    // A value that etcd rejects only when it starts stops the rolling update at the first member.
-    up.write_manifest(&bad.replace("no-such-flag", "tls-max-version"));
-    let stopped = wait_for(&up, "Progressing", "False", &["the rolling update stopped at", "TLS version"]);
-    let victim = stopped.members.iter().find(|member| !member.ready).unwrap().name.clone();
-    let degraded = wait_for(&up, "Degraded", "True", &[&victim, "times in a row", "TLS version"]);
-    assert!(degraded.is("Available"));
-    // A requested restart is deferred, so that no other member gets the bad spec.
-    let bystander = up.leader();
-    let pid = up.member_pid(&bystander);
-    up.succeed(&["restart", &bystander]);
-    std::thread::sleep(Duration::from_secs(5));
-    assert_eq!(up.member_pid(&bystander), pid);
-    up.write_manifest(&good);
-    up.wait("the member to come back", Duration::from_secs(120), |status| status.is("Ready"));
-    assert_eq!(ids(&up.status()), ids(&before), "no member was replaced");
-
     // A flag of another etcd version is reported before any member is restarted.
     up.write_manifest(&format!(
         "{{size: 3, version: {version}, etcd: {{extraArgs: {{enable-v2: 'true'}}}}}}"
@@ -56,4 +39,46 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     wait_for(&up, "SpecApplied", "False", &["etcd 3.6 does not support --enable-v2", "remove it"]);
     up.write_manifest(&good);
     up.wait_ready(3);
+}
+
+fn wrong_options_stop_no_member(minor: Minor) {
+    let mut up = Up::prepare(&binary(minor), 3);
+    let version = up.binary.version;
+    let spec = |etcd: &str| format!("{{size: 3, version: {version}, etcd: {{{etcd}}}}}");
+    up.write_spec(&spec(""));
+    up.run();
+    up.wait_ready(3);
+    let (before, load) = (member_processes(&up), Load::start(&up.dir(), RATE));
+    for (options, error) in WRONG_OPTIONS {
+        up.write_spec(&spec(options));
+        wait_for(&up, "SpecApplied", "False", &["without taking a member down", error]);
+        assert_eq!(member_processes(&up), before, "{options}");
+    }
+    load.finish().assert_uninterrupted("failed trials");
+
+    // A member that exits in the meantime returns with its own options.
+    let follower = up.follower();
+    let killed = up.member_pid(&follower);
+    up.signal_member(&follower, Signal::KILL);
+    wait_until("the member runs again", || up.member_pid(&follower).is_some_and(|pid| Some(pid) != killed));
+    let restarted = member_processes(&up);
+    up.write_spec(&spec(""));
+    up.wait_ready(3);
+    assert_eq!(member_processes(&up), restarted);
+    assert!(up.names().iter().all(|name| !up.member_dir(name).join("trial").exists()));
+}
+
+#[test]
+fn wrong_options_stop_no_member_of_etcd_3_5() {
+    wrong_options_stop_no_member(Minor::V3_5);
+}
+
+#[test]
+fn wrong_options_stop_no_member_of_etcd_3_6() {
+    wrong_options_stop_no_member(Minor::V3_6);
+}
+
+#[test]
+fn wrong_options_stop_no_member_of_etcd_3_7() {
+    wrong_options_stop_no_member(Minor::V3_7);
 }

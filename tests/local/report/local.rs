@@ -44,7 +44,7 @@ fn a_report_has_no_secrets_and_survives_failures(minor: Minor) {
     up.wait("the failed trial", HANG_TIMEOUT, |status| {
         status
             .condition("SpecApplied")
-            .is_some_and(|condition| condition.message.contains("rejects its flags"))
+            .is_some_and(|condition| condition.message.contains("etcd exits in a trial"))
     });
     take(&up);
 

@@ -262,6 +262,8 @@ fn incarnation(
             let mut data = Data::from(reported.data);
             if let Ok((Report { data_fault: Some(fault), .. }, _)) = response {
                 data.contents = fault.clone().into();
+            } else if let Ok((Report { integrity: Some(integrity), .. }, _)) = response {
+                data.contents = quorate_plan::Contents::Inspected(*integrity);
             }
             (process_in_local_time(reported.process.clone(), ahead.unwrap_or_default()), data)
         }

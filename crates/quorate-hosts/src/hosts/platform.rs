@@ -19,13 +19,12 @@ use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
-    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
+    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Recording, StoreCheck},
     hosts::{self, Host},
     join::Join,
-    preparation::Change,
     status::{MAX_AGE, OptionalPart, Status, unobserved, with_age},
     transport::AuthorityId,
     version::Minor,

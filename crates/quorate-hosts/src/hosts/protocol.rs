@@ -181,6 +181,9 @@ pub(super) struct Report {
     /// What is wrong with the data that [`MemberReport::data`] counts as present.
     #[serde(default)]
     pub data_fault: Option<DataFault>,
+    /// What the inspection of a crash-looping member's data found. An agent up to 2b27563 inspects nothing.
+    #[serde(default)]
+    pub integrity: Option<quorate_plan::evidence::Integrity>,
     /// Why the host's certificates cannot be read or renewed.
     #[serde(default)]
     pub certificate_faults: Sides<Option<String>>,
@@ -204,7 +207,7 @@ impl DataFault {
         match contents {
             Contents::Unreadable(error) => Some(Self::Unreadable(error)),
             Contents::Truncated => Some(Self::Truncated),
-            Contents::Present | Contents::Absent | Contents::Terminating => None,
+            Contents::Present | Contents::Inspected(_) | Contents::Absent | Contents::Terminating => None,
         }
     }
 }

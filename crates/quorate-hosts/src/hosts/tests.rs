@@ -187,6 +187,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     stall: None,
                     failures: Vec::new(),
                     data_fault: None,
+                    integrity: None,
                     certificate_faults: Default::default(),
                     runs_trials: false,
                     instance: None,

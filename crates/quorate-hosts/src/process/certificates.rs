@@ -156,7 +156,12 @@ impl Members {
     }
 
     /// Verifies the certificates that a member would start with, given its `file`. Changes nothing.
-    pub(super) fn try_certificates(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), TlsError> {
+    pub(super) fn try_certificates(
+        &self,
+        dir: &MemberDir,
+        file: &MemberFile,
+        network: &Network,
+    ) -> Result<(), TlsError> {
         for side in Side::ALL.into_iter().filter(|side| under_tls(file, *side)) {
             let known = tls::read_authorities(&self.dir, side)?;
             let trusted = tls::trust_bundle(side, &file.transport.get(side).trust, &known)?;
@@ -165,7 +170,7 @@ impl Members {
                     Some(issued) => issued.certificate,
                     None => tls::stored_leaf(dir, side)?,
                 };
-            let optional = Network::read(dir)?.optional_client_certificates;
+            let optional = network.optional_client_certificates;
             tls::verify_leaf(&certificate, side, &trusted, tls::usages(side, optional))?;
             tls::check_writable(dir, side)?;
         }

@@ -21,7 +21,7 @@ use quorate_util::{
     subprocess,
 };
 use rustix::process::Signal;
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 
 use super::{
     Members, ProcessError,
@@ -107,28 +107,23 @@ impl Members {
             return Ok(());
         }
         let refuse = |reason: String| ProcessError::NotStarted { name: name.clone(), why: reason };
-        let admission = file
-            .admission
-            .clone()
-            .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
+        let check = check && !self.process_states.lock().get(name).is_some_and(|state| state.skips_check);
         guard(&dir, &file).map_err(refuse)?;
-        let binaries = self.binaries.lock().clone();
-        let binary = binaries.for_member(file.version, &dir.data()).map_err(refuse)?;
-        super::observe::refuse_copy(name, &dir)?;
         let site = Site::of(&dir, &file)?;
-        ports::check(&site, &file.transport).map_err(refuse)?;
+        let command = self.start_command(&dir, &file, &site, check)?;
+        let binary = command.as_std().get_program().to_owned();
+        super::observe::refuse_copy(name, &dir)?;
+        ports::check(&site, &file.transport, &[]).map_err(refuse)?;
         self.prepare_certificates(&dir, &file).map_err(|error| refuse(error.to_string()))?;
         let errors = Stderr::replace(&dir)?;
         // Without this file, a restore only needs `--etcd`.
-        let _ = fs::write(dir.binary(), binary.as_os_str().as_encoded_bytes());
+        let _ = fs::write(dir.binary(), binary.as_encoded_bytes());
         let first_start = !file.started;
         // Recorded before the start, so that whatever happens next, an empty data directory counts as lost
         // data.
         file.started = true;
         files::write_yaml(&dir.file(), &file)?;
-        let check = check && !self.process_states.lock().get(name).is_some_and(|state| state.skips_check);
-        let arguments = arguments(&dir, &file, &site, &admission, first_start, check);
-        if let Err(source) = self.spawn(binary, &arguments, &dir, &file, errors) {
+        if let Err(source) = self.spawn(command, &dir, &file, errors) {
             if first_start {
                 // etcd never ran, so it cannot have voted or acknowledged a write.
                 file.started = false;
@@ -139,25 +134,41 @@ impl Members {
         if let Some(process_state) = self.process_states.lock().get_mut(name) {
             process_state.unproven = first_start;
             process_state.skips_check = false;
-            process_state.joins = first_start && admission.state == ClusterState::Existing;
+            process_state.joins = first_start
+                && file.admission.is_some_and(|admission| admission.state == ClusterState::Existing);
         }
         Ok(())
     }
 
+    /// Returns the command that starts a member. Its trial runs the same command.
+    pub(super) fn start_command(
+        &self,
+        dir: &MemberDir,
+        file: &MemberFile,
+        site: &Site,
+        check: bool,
+    ) -> Result<Command, ProcessError> {
+        let refuse = |why| ProcessError::NotStarted { name: file.name.clone(), why };
+        let admission = file
+            .admission
+            .as_ref()
+            .ok_or_else(|| refuse("it has not been admitted to the cluster yet".into()))?;
+        let binaries = self.binaries.lock().clone();
+        let binary = binaries.for_member(file.version, &dir.data()).map_err(refuse)?;
+        let mut command =
+            subprocess::command(binary, &arguments(dir, file, site, admission, !file.started, check));
+        command.current_dir(dir.root()).envs(&file.options.extra_env);
+        Ok(command)
+    }
+
     fn spawn(
         &self,
-        binary: &std::path::Path,
-        arguments: &[String],
+        mut command: Command,
         member_dir: &MemberDir,
         file: &MemberFile,
         errors: File,
     ) -> std::io::Result<()> {
-        let started = subprocess::command(binary, arguments)
-            .current_dir(member_dir.root())
-            .stdout(Stdio::null())
-            .stderr(errors)
-            .envs(&file.options.extra_env)
-            .spawn()?;
+        let started = command.stdout(Stdio::null()).stderr(errors).spawn()?;
         let pid = started.id().unwrap_or_default().cast_signed();
         // A process that has already exited has no start time to read. Its exit is still detected.
         #[expect(
@@ -301,7 +312,7 @@ fn addresses(file: &MemberFile, site: &Site, admission: &Admission) -> Addresses
 }
 
 /// Returns the command-line flags of a member's etcd.
-pub(super) fn arguments(
+fn arguments(
     member_dir: &MemberDir,
     file: &MemberFile,
     site: &Site,

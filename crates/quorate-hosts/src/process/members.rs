@@ -6,8 +6,7 @@ use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Instant};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use quorate_etcd::OperatorCredentials;
-use quorate_member::Snapshots;
-use quorate_member::v2::Precheck;
+use quorate_member::{Snapshots, trial::TrialRunner, v2::Precheck};
 use quorate_plan::{MemberName, MemberTemplate, Policy, Sides, status::ClusterStatus, version::Minor};
 use quorate_util::files;
 use tokio::sync::Notify;
@@ -33,6 +32,7 @@ pub struct Members {
     /// Notified when a process exits.
     pub(crate) exited: Arc<Notify>,
     pub(crate) snapshots: Arc<Snapshots>,
+    pub(super) trials: TrialRunner,
     pub(super) certificates: OperatorCredentials,
     pub(super) names: Mutex<Names>,
     /// Why the last renewal of the peer or client certificates failed.
@@ -51,6 +51,7 @@ impl Members {
             binaries: Mutex::new(binaries),
             process_states: Mutex::default(),
             exited: Arc::default(),
+            trials: TrialRunner::default(),
             certificates: OperatorCredentials::default(),
             names: Mutex::default(),
             renewal_failures: Mutex::default(),

@@ -70,13 +70,12 @@ use quorate_backup::backlog::BacklogMeter;
 use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
-    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, PlatformKind, Policy, Record, Side, Step,
-    Transport, World,
+    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, PlatformKind, Policy, Record,
+    Side, Step, Transport, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
     join::Join,
-    preparation::Change,
     status::{OptionalPart, Status},
     transport::{AuthorityId, Listen},
     version::Minor,
@@ -299,7 +298,7 @@ impl Platform for ProcessPlatform {
             // The successor is entered in the cluster record.
             preparation::check_permission(self.dir.root())?;
         }
-        self.members.prepare(&member.name, change)
+        self.members.prepare(&member.name, change, None).await
     }
 
     async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {

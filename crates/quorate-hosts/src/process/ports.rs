@@ -48,19 +48,21 @@ fn block(serial: u64) -> u16 {
     (serial.saturating_sub(1) % u64::from(BLOCKS)) as u16
 }
 
-/// Checks that a member's ports are free.
+/// Checks that a member's ports are free, or are among the sockets `own` of its running process.
 ///
 /// # Errors
 /// Returns a message that names the port in use and tells the user what to do.
-pub fn check(site: &Site, transport: &Transport) -> Result<(), String> {
-    check_except(site, transport, &[])
-}
-
-/// Like [`check`], for a running member that already has the sockets `own`.
-pub(super) fn check_except(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
-    let mut needed = site.sockets(transport).into_iter().filter(|socket| !own.contains(socket));
-    let failed = |socket| Some((socket, TcpListener::bind(socket).err()?));
-    let Some((socket, error)) = needed.find_map(failed) else { return Ok(()) };
+pub fn check(site: &Site, transport: &Transport, own: &[SocketAddr]) -> Result<(), String> {
+    let failed = |socket: SocketAddr| {
+        let overlaps = |own: &SocketAddr| {
+            own.port() == socket.port()
+                && (*own == socket || own.ip().is_unspecified() || socket.ip().is_unspecified())
+        };
+        // The process releases its port, but the address must still exist.
+        let port = if own.iter().any(overlaps) { 0 } else { socket.port() };
+        Some((socket, TcpListener::bind((socket.ip(), port)).err()?))
+    };
+    let Some((socket, error)) = site.sockets(transport).into_iter().find_map(failed) else { return Ok(()) };
     let (address, port) = (socket.ip(), socket.port());
     Err(match error.kind() {
         ErrorKind::AddrNotAvailable => format!(
@@ -70,7 +72,7 @@ pub(super) fn check_except(site: &Site, transport: &Transport, own: &[SocketAddr
         _ => format!(
             "port {port} on {} is already in use; stop the process that uses it (see \
              `ss -ltnp 'sport = :{port}'`), and the member starts automatically",
-            site.host()
+            if address.is_unspecified() { site.host() } else { address.to_string() }
         ),
     })
 }

@@ -2,8 +2,8 @@
 
 use std::{fs, io, path::Path};
 
-use quorate_member::{binary::rejected_flag, data};
-use quorate_plan::{MemberName, MemberTemplate, evidence::shorten, preparation::Change};
+use quorate_member::data;
+use quorate_plan::{Change, MemberName, MemberTemplate};
 use quorate_util::files::{self, FileError};
 #[cfg(target_os = "linux")]
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -15,11 +15,10 @@ use rustix::{
 use super::{
     Members, ProcessError,
     cluster_dir::{ClusterDir, MemberDir},
-    launch::arguments,
     network::Site,
     observe::member_names,
     ports,
-    state::MemberFile,
+    state::{MemberFile, Ports},
 };
 
 /// The space that etcd preallocates for its current and its next WAL file.
@@ -31,22 +30,31 @@ pub(crate) fn room_for(database_bytes: u64) -> u64 {
 }
 
 impl Members {
-    /// Tries a change of a running member, without disturbing that member.
-    pub(crate) fn prepare(&self, name: &MemberName, change: &Change) -> Result<(), ProcessError> {
+    /// Tries a change of a running member, without disturbing that member. `site` is where the member will listen, if
+    /// that can change.
+    pub(crate) async fn prepare(
+        &self,
+        name: &MemberName,
+        change: &Change,
+        site: Option<Site>,
+    ) -> Result<(), ProcessError> {
         let (dir, current) = self.member(name)?;
         let (Change::Restart(template) | Change::Replace(template)) = change;
         let MemberTemplate { version, options, transport } = template.clone();
-        let next = MemberFile { version, options, transport, ..current.clone() };
+        let current_site = Site::of(&dir, &current)?;
+        let own_sockets = current_site.sockets(&current.transport);
+        let site = site.unwrap_or(current_site);
+        let site = Site { ports: Ports { address: site.ports.address, ..current.ports }, ..site };
+        let next = MemberFile { version, options, transport, ports: site.ports, ..current };
         if let Change::Replace(_) = change {
             self.prepare_new(template, database_size(&dir).unwrap_or_default())?;
         } else {
             check_files(&dir)?;
-            let site = Site::of(&dir, &next)?;
-            ports::check_except(&site, &next.transport, &site.sockets(&current.transport))
+            ports::check(&site, &next.transport, &own_sockets)
                 .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
-            self.try_certificates(&dir, &next)?;
+            self.try_certificates(&dir, &next, &site.network)?;
         }
-        self.try_binary(&dir, &next)
+        self.try_start(&dir, &next, &site).await
     }
 
     /// Checks that a new member can be created, and can receive a database of this size.
@@ -69,17 +77,10 @@ impl Members {
         Ok(())
     }
 
-    /// Checks that the member's binary runs and accepts the member's flags.
-    pub(super) fn try_binary(&self, dir: &MemberDir, file: &MemberFile) -> Result<(), ProcessError> {
-        let refuse = |why| ProcessError::NotStarted { name: file.name.clone(), why };
-        let binaries = self.binaries.lock().clone();
-        let binary = binaries.for_member(file.version, &dir.data()).map_err(refuse)?;
-        let Some(admission) = &file.admission else { return Ok(()) };
-        let flags = arguments(dir, file, &Site::of(dir, file)?, admission, false, true);
-        match rejected_flag(binary, &flags).map_err(|error| FileError::io("running", binary, error))? {
-            Some(line) => Err(refuse(format!("etcd rejects its flags: {}", shorten(&line)))),
-            None => Ok(()),
-        }
+    async fn try_start(&self, dir: &MemberDir, file: &MemberFile, site: &Site) -> Result<(), ProcessError> {
+        let command = self.start_command(dir, file, site, true)?;
+        let result = Box::pin(self.trials.run(&command, Some(dir.root()))).await;
+        result.map_err(|why| ProcessError::NotStarted { name: file.name.clone(), why })
     }
 }
 
@@ -116,7 +117,7 @@ pub(super) fn database_size(dir: &MemberDir) -> Option<u64> {
 }
 
 /// Checks that this process can move the restore in `prepared` into place, and can start its member.
-pub(super) fn check_restore(current: &Members, prepared: &Path) -> Result<(), ProcessError> {
+pub(super) async fn check_restore(current: &Members, prepared: &Path) -> Result<(), ProcessError> {
     let dir = &current.dir;
     for path in [dir.root(), prepared, &dir.members(), &dir.replaced()] {
         check_permission(path)?;
@@ -139,8 +140,9 @@ pub(super) fn check_restore(current: &Members, prepared: &Path) -> Result<(), Pr
         let (member_dir, file) = restored.member(&name)?;
         check_files(&member_dir)?;
         if starts {
-            current.try_binary(&member_dir, &file)?;
-            current.try_certificates(&member_dir, &file)?;
+            let site = Site::of(&member_dir, &file)?;
+            current.try_start(&member_dir, &file, &site).await?;
+            current.try_certificates(&member_dir, &file, &site.network)?;
         }
     }
     Ok(())

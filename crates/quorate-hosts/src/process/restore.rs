@@ -296,7 +296,7 @@ impl ProcessPlatform {
 /// Returns an error if a member cannot be stopped or a file operation fails. Either the data is unchanged, or
 /// the next [`finish`] completes the restore.
 pub async fn switch(members: &Members, prepared: &Path) -> Result<Option<PathBuf>, ProcessError> {
-    super::preparation::check_restore(members, prepared)?;
+    super::preparation::check_restore(members, prepared).await?;
     members.stop_all().await?;
     files::rename(prepared, &members.dir.restored())?;
     members.process_states.lock().clear();

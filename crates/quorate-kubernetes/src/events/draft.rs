@@ -220,6 +220,8 @@ fn is_reported(operation: OperationKind, step: &Step) -> bool {
         | Step::Remove { .. }
         | Step::Stop { .. }
         | Step::Recreate { .. }
+        | Step::UpdateInPlace { .. }
+        | Step::Reconnect { .. }
         | Step::Snapshot { .. }
         | Step::EnableDowngrade { .. }
         | Step::CancelDowngrade
@@ -240,6 +242,7 @@ fn is_reported(operation: OperationKind, step: &Step) -> bool {
         Step::Reserve { .. }
         | Step::Auth(_)
         | Step::ReleaseClaim
+        | Step::Try { .. }
         | Step::AdvanceLog
         | Step::Admit { .. }
         | Step::RecordFormed { .. }

@@ -10,11 +10,10 @@ use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
+    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
     auth::AuthStore,
     backlog::Backlog,
     join::Join,
-    preparation::Change,
     restore::Withdrawal,
     status::{AddedStatus, Status},
     transport::AuthorityId,
@@ -31,7 +30,7 @@ use crate::{
         partial_types::{PersistentVolumeClaim, Pod},
         store::{Identity, Key},
     },
-    error::KubernetesError,
+    error::{GuardError, KubernetesError},
     labels, render,
     resources::adopt::{AdoptedVolume, adopt},
 };
@@ -129,7 +128,7 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), KubernetesError> {
-        Box::pin(self.try_change(&member.name, change)).await
+        Box::pin(self.try_change(member, change)).await
     }
 
     /// Deletes the Pod. The member controller creates a new one from the same EtcdMember.
@@ -188,6 +187,12 @@ impl Platform for KubernetesPlatform {
         self.stop(name).await
     }
 
+    async fn update_in_place(&self, name: &MemberName) -> Result<(), KubernetesError> {
+        let (parsed, member) = (self.parsed()?, self.objects.existing_member(name)?);
+        let context = self.shared.render_context(&self.objects.namespace);
+        Box::pin(self.in_place.apply(&self.objects, &parsed.cluster, &context, &member)).await
+    }
+
     async fn snapshot(&self, name: &MemberName, to: Minor) -> Result<(), KubernetesError> {
         Box::pin(self.request_snapshot(name, to)).await
     }
@@ -196,11 +201,21 @@ impl Platform for KubernetesPlatform {
     async fn reopen_stream(
         &self,
         name: &MemberName,
-        _: &MemberClient,
+        client: &MemberClient,
         stream: IdleStream,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let (member, pod) = (self.objects.existing_member(name)?, self.objects.pod(&name.0));
-        Ok(self.shared.guards.reconnect(pod.as_deref(), &name.0, &member.identity.uid, stream).await?)
+        match self.shared.guards.reconnect(pod.as_deref(), &name.0, &member.identity.uid, stream).await {
+            Err(GuardError::Older(_)) => Ok(stream.reopen(client).await.map_err(|error| {
+                format!(
+                    "the guard of {name} is too old to reconnect it, and the operator cannot either ({error}); if its \
+                     data is on a PVC, run `kubectl delete pod -n {} {name}`, which pauses writes while only two \
+                     voters exist",
+                    self.objects.namespace
+                )
+            })?),
+            result => Ok(result?),
+        }
     }
 
     fn backlog(&self) -> Option<Backlog> {

@@ -12,7 +12,9 @@ use quorate_api::EtcdCluster;
 use quorate_etcd::OperatorCredentials;
 use quorate_member::guard::protocol::ResourceReport;
 use quorate_pki::Password;
-use quorate_plan::{MemberName, MissingRole, Sides, backlog::Backlog, backups::Backups, status::Status};
+use quorate_plan::{
+    Contents, MemberName, MissingRole, Sides, backlog::Backlog, backups::Backups, status::Status,
+};
 use tokio::sync::{Notify, mpsc};
 
 use super::{
@@ -150,8 +152,8 @@ pub struct KubernetesPlatform {
     pub(super) restore_source: RestoreSource,
     /// The UIDs of the Pods whose tolerations are in order. A restarted operator examines each Pod once more.
     pub(super) examined: Mutex<BTreeSet<String>>,
-    /// When each member's data was first observed to be lost. An operator restart resets these times.
-    pub(super) lost: Mutex<BTreeMap<MemberName, Timestamp>>,
+    /// When each member's data was first observed to be lost, or on a terminating PVC. An operator restart resets these times.
+    pub(super) lost: Mutex<BTreeMap<MemberName, (Contents, Timestamp)>>,
     /// When each Pod was first observed in its current readiness state, keyed by UID and that state.
     pub(super) seen: Mutex<BTreeMap<(String, bool), Timestamp>>,
     /// The last report of each guard that has measured a problem, by member name.

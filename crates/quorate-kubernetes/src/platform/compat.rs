@@ -84,3 +84,18 @@ pub(super) async fn annotate(objects: &ClusterObjects, status: &Status) -> Resul
     let change = json!({ "metadata": { "annotations": { labels::DECISION: desired } } });
     Ok(objects.writer.change::<EtcdCluster>(&Identity::of(&cluster.metadata), change).await?)
 }
+
+impl super::cluster::KubernetesPlatform {
+    /// Updates every Pod in place, for a reconciler whose released steps cannot express that.
+    pub(crate) async fn update_all_in_place(&self) -> Result<(), crate::error::KubernetesError> {
+        let cluster = super::effective::Effective::of(&self.objects)?.cluster;
+        let context = self.shared.render_context(&self.objects.namespace);
+        for member in self.objects.members() {
+            let has_no_pod = self.creation_error(&member).is_some();
+            if self.in_place.observe(&self.objects, &cluster, &member, has_no_pod).due.is_some() {
+                self.in_place.apply(&self.objects, &cluster, &context, &member).await?;
+            }
+        }
+        Ok(())
+    }
+}

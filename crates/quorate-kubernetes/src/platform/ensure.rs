@@ -1,5 +1,5 @@
-//! The first stage of a reconcile pass: maintains the per-cluster objects, and applies the Pod and PVC
-//! changes that need no restart.
+//! The first stage of a reconcile pass: maintains the per-cluster objects, and makes the changes to Pods and PVCs that cannot
+//! keep a member from serving.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{
     cache::{cached::MemberView, watch::Stores},
     error::{KubernetesError, RenderError},
     labels, render,
-    resources::ensure::ensure,
+    resources::{ensure::ensure, update_in_place::record_applied},
 };
 
 /// How many consecutive passes a transient error may fail. After that it is only reported, so that an object such as
@@ -56,8 +56,6 @@ impl KubernetesPlatform {
         // Clients also use the members of a former cluster that are still running.
         let members = [self.objects.members(), self.objects.orphaned_members()].concat();
         let voters = members.iter().filter(|member| member.votes()).count();
-        let context = self.shared.render_context(&self.objects.namespace);
-        let has_no_pod = |member: &MemberView| self.creation_error(member).is_some();
         let parsed = ParsedCluster::new(&self.objects, effective)?;
         let desired = &parsed.desired;
         Box::pin(self.ensure_backup_credentials(&cluster, desired)).await;
@@ -72,7 +70,7 @@ impl KubernetesPlatform {
             false => render::budget(&cluster, voters),
         };
         let ensured = [
-            ("a running Pod", self.in_place.apply(&self.objects, &cluster, &context, has_no_pod).await),
+            ("an EtcdMember", record_applied(&self.objects, &cluster).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
             ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
             (

@@ -10,8 +10,9 @@ use jiff::Timestamp;
 use quorate_backup::timeline::Lineage;
 use quorate_etcd::{IdleStream, PATIENCE, http::Http};
 use quorate_member::guard::protocol::{
-    GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot,
+    GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot, TryOptions,
 };
+use quorate_member::trial::TRIAL_TIMEOUT;
 use quorate_plan::{Admission, Scheme};
 
 use crate::{cache::cached::PodView, error::GuardError};
@@ -140,8 +141,32 @@ impl Guards {
         self.post(pod, name, uid, "reconnect", serde_json::to_vec(&stream).unwrap_or_default()).await
     }
 
+    /// Has the guard start a scratch etcd with other options.
+    pub(crate) async fn try_options(
+        &self,
+        pod: &PodView,
+        name: &str,
+        uid: &str,
+        request: &TryOptions,
+    ) -> Result<(), GuardError> {
+        let body = serde_json::to_vec(request).unwrap_or_default();
+        self.post_within(TRIAL_TIMEOUT + PATIENCE, Some(pod), name, uid, "trial", body).await
+    }
+
     async fn post(
         &self,
+        pod: Option<&PodView>,
+        name: &str,
+        uid: &str,
+        description: &'static str,
+        body: Vec<u8>,
+    ) -> Result<(), GuardError> {
+        self.post_within(PATIENCE, pod, name, uid, description, body).await
+    }
+
+    async fn post_within(
+        &self,
+        deadline: Duration,
         pod: Option<&PodView>,
         name: &str,
         uid: &str,
@@ -152,7 +177,7 @@ impl Guards {
             pod.and_then(|pod| pod.address.as_ref()).ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
             .one_shot
-            .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, PATIENCE)
+            .post(&format!("{}/{description}", url(Scheme::Http, address, GUARD_PORT)), uid, body, deadline)
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
         match reply.status {

@@ -66,7 +66,7 @@ impl KubernetesPlatform {
                 .map(|member| self.observe_member(member, &cluster, clients, &domain, &volumes.misplaced)),
         )
         .await;
-        desired.not_applied.extend(members.iter().filter_map(|member| self.deferred(member)));
+        desired.not_applied.extend(self.in_place.failure());
         let name = |member: &ObservedMember| member.incarnation.name.clone();
         let endpoints =
             observations.iter().filter_map(|member| Some((name(member), member.endpoint.clone()?))).collect();
@@ -150,14 +150,6 @@ impl KubernetesPlatform {
         };
         *self.observed.lock() = Some(Arc::clone(&parsed));
         Ok(parsed)
-    }
-
-    /// Returns a message if the kubelet has deferred an in-place resize of the member's Pod.
-    fn deferred(&self, member: &MemberView) -> Option<String> {
-        let name = &member.identity.name;
-        let pod = self.objects.pod(name)?;
-        let (reason, cause) = pod.unresized.as_ref()?;
-        (reason == "Deferred").then(|| format!("the CPU and memory resize of {name} is deferred: {cause}"))
     }
 }
 

@@ -179,6 +179,7 @@ impl KubernetesPlatform {
         };
         let mut incarnation = Incarnation {
             resources: self.resources(member, pod.as_deref(), cluster, measured, space),
+            in_place: self.in_place.observe(&self.objects, cluster, member, creation_error.is_some()),
             on_cloud_node: node.as_deref().is_some_and(|node| self.nodes.is_in_cloud(node)),
             node: node.unwrap_or_default(),
             ..incarnation::incarnation(&facts)
@@ -296,10 +297,12 @@ impl KubernetesPlatform {
     pub(crate) fn record_data_loss(&self, incarnations: &mut [Incarnation]) {
         let mut lost = self.lost.lock();
         for member in incarnations.iter_mut() {
-            if member.data.started && member.data.is_absent() {
-                member.lost_since = Some(*lost.entry(member.name.clone()).or_insert_with(Timestamp::now));
-            } else {
-                lost.remove(&member.name);
+            let contents = &member.data.contents;
+            let known = lost.remove(&member.name).filter(|(known, _)| known == contents);
+            if member.data.started && matches!(contents, Contents::Absent | Contents::Terminating) {
+                let since = known.map_or_else(Timestamp::now, |(_, since)| since);
+                lost.insert(member.name.clone(), (contents.clone(), since));
+                member.lost_since = Some(since);
             }
         }
     }

@@ -6,19 +6,29 @@ use quorate_api::{
     EtcdCluster, EtcdMember, EtcdMemberSpec,
     added::{self, Extended},
 };
-use quorate_plan::{MemberName, preparation::Change};
+use quorate_member::guard::protocol::TryOptions;
+use quorate_plan::{Change, Incarnation};
 
-use super::{cluster::KubernetesPlatform, quota, volumes::fit};
+use super::{
+    cluster::KubernetesPlatform,
+    quota,
+    volumes::{self, fit},
+};
 use crate::{
-    error::{KubernetesError, unworkable},
+    cache::cached::MemberView,
+    error::{GuardError, KubernetesError, unworkable},
     labels, render,
-    resources::references,
+    resources::{references, update_in_place::missing_room},
 };
 
 impl KubernetesPlatform {
-    /// Checks that the Pod that follows the Pod of member `name` can be created, and has its Secrets and ConfigMaps.
-    pub(super) async fn try_change(&self, name: &MemberName, change: &Change) -> Result<(), KubernetesError> {
-        let (parsed, writer) = (self.parsed()?, &self.objects.writer);
+    /// Checks that the Pod that follows a member's Pod can be created, and has its Secrets and ConfigMaps.
+    pub(super) async fn try_change(
+        &self,
+        observed: &Incarnation,
+        change: &Change,
+    ) -> Result<(), KubernetesError> {
+        let (name, parsed, writer) = (&observed.name, self.parsed()?, &self.objects.writer);
         let (template, successor) = match change {
             Change::Restart(template) => (template, None),
             Change::Replace(template) => {
@@ -42,6 +52,11 @@ impl KubernetesPlatform {
         )
         .await?;
         references::check(writer, &pod).await?;
+        // A member that does not serve may lack the CPU for a trial, and has nothing to lose.
+        if matches!(change, Change::Restart(_)) && observed.report.as_ref().is_some_and(|report| report.ready)
+        {
+            Box::pin(self.try_in_pod(&member, &next, &parsed.cluster)).await?;
+        }
         if has_pod {
             return Ok(());
         }
@@ -57,6 +72,39 @@ impl KubernetesPlatform {
             return Ok(());
         }
         Err(refusal.into())
+    }
+
+    /// Runs the checks for which a member's current Pod can stand in for its next Pod. That requires the same image,
+    /// volumes and placement.
+    async fn try_in_pod(
+        &self,
+        member: &MemberView,
+        next: &EtcdMember,
+        cluster: &EtcdCluster,
+    ) -> Result<(), KubernetesError> {
+        let (name, current) = (&member.identity.name, &member.object.spec);
+        let Some(pod) = self.objects.pod(name) else { return Ok(()) };
+        if render::difference(&member.object, cluster).is_some() {
+            return Ok(());
+        }
+        if let (Some(cause), Some(pvc)) = (missing_room(&pod, cluster), self.objects.pvc(name))
+            && volumes::is_local(&self.objects.writer, &pvc).await?
+        {
+            let cause = format!(
+                "its volume binds it to a node without room ({cause}); free room there, or run `quorate replace {name}`"
+            );
+            return Err(unworkable(format!("Pod {name}"), cause));
+        }
+        if current.version != next.spec.version || current.options == next.spec.options {
+            return Ok(());
+        }
+        // The kubelet evicts a Pod that exceeds the size limit of its emptyDir, and the guard cannot see that limit.
+        let may_write = current.storage.as_ref().is_none_or(|storage| storage.empty_dir.is_none());
+        let request = TryOptions { options: next.spec.options.clone(), may_write };
+        match self.shared.guards.try_options(&pod, name, &member.identity.uid, &request).await {
+            Err(GuardError::Older(_)) => Ok(()),
+            result => Ok(result?),
+        }
     }
 
     /// Checks that the API server would store a reserved member as it is. An altered member would be outdated at once,

@@ -4,10 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use quorate_api::Quantity;
+use quorate_plan::InPlaceChange;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::template;
+use super::{requests::ResourceDefaults, template};
+use crate::labels;
 
 /// The domains of labels and annotations that webhooks and network plugins read only when a Pod is created:
 /// service meshes, secret and agent injectors, and secondary networks. The last two entries are full keys.
@@ -110,6 +113,34 @@ impl InPlaceFields {
             old.keys().filter(|name| !new.contains_key(*name)).cloned().collect()
         };
         (gone(&other.labels, &self.labels), gone(&other.annotations, &self.annotations))
+    }
+}
+
+/// Classifies the update of a member from the fields `old` to the fields `new`.
+pub(crate) fn in_place_change(
+    defaults: ResourceDefaults,
+    old: &InPlaceFields,
+    new: &InPlaceFields,
+) -> InPlaceChange {
+    let defaults = defaults.of_member();
+    let amount = |of: &InPlaceFields, container: &str, path: &str| {
+        let default = defaults.pointer(path).filter(|_| container == labels::CONTAINER);
+        let value = of.resources.get(container).and_then(|all| all.pointer(path)).or(default)?;
+        Quantity(value.as_str().map_or_else(|| value.to_string(), str::to_owned)).parse()
+    };
+    let shrinks = |container: &String| {
+        let amounts = |path| (amount(old, container, path), amount(new, container, path));
+        let mut requests = ["/requests/cpu", "/requests/memory"].into_iter().map(amounts);
+        let mut limits = ["/limits/cpu", "/limits/memory"].into_iter().map(amounts);
+        requests.any(|(old, new)| new < old)
+            || limits.any(|(old, new)| new.is_some() && (old.is_none() || new < old))
+    };
+    if new.resized(old).iter().any(shrinks) {
+        InPlaceChange::FewerResources
+    } else if new.labels != old.labels || new.annotations != old.annotations {
+        InPlaceChange::Metadata
+    } else {
+        InPlaceChange::MoreResources
     }
 }
 
@@ -267,5 +298,30 @@ mod tests {
         }
         assert_eq!(InPlaceFields::default().written(), None);
         assert_eq!(InPlaceFields::read(Some("nonsense")), InPlaceFields::default());
+    }
+
+    #[test]
+    fn only_higher_values_count_as_more_resources() {
+        use InPlaceChange::{FewerResources, MoreResources};
+        let fields = |resources: &str| {
+            let text = format!("{{spec: {{containers: [{{name: etcd, resources: {{{resources}}}}}]}}}}");
+            InPlaceFields::of(Some(&quorate_util::yaml::from_str(&text).unwrap()))
+        };
+        for (old, new, expected) in [
+            ("limits: {cpu: 2}", "limits: {cpu: 2m}", FewerResources),
+            ("limits: {cpu: 2m}", "limits: {cpu: 2}", MoreResources),
+            ("limits: {memory: 900Mi}", "limits: {memory: 1Gi}", MoreResources),
+            ("limits: {cpu: 1, memory: 2Gi}", "limits: {cpu: 2, memory: 1Gi}", FewerResources),
+            ("", "limits: {memory: 1Gi}", FewerResources),
+            ("", "requests: {cpu: 1}", MoreResources),
+            ("", "requests: {cpu: 1m}", FewerResources),
+            ("requests: {cpu: 1}", "", FewerResources),
+        ] {
+            assert_eq!(
+                in_place_change(ResourceDefaults::Current, &fields(old), &fields(new)),
+                expected,
+                "{old} to {new}"
+            );
+        }
     }
 }

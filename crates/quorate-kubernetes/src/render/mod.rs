@@ -37,6 +37,7 @@ pub(crate) use budget::budget_without_evictions;
 pub use certificate::{Certificate, CertificateSpec, certificates, issued_sides, shared_names};
 pub(crate) use certificate::{FullCertificate, full_certificates};
 pub(crate) use credentials_pod::credentials_pod;
+pub(crate) use in_place::in_place_change;
 pub use in_place::{InPlaceFields, differ_in_place};
 pub(crate) use limit_range::{within_limits_of, without_default_resources};
 pub use member::{difference, image, member_spec, with_added_fields};

@@ -1,13 +1,15 @@
 //! Applies changes of `spec.podTemplate` to running Pods where this is possible without a restart.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdMember};
+use quorate_plan::InPlace;
 use serde_json::{Map, Value, json};
-use tracing::info;
+use tokio::time::Instant;
 
 use crate::{
     api_server::{cluster::ClusterObjects, patch},
@@ -17,13 +19,22 @@ use crate::{
     },
     error::KubernetesError,
     labels,
-    render::{self, InPlaceFields, RenderContext},
+    render::{self, InPlaceFields, RenderContext, ResourceDefaults},
 };
 
-/// Updates running Pods in place, and remembers rejected updates by member name. A restarted operator tries
-/// each rejected update once more.
+/// The pause after an update whose outcome is unknown. A webhook that times out must not hold up repairs.
+const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Updates running Pods in place.
+///
+/// An EtcdMember gets the new template only when its Pod runs with it. A template with which no Pod can be created or
+/// scheduled is thus left to a rolling update, where it affects only one member.
 #[derive(Debug, Default)]
-pub struct InPlaceUpdates(Mutex<BTreeMap<String, Refusal>>);
+pub struct InPlaceUpdates {
+    /// The rejected updates, by member name. A restarted operator tries each once more.
+    refusals: Mutex<BTreeMap<String, Refusal>>,
+    last_failure: Mutex<Option<(Instant, String)>>,
+}
 
 /// An update that cannot be applied to a running Pod.
 #[derive(Debug)]
@@ -32,72 +43,72 @@ struct Refusal {
     pod: String,
     /// The fields of the rejected update.
     desired: InPlaceFields,
-    /// The API server's error, or why the update would have no effect.
+    /// The API server's error.
     reason: String,
 }
 
 impl InPlaceUpdates {
-    /// Updates the Pods of members whose template differs from the spec only in fields that can change in
-    /// place.
-    ///
-    /// An EtcdMember gets the new template only after its Pod has accepted the update. A template from which
-    /// no Pod can be created is thus left to a rolling update, where it affects only one member. The
-    /// exception is a member whose Pod cannot be created from its current template (`has_no_pod`), which is
-    /// updated at once.
+    /// Observes a member. `has_no_pod` is whether its Pod cannot be created from its current template.
+    pub(crate) fn observe(
+        &self,
+        objects: &ClusterObjects,
+        cluster: &EtcdCluster,
+        member: &MemberView,
+        has_no_pod: bool,
+    ) -> InPlace {
+        let recorded = member.object.annotations().get(labels::UPDATED_IN_PLACE);
+        let changed = recorded.and_then(|time| time.parse().ok());
+        let stored = InPlaceFields::of(member.object.spec.pod_template.as_ref());
+        let pod = own_pod(objects, member);
+        let current =
+            pod.as_ref().map_or_else(|| stored.clone(), |pod| InPlaceFields::read(pod.in_place.as_deref()));
+        let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+        let is_possible = |pod: &Arc<PodView>| {
+            !resize_needs_new_pod(member, pod, cluster) && self.refusal(member, pod, &desired).is_none()
+        };
+        let is_due = current != desired
+            && needs_no_restart(member, cluster)
+            && pod.as_ref().map_or(has_no_pod, is_possible)
+            && self.failure().is_none();
+        InPlace {
+            due: is_due
+                .then(|| render::in_place_change(ResourceDefaults::of([&member.object]), &current, &desired)),
+            changed: if current == desired && current != stored { Some(Timestamp::now()) } else { changed },
+        }
+    }
+
+    /// Updates a member's Pod, or its template if it has no Pod. If the Pod cannot be updated, the member is
+    /// [recreated](Self::unchangeable) instead.
     pub(crate) async fn apply(
         &self,
         objects: &ClusterObjects,
         cluster: &EtcdCluster,
         context: &RenderContext,
-        has_no_pod: impl Fn(&MemberView) -> bool,
+        member: &MemberView,
     ) -> Result<(), KubernetesError> {
-        let template = cluster.spec.pod_template.as_ref();
-        if template.is_some_and(|template| render::check(template).is_err()) {
-            // The SpecApplied condition reports the invalid template.
-            return Ok(());
-        }
-        let desired = InPlaceFields::of(template);
-        for member in objects.members().iter().filter(|member| !member.object.spec.discarded) {
-            let source = member.object.spec.pod_template.as_ref();
-            let in_place = source == template || render::differ_in_place(source, template);
-            let is_owned = |pod: &Arc<PodView>| {
-                !pod.identity.deleting && pod.owner.as_ref() == Some(&member.identity.uid)
-            };
-            let Some(pod) = objects.pod(&member.identity.name).filter(is_owned) else {
-                if in_place && has_no_pod(member) {
-                    update_member_template(objects, member, template).await?;
+        let result = match own_pod(objects, member) {
+            Some(pod) => match change_pod(objects, cluster, context, member, &pod).await {
+                Err(KubernetesError::Call(error)) if error.refused() => {
+                    let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+                    let refusal =
+                        Refusal { pod: pod.identity.uid.clone(), desired, reason: error.to_string() };
+                    self.refusals.lock().insert(member.identity.name.clone(), refusal);
+                    Ok(())
                 }
-                continue;
-            };
-            if !in_place
-                || resize_needs_new_pod(member, &pod, cluster)
-                || self.refusal(member, &pod, &desired).is_some()
-            {
-                continue;
-            }
-            let current = InPlaceFields::read(pod.in_place.as_deref());
-            if current != desired {
-                let refused = match desired.read_once(&current) {
-                    Some(key) => Some(format!("{key} takes effect only when a Pod is created")),
-                    None => {
-                        match change_pod(objects, cluster, context, member, &pod, &desired, &current).await {
-                            Err(KubernetesError::Call(error)) if error.refused() => Some(error.to_string()),
-                            result => {
-                                result?;
-                                None
-                            }
-                        }
-                    }
-                };
-                if let Some(reason) = refused {
-                    let refusal = Refusal { pod: pod.identity.uid.clone(), desired: desired.clone(), reason };
-                    self.0.lock().insert(member.identity.name.clone(), refusal);
-                    continue;
-                }
-            }
-            update_member_template(objects, member, template).await?;
-        }
-        Ok(())
+                result => result,
+            },
+            None => record(objects, cluster, member).await,
+        };
+        result.inspect_err(|error| {
+            let message = format!("cannot update {} in place: {error}", member.identity.name);
+            *self.last_failure.lock() = Some((Instant::now(), message));
+        })
+    }
+
+    /// Returns the error because of which no update is due for a while.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let (at, message) = self.last_failure.lock().clone()?;
+        (at.elapsed() < RETRY_INTERVAL).then_some(message)
     }
 
     /// Returns why a member's Pod must be recreated for a change that is normally applied in place.
@@ -117,21 +128,58 @@ impl InPlaceUpdates {
                 "podTemplate: the CPU and memory of a container that is down change only in a new Pod".into(),
             );
         }
-        let infeasible = pod
-            .unresized
-            .as_ref()
-            .filter(|(reason, _)| reason == "Infeasible")
-            .map(|(_, reason)| reason.clone());
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let reason = self.refusal(member, pod, &desired).or(infeasible)?;
+        let reason = self.refusal(member, pod, &desired).or_else(|| missing_room(pod, cluster))?;
         Some(format!("podTemplate cannot be applied to the running Pod: {reason}"))
     }
 
     fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<String> {
-        let all = self.0.lock();
+        if let Some(key) = desired.read_once(&InPlaceFields::read(pod.in_place.as_deref())) {
+            return Some(format!("{key} takes effect only when a Pod is created"));
+        }
+        let all = self.refusals.lock();
         let known = all.get(&member.identity.name)?;
         (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.reason.clone())
     }
+}
+
+/// Copies the spec's template into each EtcdMember whose Pod already runs with it.
+pub(crate) async fn record_applied(
+    objects: &ClusterObjects,
+    cluster: &EtcdCluster,
+) -> Result<(), KubernetesError> {
+    let template = cluster.spec.pod_template.as_ref();
+    let is_applied = |pod: Arc<PodView>| {
+        InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(template)
+            && objects.pod_resources(&pod).pending_resize.is_none()
+    };
+    for member in objects.members() {
+        if member.object.spec.pod_template.as_ref() != template
+            && needs_no_restart(&member, cluster)
+            && own_pod(objects, &member).is_some_and(is_applied)
+        {
+            record(objects, cluster, &member).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the kubelet's reason why the CPU and memory of the spec do not fit on the Pod's node.
+pub(crate) fn missing_room(pod: &PodView, cluster: &EtcdCluster) -> Option<String> {
+    pod.unresized.as_ref().filter(|_| !needs_resize(pod, cluster)).map(|(_, message)| message.clone())
+}
+
+/// Returns whether the spec's template is valid, and equals the member's in all fields that need a new Pod.
+fn needs_no_restart(member: &MemberView, cluster: &EtcdCluster) -> bool {
+    let (source, template) = (member.object.spec.pod_template.as_ref(), cluster.spec.pod_template.as_ref());
+    !member.object.spec.discarded
+        && (source == template || render::differ_in_place(source, template))
+        && template.is_none_or(|template| render::check(template).is_ok())
+}
+
+fn own_pod(objects: &ClusterObjects, member: &MemberView) -> Option<Arc<PodView>> {
+    let pod = objects.pod(&member.identity.name)?;
+    (!pod.identity.deleting && pod.owner.as_ref() == Some(&member.identity.uid)).then_some(pod)
 }
 
 /// Returns whether the spec has other CPU or memory settings than the operator has given the Pod.
@@ -154,17 +202,15 @@ fn is_down_with_volume(member: &MemberView, pod: &PodView) -> bool {
         && storage.is_none_or(|storage| storage.empty_dir.is_none())
 }
 
-async fn update_member_template(
+async fn record(
     objects: &ClusterObjects,
+    cluster: &EtcdCluster,
     member: &MemberView,
-    template: Option<&Value>,
 ) -> Result<(), KubernetesError> {
-    let source = member.object.spec.pod_template.as_ref();
-    if source == template {
-        return Ok(());
-    }
-    let change = patch::replacing(&json!(source), json!(template));
-    let change = json!({ "spec": { "podTemplate": change } });
+    let template =
+        patch::replacing(&json!(member.object.spec.pod_template), json!(cluster.spec.pod_template));
+    let annotations = json!({ labels::UPDATED_IN_PLACE: format!("{:.3}", Timestamp::now()) });
+    let change = json!({ "metadata": { "annotations": annotations }, "spec": { "podTemplate": template } });
     Ok(objects.writer.change::<EtcdMember>(&member.identity, change).await?)
 }
 
@@ -174,9 +220,9 @@ async fn change_pod(
     context: &RenderContext,
     member: &MemberView,
     pod: &PodView,
-    desired: &InPlaceFields,
-    current: &InPlaceFields,
 ) -> Result<(), KubernetesError> {
+    let desired = &InPlaceFields::of(cluster.spec.pod_template.as_ref());
+    let current = &InPlaceFields::read(pod.in_place.as_deref());
     let mut object = member.object.clone();
     object.spec.pod_template.clone_from(&cluster.spec.pod_template);
     let rendered = render::pod(&object, true, context)?;
@@ -184,9 +230,7 @@ async fn change_pod(
     if !resized.is_empty() {
         objects.writer.resize_pod(&pod.identity, resources(&rendered, &resized, current)).await?;
     }
-    objects.writer.change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current)).await?;
-    info!(member = member.identity.name, "applied spec.podTemplate to the running Pod");
-    Ok(())
+    Ok(objects.writer.change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current)).await?)
 }
 
 /// Returns the resize patch that gives the named containers the CPU and memory of the rendered Pod.

@@ -1,16 +1,12 @@
 //! Starts and stops the etcd process.
 
 use std::{
-    collections::BTreeMap,
-    os::unix::process::ExitStatusExt,
-    path::Path,
-    process::{ExitStatus, Stdio},
-    time::Duration,
+    collections::BTreeMap, os::unix::process::ExitStatusExt, path::Path, process::ExitStatus, time::Duration,
 };
 
 use quorate_util::subprocess;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 
 use super::{protocol::ASSIGNMENT, resources::GO_MEMORY_LIMIT};
 use crate::Closing;
@@ -21,25 +17,21 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval for checking whether etcd has closed its data.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Starts etcd, which logs to `stderr`. Only the proxy variables in `extra_env` reach etcd.
-///
-/// # Errors
-/// Fails if the binary cannot be executed.
-pub(super) fn spawn(
+/// Returns the command that starts etcd. The container already has the variables of `extra_env`, but only the proxy
+/// variables that are set there reach etcd.
+pub(super) fn command(
     binary: &Path,
     flags: &[String],
     extra_env: &BTreeMap<String, String>,
     go_memory_limit: Option<u64>,
-    stderr: Stdio,
-) -> std::io::Result<Child> {
-    let proxies = extra_env.iter().filter(|(name, _)| subprocess::is_proxy(name));
-    subprocess::command_in_container(binary, flags)
-        .envs(proxies)
+) -> Command {
+    let mut command = subprocess::command_in_container(binary, flags);
+    command
+        .envs(extra_env.iter().filter(|(name, _)| subprocess::is_proxy(name)))
         .envs(go_memory_limit.map(|bytes| (GO_MEMORY_LIMIT, bytes.to_string())))
-        .stderr(stderr)
         .kill_on_drop(true)
-        .env_remove(ASSIGNMENT)
-        .spawn()
+        .env_remove(ASSIGNMENT);
+    command
 }
 
 /// Stops etcd with SIGTERM, followed by SIGKILL once it has closed its data or the timeout expires. Letting
@@ -86,14 +78,15 @@ mod tests {
     async fn exit_statuses_become_shell_exit_codes() {
         for (script, expected) in [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill -15 $$", 143)] {
             let flags = ["-c".to_owned(), script.to_owned()];
-            let status = spawn(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None, Stdio::null())
+            let status = command(Path::new("/bin/sh"), &flags, &BTreeMap::new(), None)
+                .spawn()
                 .unwrap()
                 .wait()
                 .await
                 .unwrap();
             assert_eq!(code(status), expected, "{script}");
         }
-        assert!(spawn(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None, Stdio::null()).is_err());
+        assert!(command(Path::new("/no/such/etcd"), &[], &BTreeMap::new(), None).spawn().is_err());
     }
 
     #[tokio::test]
@@ -101,7 +94,8 @@ mod tests {
         let flags = ["-c".to_owned(), r#"[ "$https_proxy" = chosen ]"#.to_owned()];
         let extra_env = [("https_proxy".to_owned(), "chosen".to_owned())].into();
         assert!(
-            spawn(Path::new("/bin/sh"), &flags, &extra_env, None, Stdio::null())
+            command(Path::new("/bin/sh"), &flags, &extra_env, None)
+                .spawn()
                 .unwrap()
                 .wait()
                 .await
@@ -117,9 +111,9 @@ mod tests {
         std::fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
         let script = format!("trap '' TERM; : > {}; exec sleep 60", unresponsive.display());
-        let mut child =
-            spawn(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None, Stdio::null())
-                .unwrap();
+        let mut child = command(Path::new("/bin/sh"), &["-c".to_owned(), script], &BTreeMap::new(), None)
+            .spawn()
+            .unwrap();
         while !unresponsive.exists() {
             tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }

@@ -24,6 +24,7 @@ mod run;
 mod server;
 mod start_check;
 mod state;
+mod trial;
 mod version;
 
 pub use certificates::validate as validate_certificate;

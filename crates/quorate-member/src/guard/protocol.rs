@@ -127,6 +127,16 @@ pub struct Start {
     pub admission: Admission,
 }
 
+/// The body of `POST /trial`, which [tries](crate::trial) other options while the member keeps running.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TryOptions {
+    /// The member's next options.
+    pub options: EtcdOptions,
+    /// Whether the trial may use the free space on the member's volume.
+    pub may_write: bool,
+}
+
 /// The body of `POST /snapshot`, which saves a snapshot on the member's volume. [`GuardState::snapshots`]
 /// reports the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

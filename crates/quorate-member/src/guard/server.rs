@@ -1,5 +1,5 @@
 //! The guard's HTTP server: `GET /state`, `GET /lineage`, `GET /ready`, `POST /start`, `POST /snapshot`,
-//! `POST /sealed-snapshot` and `POST /reconnect`.
+//! `POST /sealed-snapshot`, `POST /trial` and `POST /reconnect`.
 
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ use super::{
     protocol::{Start, TakeSealedSnapshot, TakeSnapshot},
     readiness::Readiness,
     state::{SharedState, StartError},
+    trial,
 };
 use crate::v2::Precheck;
 
@@ -43,6 +44,7 @@ pub(super) async fn serve(
         .route("/start", post(start))
         .route("/snapshot", post(snapshot))
         .route("/sealed-snapshot", post(sealed_snapshot))
+        .route("/trial", post(try_options))
         .route("/reconnect", post(reconnect))
         .layer(DefaultBodyLimit::max(LIMIT))
         .with_state(shared)
@@ -118,6 +120,16 @@ fn begin_snapshot(shared: &SharedState, credentials: Credentials, to: Minor) -> 
         .and_then(|etcd| Precheck::of(assignment.version, &assignment.options, etcd, shared.markers.data()));
     shared.snapshots.begin_after(precheck, url.to_owned(), credentials, to);
     StatusCode::ACCEPTED
+}
+
+async fn try_options(
+    State(shared): State<Arc<SharedState>>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<(), Refusal> {
+    let request = read(&shared, &headers, &body, "trial")?;
+    let etcd = shared.etcd.get().ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
+    trial::run(&shared, etcd, request).await.map_err(|cause| (StatusCode::UNPROCESSABLE_ENTITY, cause))
 }
 
 async fn reconnect(

@@ -21,7 +21,7 @@ use super::{
     protocol::{Assignment, DataReport, GuardReport, GuardState, Phase, ReasonCode, ResourceReport, Start},
     start_check::{Facts, Owner, Peers, Verdict, VolumeMark, check_start},
 };
-use crate::Snapshots;
+use crate::{Snapshots, trial::TrialRunner};
 
 /// How long a member with bootstrap settings waits for a start request, in case the operator is down.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,6 +34,7 @@ pub(super) struct SharedState {
     /// The directory of the member's certificates.
     certificates: PathBuf,
     pub(super) snapshots: Arc<Snapshots>,
+    pub(super) trials: TrialRunner,
     /// The path of the etcd binary, once the guard has found it.
     pub(super) etcd: OnceLock<PathBuf>,
     /// The result of the last sample of etcd's CPU and memory.
@@ -88,6 +89,7 @@ impl SharedState {
             assignment,
             markers,
             certificates,
+            trials: TrialRunner::default(),
             etcd: OnceLock::new(),
             snapshots,
             resources: Mutex::default(),

@@ -93,6 +93,11 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, purpose: Purpose, caus
             format!("{cause}; waiting because {obstacle}"),
         ));
     }
+    if purpose == Purpose::Change
+        && let Some(trials) = obstacles::untried(view, entry)
+    {
+        return Some(trials);
+    }
     // A member that receives no client traffic can go without disturbing clients, and changing it may be
     // what lets the other members receive traffic again.
     if let Some((left, reason)) = unsettled(view, member, purpose).filter(|_| member.closed.is_none()) {

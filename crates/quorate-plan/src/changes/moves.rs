@@ -17,7 +17,7 @@ use crate::{
     decision::{Decision, Operation, OperationKind, WaitingOn},
     hosts,
     view::View,
-    world::{Blocker, Incarnation, Process},
+    world::{Blocker, Incarnation, Process, waited},
 };
 
 /// The state of a move in a cluster whose voters are all healthy.
@@ -73,7 +73,7 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
         return Some(stall(obstacle));
     }
     Some(match room(view, outgoing) {
-        Room::Free => Move::Advancing(reserve(view, &reason)),
+        Room::Free => Move::Advancing(reserve(view, outgoing, &reason)),
         Room::Pending(successor, delay) => {
             let reason =
                 format!("{reason}; waiting for its successor {} to be provisioned: {delay}", successor.name);
@@ -97,16 +97,6 @@ pub fn begin(view: &View<'_>, causes: &[Cause]) -> Option<Move> {
         },
         Room::Missing(obstacle) => stall(obstacle),
     })
-}
-
-/// Returns the voter that has to be removed before there is room for its successor.
-pub fn removed_first<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
-    match room(view, outgoing::awaiting_successor(view)?) {
-        Room::TakenBy(voter, _) if view.learners.is_empty() && voter.entry.healthy(view.world) => {
-            Some(voter.member)
-        }
-        _ => None,
-    }
 }
 
 /// Returns what keeps etcd from accepting a learner, or the outgoing voter from being removed afterward.
@@ -146,7 +136,7 @@ pub fn replace_down(view: &View<'_>, outgoing: Outgoing<'_>) -> Option<Decision>
         return (!is_failing(view, learner)).then(remove);
     }
     match room(view, outgoing) {
-        Room::Free => (!reservation::missing(view).is_empty()).then(|| reserve(view, &reason)),
+        Room::Free => (!reservation::missing(view).is_empty()).then(|| reserve(view, outgoing, &reason)),
         Room::Ready(_) => Some(remove()),
         Room::TakenBy(voter, _) => (voter.member.name == outgoing.member.name).then(remove),
         Room::Pending(..) | Room::Missing(_) => None,
@@ -169,20 +159,25 @@ pub fn operation(successor: &Incarnation) -> Operation {
     }
 }
 
-fn reserve(view: &View<'_>, reason: &str) -> Decision {
+fn reserve(view: &View<'_>, outgoing: Outgoing<'_>, reason: &str) -> Decision {
     let operation = Operation::on_cluster(OperationKind::Replace);
+    // `kubectl delete pvc,pod` deletes the Pod a moment after the PVC, and then there is nothing to rescue.
+    if outgoing.member.lost_since.is_some_and(|since| waited(since, view.now) < view.world.policy.certain) {
+        let reason = format!("{reason}; waiting briefly in case its Pod is deleted too");
+        return Decision::wait(WaitingOn::Evidence, operation, reason);
+    }
     Decision::act(operation, reservation::missing(view), format!("{reason}; creating its successor first"))
 }
 
 fn remove_first(view: &View<'_>, outgoing: Outgoing<'_>, cause: &str) -> Decision {
+    let operation = Operation::on_draining(OperationKind::Replace, Some(outgoing.member));
+    if let Some(trial) = obstacles::trial(view.world, outgoing.member, obstacles::replacement(view.world)) {
+        return Decision::trials(operation, vec![trial]);
+    }
     let reason = format!("{}; removing it first, because {cause}", outgoing.reason(view.world));
     // An administrator may have requested the replacement because the member lags.
     if let Some(lag) = roll::lagging(view).filter(|_| outgoing.cause != Cause::Request) {
-        return Decision::wait(
-            WaitingOn::CatchUp,
-            Operation::on_draining(OperationKind::Replace, Some(outgoing.member)),
-            lag,
-        );
+        return Decision::wait(WaitingOn::CatchUp, operation, lag);
     }
     departure::decide_after_comparison(view, &outgoing.entry, Purpose::Replace, &reason)
 }

@@ -1,43 +1,90 @@
 //! What keeps a planned change from taking down a running voter, although the quorum would allow it.
 
-use super::template;
+use super::{reservation, roll, template};
 use crate::{
+    decision::Decision,
+    step::Step,
     view::{ListedMember, View},
-    world::{Contents, Incarnation},
+    world::{Change, Contents, Incarnation, World},
 };
 
 /// Returns why a running voter must not be restarted or updated.
 pub fn to_restart(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     let member = entry.incarnation.filter(|member| member.running())?;
-    // The restart of an unhealthy member is a repair, so only what would make that restart fail holds it up.
-    if !entry.healthy(view.world) && member.data.contents != Contents::Terminating {
-        return unprepared(member);
-    }
-    // An update does not continue if it cannot finish, so that there is little to revert.
-    let updates = |member: &Incarnation| template::next(view.world, member).is_some();
-    let in_same_update = |other: &&Incarnation| updates(member) && updates(other);
-    voters(view)
-        .find_map(at_risk)
-        .or_else(|| unprepared(member))
-        .or_else(|| voters(view).filter(in_same_update).find_map(unprepared))
+    let risk = voters(view).find_map(at_risk).filter(|_| !is_repair(view, entry, member));
+    risk.or_else(|| to_try(view, entry, member).find_map(|member| failed_restart(view.world, member)))
+}
+
+/// Asks for the trials that the restart or update of a running voter still lacks.
+pub fn untried(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
+    let world = view.world;
+    let member = entry.incarnation.filter(|member| member.running())?;
+    let request = |member| trial(world, member, restart(world, member));
+    let steps: Vec<_> = to_try(view, entry, member).filter_map(request).collect();
+    (!steps.is_empty()).then(|| Decision::trials(roll::operation(view, entry), steps))
+}
+
+/// Returns the step that tries a change, unless there is a result.
+pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step> {
+    let is_missing = world.trials.result(&member.name, &change).is_none();
+    is_missing.then(|| Step::Try { name: member.name.clone(), change: Box::new(change) })
+}
+
+/// Describes the failed trial of a member's next start.
+pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
+    Some(would_fail(member, world.trials.result(&member.name, &restart(world, member))?.err()?))
 }
 
 /// Returns why a healthy voter must not be removed before its successor exists.
 pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
-    if let Some(cause) = &member.unprepared.replacement {
+    if let Some(Err(cause)) = view.world.trials.result(&member.name, &replacement(view.world)) {
         return Some(format!("its successor could not start: {cause}"));
     }
     voters(view).filter(|other| other.name != member.name && other.data.is_unreadable()).find_map(at_risk)
 }
 
-fn voters<'a>(view: &View<'a>) -> impl Iterator<Item = &'a Incarnation> {
+/// Returns what follows the removal of a voter.
+pub fn replacement(world: &World) -> Change {
+    Change::Replace(reservation::member_template(world, None))
+}
+
+/// Returns what follows the stop of a member.
+pub fn restart(world: &World, member: &Incarnation) -> Change {
+    Change::Restart(template::next(world, member).unwrap_or_else(|| member.template()))
+}
+
+/// Returns the members whose trials must pass before `member` stops. An update does not continue if it cannot finish, so
+/// that there is little to revert.
+fn to_try<'a>(
+    view: &'a View<'_>,
+    entry: &ListedMember<'_>,
+    member: &'a Incarnation,
+) -> impl Iterator<Item = &'a Incarnation> {
+    let updates = move |member: &Incarnation| template::next(view.world, member).is_some();
+    let is_planned = !is_repair(view, entry, member) && updates(member);
+    let others = voters(view).filter(move |other| {
+        is_planned
+            && other.name != member.name
+            && other.running()
+            && view.world.silence(other).is_none()
+            && updates(other)
+    });
+    [member].into_iter().chain(others)
+}
+
+/// The restart of an unhealthy member is a repair, so only what would make that restart fail holds it up.
+fn is_repair(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
+    !entry.healthy(view.world) && member.data.contents != Contents::Terminating
+}
+
+fn voters<'a>(view: &'a View<'_>) -> impl Iterator<Item = &'a Incarnation> {
     view.voters.iter().filter_map(|entry| entry.incarnation)
 }
 
-fn unprepared(member: &Incarnation) -> Option<String> {
-    Some(format!("{} could not start again: {}", member.name, member.unprepared.restart.as_ref()?))
+fn at_risk(member: &Incarnation) -> Option<String> {
+    Some(would_fail(member, &member.data.risk()?))
 }
 
-fn at_risk(member: &Incarnation) -> Option<String> {
-    Some(format!("{} could not start again: {}", member.name, member.data.risk()?))
+fn would_fail(member: &Incarnation, cause: &str) -> String {
+    format!("a restart of {} would fail: {cause}", member.name)
 }

@@ -23,7 +23,7 @@ pub fn missing(view: &View<'_>) -> Vec<Step> {
         admission: None,
         predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
     };
-    names(view.world).take(needed(view) - usable(view).len()).map(reserve).collect()
+    names(view.world).take(needed(view).saturating_sub(usable(view).len())).map(reserve).collect()
 }
 
 /// Returns the step that adds a reserved member to etcd.
@@ -46,7 +46,10 @@ pub fn usable<'a>(view: &View<'a>) -> Vec<&'a Incarnation> {
     let mut members: Vec<_> =
         view.unlisted().filter(|member| member.admission.is_none() && may_join(view, member)).collect();
     members.sort_by_key(|member| delay(view.world, member).is_some());
-    members.truncate(needed(view));
+    // A voter that has lost its data is about to be removed, and a member that is already reserved takes its place.
+    let intact = view.managed_voters().filter(|entry| entry.data_loss_evidence().is_none()).count();
+    let is_short = intact + view.learners.len() < view.world.desired_size();
+    members.truncate(needed(view).max(is_short.into()));
     members
 }
 

@@ -13,7 +13,10 @@ use crate::{
 /// Describes the progress of the rolling update, such as `1 of 3 members updated`.
 pub fn progress(view: &View<'_>) -> String {
     let members: Vec<_> = view.listed_members().filter_map(|entry| entry.incarnation).collect();
-    let changed = members.iter().filter(|member| difference(view.world, member).is_none()).count();
+    let changed = members
+        .iter()
+        .filter(|member| difference(view.world, member).is_none() && member.in_place.due.is_none())
+        .count();
     format!("{changed} of {} members updated", members.len())
 }
 

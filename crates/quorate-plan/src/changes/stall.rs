@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    obstacles,
+    in_place, obstacles,
     roll::progress,
     start,
     template::{self, difference},
@@ -21,7 +21,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns why the rolling update has stopped, or `None` if it is still progressing.
 pub fn stopped(view: &View<'_>) -> Option<String> {
-    let Some(entry) = blocking_voter(view) else { return unprepared(view) };
+    let Some(entry) = blocking_voter(view) else {
+        return unprepared(view).or_else(|| in_place::stopped(view));
+    };
     let member = entry.incarnation?;
     let limit =
         READY_TIMEOUT.max(timing::elections(view.world.incarnations.iter().map(|member| &member.options)));

@@ -42,7 +42,7 @@ crate::released! {
     }
     to_current(member) {
         data: member.data.into(),
-        unprepared: crate::Unprepared::default(),
+        in_place: crate::InPlace::default(),
         options: member.options.clone().with_server_only(false),
         server_only: member.options.is_server_only(),
         drift: member.behind.as_deref().map(drift),
@@ -76,7 +76,8 @@ impl From<&crate::Data> for Data {
         // A released reader would restart a member on a terminating PVC, if that data counted as present.
         Self {
             started: data.started,
-            present: data.contents == crate::Contents::Present || data.is_unreadable(),
+            present: matches!(data.contents, crate::Contents::Present | crate::Contents::Inspected(_))
+                || data.is_unreadable(),
         }
     }
 }

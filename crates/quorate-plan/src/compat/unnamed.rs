@@ -53,6 +53,8 @@ crate::released! {
         successor: world.successor.as_ref().map(Into::into),
         attempts: None,
         failed_switch: Default::default(),
+        trials: crate::Trials::waived(),
+        deferral: None,
     }
 }
 
@@ -112,7 +114,7 @@ crate::released! {
     }
     to_current(member) {
         data: member.data.into(),
-        unprepared: crate::Unprepared::default(),
+        in_place: crate::InPlace::default(),
         awaits_service: false,
         active_peers: None,
         on_cloud_node: false,

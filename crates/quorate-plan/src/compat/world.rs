@@ -57,6 +57,8 @@ crate::released! {
         user_cas: BTreeSet::new(),
         attempts: None,
         failed_switch: Default::default(),
+        trials: crate::Trials::waived(),
+        deferral: None,
         rejected_logins: BTreeSet::new(),
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),

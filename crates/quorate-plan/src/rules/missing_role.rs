@@ -37,6 +37,9 @@ pub fn defer(view: &View<'_>, decision: &Decision) -> Option<Decision> {
         | Step::Start { .. }
         | Step::Stop { .. }
         | Step::Recreate { .. }
+        | Step::Try { .. }
+        | Step::UpdateInPlace { .. }
+        | Step::Reconnect { .. }
         | Step::RecordFormed { .. }
         | Step::Undrain { .. }
         | Step::AddAuthority { .. }

@@ -7,6 +7,7 @@ pub mod adopt;
 pub mod auth;
 pub mod authorities;
 pub mod bootstrap;
+pub mod in_place;
 pub mod join;
 pub mod learner;
 pub mod maintenance;
@@ -20,85 +21,25 @@ pub mod repair;
 pub mod replace_data;
 pub mod resize;
 pub mod rollout;
+mod rule;
 pub mod sleep;
 pub mod start;
 pub mod undrain;
 
 use jiff::Timestamp;
 
-use self::Decide::{AfterFormed, Always, BeforeFormed, Last, Urgent, WithQuorum, WithoutQuorum, Yielding};
-pub use self::phase::Phase;
+use self::rule::Decide::{
+    AfterFormed, Always, BeforeFormed, Last, Urgent, WithQuorum, WithoutQuorum, Yielding,
+};
+pub use self::{phase::Phase, rule::Rule};
 use super::{
     advice,
     changes::upgrade,
     decision::{Decision, WaitingOn},
     links,
-    view::{View, view_of},
+    view::view_of,
     world::World,
 };
-
-/// A planner rule, which returns a decision if it applies.
-#[derive(Debug)]
-pub struct Rule {
-    /// The stable name of the rule.
-    pub name: &'static str,
-    /// The phase that the rule belongs to.
-    pub phase: Phase,
-    /// The rationale for the rule or for its position, in etcd and Kubernetes terms.
-    pub why: &'static str,
-    decide: Decide,
-}
-
-/// When a rule is evaluated, and its input. A confirmed member list is available only with quorum.
-#[derive(Debug)]
-enum Decide {
-    Always(fn(&World) -> Option<Decision>),
-    BeforeFormed(fn(&World, Timestamp) -> Option<Decision>),
-    AfterFormed(fn(&World, Timestamp) -> Option<Decision>),
-    WithoutQuorum(fn(&World, Timestamp) -> Option<Decision>),
-    WithQuorum(fn(&View<'_>) -> Option<Decision>),
-    /// Like `WithQuorum`, but an `Urgent` rule overrides the decision if the second function returns `true`.
-    Yielding(fn(&View<'_>) -> Option<Decision>, fn(&View<'_>) -> bool),
-    /// Like `WithQuorum`, but also evaluated if an earlier rule yields.
-    Urgent(fn(&View<'_>) -> Option<Decision>),
-    /// Evaluated with quorum after all other rules, and may override their decision.
-    Last(fn(&View<'_>, &Decision) -> Option<Decision>),
-}
-
-impl Rule {
-    /// Describes when the rule is evaluated.
-    pub fn when(&self) -> &'static str {
-        match self.decide {
-            Always(_) => "always",
-            BeforeFormed(_) => "before the cluster has formed",
-            AfterFormed(_) => "after the cluster has formed",
-            WithoutQuorum(_) => "without quorum",
-            WithQuorum(_) | Yielding(..) => "with quorum",
-            Urgent(_) => "with quorum, even while a scale-out beyond three voters waits",
-            Last(_) => "last, with quorum",
-        }
-    }
-
-    /// Returns the rule's decision if the rule applies. `before` is the decision of the earlier rules.
-    pub(crate) fn evaluate(
-        &self,
-        world: &World,
-        view: Option<&View<'_>>,
-        now: Timestamp,
-        before: &Decision,
-    ) -> Option<Decision> {
-        let formed = world.record.cluster_id.is_some();
-        match self.decide {
-            Always(decide) => decide(world),
-            BeforeFormed(decide) if !formed => decide(world, now),
-            AfterFormed(decide) if formed => decide(world, now),
-            WithoutQuorum(decide) if formed && view.is_none() => decide(world, now),
-            BeforeFormed(_) | AfterFormed(_) | WithoutQuorum(_) => None,
-            WithQuorum(decide) | Yielding(decide, _) | Urgent(decide) => decide(view?),
-            Last(decide) => decide(view?, before),
-        }
-    }
-}
 
 /// All rules in evaluation order.
 pub const RULES: &[Rule] = &[
@@ -107,6 +48,12 @@ pub const RULES: &[Rule] = &[
         phase: Phase::Lifecycle,
         why: "`spec.paused` is true, so an administrator manages the cluster manually",
         decide: Always(paused),
+    },
+    Rule {
+        name: "relieve-in-place",
+        phase: Phase::Lifecycle,
+        why: "more CPU or memory, or a corrected label, may be what a member needs to serve",
+        decide: Always(in_place::relieve),
     },
     Rule {
         name: "wait-for-record",
@@ -363,6 +310,12 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(peer_urls::update),
     },
     Rule {
+        name: "update-in-place",
+        phase: Phase::Update,
+        why: "a wrong limit or label stops a member without a restart, so it must reach only one member",
+        decide: WithQuorum(in_place::next),
+    },
+    Rule {
         name: "roll",
         phase: Phase::Update,
         why: "all voters are healthy, so they can be updated or restarted one at a time, the leader last",
@@ -421,6 +374,12 @@ pub const RULES: &[Rule] = &[
         decide: WithQuorum(rollout::wait_for_preparation),
     },
     Rule {
+        name: "wait-for-in-place",
+        phase: Phase::Update,
+        why: "the kubelet may never apply a resize, which delays no other change",
+        decide: WithQuorum(in_place::wait),
+    },
+    Rule {
         name: "wait-for-links",
         phase: Phase::Update,
         why: "a new Pod must not permit the leader's eviction before it is connected to the other followers",
@@ -438,6 +397,12 @@ pub const RULES: &[Rule] = &[
         why: "etcd authentication is enabled and the operator lacks the `root` role, so operations that \
               need it are not started",
         decide: Last(missing_role::defer),
+    },
+    Rule {
+        name: links::RECONNECT,
+        phase: Phase::Review,
+        why: "etcd rejects membership changes while it takes a serving follower for disconnected",
+        decide: Last(links::reconnect),
     },
     Rule {
         name: "undrain",
@@ -480,7 +445,7 @@ pub fn apply(rules: impl Iterator<Item = &'static Rule>, world: &World, now: Tim
     ruling
 }
 
-fn paused(world: &World) -> Option<Decision> {
+fn paused(world: &World, _: Timestamp) -> Option<Decision> {
     let reason =
         "the cluster is paused: no changes are made while spec.paused is true; remove it to continue";
     world.desired.paused.then(|| Decision::wait(WaitingOn::Administrator, None, reason))

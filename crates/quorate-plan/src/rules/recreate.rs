@@ -6,6 +6,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{
+        obstacles,
         recreate::{fails, loses_data, stays_down, step, touched},
         roll, start,
         template::{self, changes, difference},
@@ -41,11 +42,22 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
         let template = template::next(view.world, member).filter(|_| fit && free)?;
         let blocked = upgrade::needs_preparation(view.world, member, template.version);
         let template = if blocked { within_minor(template, member)? } else { template };
-        Some((entry, member, template))
+        let is_refused = can_return(member) && obstacles::failed_restart(view.world, member).is_some();
+        (!is_refused).then_some((entry, member, template))
     })?;
+    if can_return(member)
+        && let Some(trial) = obstacles::trial(view.world, member, obstacles::restart(view.world, member))
+    {
+        return Some(Decision::trials(roll::operation(view, entry), vec![trial]));
+    }
     let cause = start::cause(member).unwrap_or_else(|| "it has not started yet".into());
     let reason = format!("{}: {cause}", roll::recreate_reason(view, member));
     Some(Decision::act(roll::operation(view, entry), vec![step(member, template)], reason))
+}
+
+/// Returns whether a stopped member is expected to serve again with its current template.
+fn can_return(member: &Incarnation) -> bool {
+    member.data.started && !fails(member)
 }
 
 /// Recreates one member while there is no quorum, in case its old template is the cause. The minor version is never

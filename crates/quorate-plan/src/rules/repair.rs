@@ -3,7 +3,7 @@
 use crate::{
     changes::{
         departure::{self, Purpose},
-        moves, reservation, start,
+        moves, obstacles, reservation, start,
     },
     decision::{Decision, Operation, OperationKind, WaitingOn},
     divergence::{self, Outcome},
@@ -62,11 +62,7 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
         });
     let successor = reservation::usable(view).first().copied().filter(|_| moves::has_successor(view));
     let stalled = successor.and_then(start::obstacle).map(|obstacle| format!("; the new member {obstacle}"));
-    let refused = member
-        .unprepared
-        .restart
-        .as_ref()
-        .map(|cause| format!("; it is not restarted, because it could not start again: {cause}"));
+    let refused = obstacles::failed_restart(view.world, member).map(|failure| format!("; {failure}"));
     let detail = detail + &refused.unwrap_or_default();
     Some(Decision::wait(
         WaitingOn::Member,

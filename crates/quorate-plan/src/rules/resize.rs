@@ -13,7 +13,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
-    world::MemberTemplate,
+    world::{Change, MemberTemplate},
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -71,8 +71,14 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     }
     let template =
         MemberTemplate::new(member.version, member.options.clone(), member.transport.clone(), true);
+    let operation = Operation::on_draining(OperationKind::Roll, Some(member));
+    let change = Change::Restart(template.clone());
+    if let Some(trial) = obstacles::trial(view.world, member, change.clone()) {
+        return Some(Decision::trials(operation, vec![trial]));
+    }
+    view.world.trials.result(&member.name, &change)?.ok()?;
     Some(Decision::act(
-        Operation::on_draining(OperationKind::Roll, Some(member)),
+        operation,
         vec![recreate::step(member, template)],
         format!(
             "restarting {}, the only member, so that it accepts clients without a certificate",

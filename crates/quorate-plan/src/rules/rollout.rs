@@ -28,7 +28,7 @@ pub fn update_unhealthy(view: &View<'_>) -> Option<Decision> {
         .iter()
         .filter(unhealthy)
         .find(|entry| can_change(view, entry) && may_update_next(view, entry))?;
-    change(view, entry)
+    obstacles::untried(view, entry).or_else(|| change(view, entry))
 }
 
 /// Waits for an updated voter to become healthy while other members still have to be updated.
@@ -71,6 +71,10 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
             member.map(|member| member.created),
         )
     })?;
+    // The trials also precede the preparation of a minor version change.
+    if let Some(trials) = obstacles::untried(view, entry) {
+        return Some(trials);
+    }
     if let Some(reason) = lagging(view) {
         return Some(Decision::wait(WaitingOn::CatchUp, operation(view, entry), reason));
     }

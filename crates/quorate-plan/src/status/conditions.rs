@@ -19,7 +19,7 @@ use crate::{
     Decision, Incarnation, Membership, OperationKind, Process, Side, WaitingOn, World,
     certificates::{BACKDATED, Source, awaited},
     changes::{
-        learners, outgoing, roll, stall, template,
+        in_place, learners, outgoing, roll, stall, template,
         trust::{self, Obstacle},
         upgrade,
     },
@@ -337,10 +337,7 @@ fn spec_applied(view: &View<'_>) -> Fact {
         let message = format!("{}; still to be updated: {}", roll::progress(view), differing.join(", "));
         return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
-    let resize = world.incarnations.iter().find_map(|member| {
-        Some(format!("{} is not resized yet: {}", member.name, member.resources.pending_resize.as_ref()?))
-    });
-    if let Some(message) = resize.or_else(|| peer_urls::unfinished(world)) {
+    if let Some(message) = in_place::unfinished(world).or_else(|| peer_urls::unfinished(world)) {
         return Fact::new(SpecApplied, false, Reason::RollingOut, message);
     }
     if let Some(message) = outgoing::pending(world) {

@@ -268,7 +268,13 @@ pub fn describe(
         size: count(members.len()),
         ready: format!("{ready}/{}", world.desired_size() + view.old().count()),
         ready_members: count(ready),
-        updated_members: count(world.incarnations.iter().filter(|member| updated(world, member)).count()),
+        updated_members: count(
+            world
+                .incarnations
+                .iter()
+                .filter(|member| updated(world, member) && member.in_place.due.is_none())
+                .count(),
+        ),
         leader: members
             .iter()
             .find(|member| member.role() == Some(Role::Leader))

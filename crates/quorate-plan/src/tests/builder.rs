@@ -3,7 +3,9 @@
 pub use crate::fixtures::*;
 use crate::{
     Contents, Decision, Draining, Drift, DriftCause, Incarnation, Listed, MemberId, Membership, PeerDomain,
-    PlatformKind, Process, Step, World, decide,
+    PlatformKind, Process, Step, Trial, World,
+    changes::obstacles,
+    decide,
     divergence::Outcome,
     status::{ClusterStatus, Condition, describe},
 };
@@ -132,6 +134,14 @@ impl World {
             let reserved = reserved_member(world.record.serial);
             world.incarnations.push(Incarnation { supervised: true, process, created, ..reserved });
         })
+    }
+
+    /// Makes the trial of a member's next start fail.
+    pub fn refused(mut self, serial: u64, cause: &str) -> Self {
+        let member = self.incarnations.iter().find(|member| member.name == name(serial)).unwrap();
+        let change = obstacles::restart(&self, member);
+        self.trials.finished.push(Trial { member: name(serial), change, result: Err(cause.into()) });
+        self
     }
 
     pub fn decide(&self) -> Decision {

@@ -82,14 +82,16 @@ fn a_new_pod_enters_service_once_it_reaches_the_serving_voters() {
 
 #[test]
 fn only_serving_followers_are_reconnected() {
-    for (case, world, expected) in [
-        ("the follower serves", cluster(3, 3), vec![MemberId(3)]),
-        ("it does not serve", cluster(3, 3).change(3, unready), vec![]),
-        ("it is down", cluster(3, 3).dead(3), vec![]),
-        ("it leads", cluster(3, 3).led_by(3), vec![]),
-    ] {
-        let first = world.incarnations.iter().find(|member| member.name == name(1)).unwrap();
-        let found = links::marked_inactive(&world, first.report.as_ref().unwrap(), &[MemberId(2)].into());
-        assert_eq!(Vec::from_iter(found.into_iter().map(|(_, id)| id)), expected, "{case}");
-    }
+    let deferred = |active: &[u64]| {
+        let deferral =
+            crate::Deferral { by: MemberId(1), active_peers: active.iter().copied().map(MemberId).collect() };
+        cluster(3, 5).successor(None).with(|world| world.deferral = Some(deferral))
+    };
+    check([
+        ("the follower serves", deferred(&[2]), "Reconnect 3"),
+        ("both followers are inactive", deferred(&[]), "Reconnect 2"),
+        ("both are active", deferred(&[2, 3]), "AddLearner 4"),
+        ("it does not serve", deferred(&[2]).change(3, unready), "wait"),
+        ("it leads", deferred(&[2]).led_by(3), "AddLearner 4"),
+    ]);
 }

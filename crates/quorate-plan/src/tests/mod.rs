@@ -8,6 +8,7 @@ mod comparing;
 mod data_loss;
 mod departure;
 mod hosts;
+mod in_place;
 mod joining;
 mod links;
 mod maintenance;

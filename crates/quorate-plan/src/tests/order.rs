@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{builder::*, replacing, trust::*};
 use crate::{
-    ClusterSize, Decision, Incarnation, Listed, MemberId, MissingRole, OldMember, PlatformKind, Process,
-    RULES, Report, Rule, Sides, World, apply_rules,
+    ClusterSize, Decision, InPlaceChange, Incarnation, Listed, MemberId, MissingRole, OldMember,
+    PlatformKind, Process, RULES, Report, Rule, Sides, World, apply_rules,
     auth::{AccessLevel, AuthStore, Permission, REVOKED, role_of},
     auth_changes,
     divergence::Outcome,
@@ -27,6 +27,9 @@ type Situation = fn(World, u64) -> World;
 /// The situation of each rule before [`Phase::Review`]. An earlier rule must win over a later rule.
 const PRECEDENCE: &[(&str, Situation)] = &[
     ("paused", |w, _| w.with(|w| w.desired.paused = true)),
+    ("relieve-in-place", |w, n| {
+        silent(w, n).change(n, |member| member.in_place.due = Some(InPlaceChange::MoreResources))
+    }),
     ("wait-for-record", |w, _| unformed(w).with(|w| w.record.serial = 0)),
     ("wait-for-join", |w, _| unformed(w).with(|w| w.desired.joins = true)),
     ("first-authority", |w, _| unformed(without_authority(w))),
@@ -93,6 +96,7 @@ const PRECEDENCE: &[(&str, Situation)] = &[
     ("rotate-authority", |w, _| without_authority(w)),
     ("scale-in", |w, _| resized(w, 3)),
     ("update-peer-urls", |w, _| w.managed().all(Listen::Both)),
+    ("update-in-place", |w, n| w.change(n, |member| member.in_place.due = Some(InPlaceChange::Metadata))),
     ("roll", |w, n| w.change(n, |member| member.restart_requested = Some(ago(1)))),
     ("make-space", full),
     ("end-watches", |w, _| revoked(w)),
@@ -114,9 +118,10 @@ const PRECEDENCE: &[(&str, Situation)] = &[
         })
     }),
     ("wait-for-preparation", |w, n| {
-        w.change(n, |member| {
-            (member.restart_requested, member.unprepared.restart) = (Some(ago(1)), Some("no room".into()))
-        })
+        w.change(n, |member| member.restart_requested = Some(ago(1))).refused(n, "no room")
+    }),
+    ("wait-for-in-place", |w, n| {
+        w.change(n, |member| member.resources.pending_resize = Some("pending".into()))
     }),
     ("wait-for-links", |w, n| super::links::recreated(w, 5, n)),
 ];

@@ -1,7 +1,7 @@
 //! A voter goes down only on proof, after a trial, and through the quorum check.
 
 use super::builder::*;
-use crate::{Blocker, Contents, Incarnation, Process, World, may_take_down, preparation};
+use crate::{Blocker, Contents, Incarnation, Process, Step, Trial, Trials, World, may_take_down};
 
 fn unreadable(member: &mut Incarnation) {
     member.data.contents = Contents::Unreadable("permission denied".into());
@@ -11,8 +11,18 @@ fn terminating(member: &mut Incarnation) {
     member.data.contents = Contents::Terminating;
 }
 
-fn refused(member: &mut Incarnation) {
-    member.unprepared.restart = Some("Secret demo-x does not exist".into());
+/// Returns a world in which only the changes with a result have been tried.
+fn strict(world: World) -> World {
+    world.with(|world| world.trials = Trials::default())
+}
+
+/// Lets the trials that the planner asks for pass.
+fn passed(mut world: World) -> World {
+    for step in world.decide().steps() {
+        let Step::Try { name, change } = step.clone() else { panic!("{step:?}") };
+        world.trials.finished.push(Trial { member: name, change: *change, result: Ok(()) });
+    }
+    world
 }
 
 fn all(change: fn(&mut Incarnation)) -> World {
@@ -52,7 +62,7 @@ fn members_on_terminating_pvcs_are_moved_and_never_restarted() {
 
 #[test]
 fn a_failed_trial_stops_an_update_but_no_repair() {
-    let stopped = || all(outdated).change(3, refused);
+    let stopped = || all(outdated).refused(3, "Secret demo-x does not exist");
     check([
         ("another member would be first", stopped(), "wait"),
         ("the member is already drained", stopped().drained(3), "Undrain 3"),
@@ -61,16 +71,49 @@ fn a_failed_trial_stops_an_update_but_no_repair() {
     ]);
     let applied = stopped().condition("SpecApplied");
     assert!(applied.reason == "RolloutStopped" && applied.message.contains("Secret demo-x"), "{applied:?}");
-    let trials = |world: World| preparation::due(&world, second(NOW)).len();
-    assert_eq!([trials(cluster(3, 3)), trials(all(outdated)), trials(all(outdated).emptied(2))], [0, 3, 0]);
+}
+
+#[test]
+fn a_voter_stops_only_after_the_trial_of_exactly_that_change() {
+    let update = || strict(all(outdated));
+    let edited = |world: World| world.with(|world| world.desired.options.snapshot_count = Some(7));
+    let upgrade = cluster(3, 3).with(|world| world.desired.version = "3.7.5".parse().unwrap());
+    check([
+        ("nothing is due", strict(cluster(3, 3)), "settled"),
+        ("an update is due", update(), "Try 2, Try 1, Try 3"),
+        ("the trials have passed", passed(update()), "Drain 2"),
+        ("the spec has changed since", edited(passed(update())), "Try 2, Try 1, Try 3"),
+        ("the member is drained", update().drained(3), "Try 3, Try 1, Try 2"),
+        ("a restart is requested", strict(cluster(3, 3)).change(2, requested), "Try 2"),
+        ("an upgrade is not prepared yet", strict(upgrade), "Try 2, Try 1, Try 3"),
+        ("a repair comes first", update().dead(2).emptied(2), "Remove 2"),
+        ("a member has exited once", update().dead(2), "Try 2"),
+        ("the update would keep it down", update().dead(2).refused(2, "a wrong flag"), "Start 2"),
+        ("it fails with its own template", update().exited(2, 3, 100, ""), "Renew 2"),
+    ]);
+}
+
+fn requested(member: &mut Incarnation) {
+    member.restart_requested = Some(ago(1));
 }
 
 #[test]
 fn the_status_says_why_an_unhealthy_member_is_not_restarted() {
-    let hung = cluster(3, 3).change(2, unready).change(2, |member| {
-        (member.restart_requested, member.unprepared.restart) = (Some(ago(1)), Some("no room".into()));
-    });
-    hung.waits_for("it could not start again: no room");
+    let hung = cluster(3, 3).change(2, unready).change(2, requested).refused(2, "no room");
+    hung.waits_for("would fail: no room");
+}
+
+#[test]
+fn deleting_a_pvc_with_its_pod_wastes_no_successor() {
+    let deleted = |seconds| {
+        let world = cluster(3, 3).with(|world| world.policy = crate::Policy::kubernetes());
+        world.change(2, terminating).change(2, |member| member.lost_since = Some(ago(seconds)))
+    };
+    check([
+        ("the Pod may follow", deleted(1), "wait"),
+        ("the Pod stays", deleted(5), "Reserve 4"),
+        ("the Pod follows late", deleted(5).successor(None).dead(2).emptied(2), "Remove 2"),
+    ]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! What is known about a member's data. Only proof of absence or of damage justifies giving the data up.
 
+use crate::evidence::Integrity;
+
 /// The state of a member's data directory, and whether it is expected to hold data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Data {
@@ -15,6 +17,8 @@ pub struct Data {
 pub enum Contents {
     /// Both exist.
     Present,
+    /// Both exist, and etcd has crashed on them under an observer that inspects the files.
+    Inspected(Integrity),
     /// Both exist, but the database file ends before its last page.
     Truncated,
     /// At least one is proven not to exist.
@@ -33,12 +37,23 @@ impl Data {
 
     /// Returns whether the data is known to exist. The opposite is not [`Self::is_absent`].
     pub fn is_present(&self) -> bool {
-        matches!(self.contents, Contents::Present | Contents::Truncated | Contents::Terminating)
+        matches!(
+            self.contents,
+            Contents::Present | Contents::Inspected(_) | Contents::Truncated | Contents::Terminating
+        )
     }
 
     /// Returns whether the data is proven not to exist.
     pub fn is_absent(&self) -> bool {
         self.contents == Contents::Absent
+    }
+
+    /// Returns the result of the inspection after a crash.
+    pub fn integrity(&self) -> Option<Integrity> {
+        match self.contents {
+            Contents::Inspected(integrity) => Some(integrity),
+            _ => None,
+        }
     }
 
     pub(crate) fn is_truncated(&self) -> bool {
@@ -53,7 +68,7 @@ impl Data {
     /// Returns why a member could not start again on its data, although that data is not lost.
     pub fn risk(&self) -> Option<String> {
         match &self.contents {
-            Contents::Present | Contents::Truncated | Contents::Absent => None,
+            Contents::Present | Contents::Inspected(_) | Contents::Truncated | Contents::Absent => None,
             Contents::Unreadable(error) => Some(format!("its data is unreadable: {error}")),
             Contents::Terminating => {
                 Some("its PVC is being deleted, and its data lasts only as long as its Pod".into())

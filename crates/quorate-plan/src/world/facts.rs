@@ -1,6 +1,10 @@
 //! The facts behind the messages that a platform reports. Rules match on these types, and only display the messages.
 
-use crate::name::MemberName;
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use crate::name::{MemberId, MemberName};
 
 /// Where the members run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,11 +73,31 @@ pub enum Blocker {
     RoomTakenBy(MemberName),
 }
 
-/// What the platform found missing when it [tried a change](crate::preparation) of a running member.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Unprepared {
-    /// Why the member would not start again.
-    pub restart: Option<String>,
-    /// Why a successor would not start in the member's place.
-    pub replacement: Option<String>,
+/// The state of a member's settings that change without a restart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct InPlace {
+    /// The change that the member has yet to receive.
+    pub due: Option<InPlaceChange>,
+    /// When the last such change took effect. While the platform is still applying it, this is the present.
+    pub changed: Option<Timestamp>,
+}
+
+/// What a change without a restart does, in order of rising risk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InPlaceChange {
+    /// It only adds CPU or memory.
+    MoreResources,
+    /// It changes labels or annotations, on which the member's network may depend.
+    Metadata,
+    /// It takes CPU or memory away.
+    FewerResources,
+}
+
+/// A member that rejected a membership change for the time being.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Deferral {
+    /// The member that received the request.
+    pub by: MemberId,
+    /// The peers to which that member reports a connection.
+    pub active_peers: BTreeSet<MemberId>,
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     data::Data,
-    facts::{Blocker, Drift, Unprepared},
+    facts::{Blocker, Drift, InPlace},
     report::Report,
     resources::Resources,
 };
@@ -57,8 +57,8 @@ pub struct Incarnation {
     pub unready_since: Option<Timestamp>,
     /// The state of the data directory.
     pub data: Data,
-    /// What keeps a pending change from taking the member down.
-    pub unprepared: Unprepared,
+    /// The changes that need no restart.
+    pub in_place: InPlace,
     /// Whether the platform restarts the member on its own when it exits. If so, the planner requests only
     /// the first start, and recreates the member when the spec changes.
     pub supervised: bool,
@@ -85,7 +85,7 @@ pub struct Incarnation {
     pub shrinks_to: Option<u64>,
     /// Whether a successor should take over the member's address, because clients may know no other.
     pub keeps_address: bool,
-    /// When the loss of the member's data was first observed, if known.
+    /// When the loss of the member's data, or before that the deletion of its PVC, was first observed, if known.
     pub lost_since: Option<Timestamp>,
     /// Set while the member is drained.
     pub draining: Option<Draining>,
@@ -244,7 +244,7 @@ impl Incarnation {
             supervised: false,
             supervisor_responded: false,
             blocker: None,
-            unprepared: Unprepared::default(),
+            in_place: InPlace::default(),
             resources: Resources::default(),
             unready_since: None,
             drift: None,
@@ -310,7 +310,7 @@ impl Incarnation {
                 _ => EMPTY.into(),
             });
         }
-        evidence::of_damage(self.data.is_truncated(), self.crash_loop_log()?)
+        evidence::of_damage(self.data.is_truncated(), self.data.integrity(), self.crash_loop_log()?)
     }
 
     /// Returns whether the member was created on a previous cluster's volume.

@@ -12,6 +12,7 @@ mod record;
 mod report;
 mod resources;
 mod time;
+mod trials;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,12 +28,13 @@ pub use self::{
     attempts::{Attempts, FailedMember, Failure},
     data::{Contents, Data},
     desired::Desired,
-    facts::{Blocker, Drift, DriftCause, PlatformKind, Unprepared},
+    facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
     incarnation::{Admission, ClusterState, Draining, Incarnation, MemberTemplate, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
     resources::{Eviction, Resources, Shortage, Space, Stall},
     time::{CLOCKS_DIFFER, elapsed},
+    trials::{Change, Trial, Trials},
 };
 use super::{
     auth::AuthStore,
@@ -105,6 +107,10 @@ pub struct World {
     pub attempts: Option<Attempts>,
     /// Why the switch to a new CA has just failed. Until the next attempt, other changes take their turn.
     pub failed_switch: Sides<Option<String>>,
+    /// The changes that the platform has recently tried.
+    pub trials: Trials,
+    /// The member that has just deferred a membership change.
+    pub deferral: Option<Deferral>,
     /// The timeouts and thresholds.
     pub policy: Policy,
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use quorate_plan::{ClusterState, MemberName, MemberTemplate, Sides, Step, Transport};
+use quorate_plan::{ClusterState, Deferral, MemberName, MemberTemplate, Sides, Step, Transport};
 
 use crate::{
     etcd::{Change, Etcd, Pending},
@@ -97,6 +97,9 @@ impl Model {
                 });
                 Ok(Ok(()))
             }
+            Step::Try { .. } => Ok(Ok(())),
+            Step::UpdateInPlace { name } => Ok(self.update_in_place(name)),
+            Step::Reconnect { name, .. } => Ok(self.reconnect(name)),
             Step::Snapshot { name, to } => Ok(self.begin_snapshot(name, *to)),
             Step::EnableDowngrade { to } => Ok(self.enable_downgrade(*to)),
             Step::AdvanceLog => Ok(self.advance_log()),
@@ -283,6 +286,14 @@ impl Model {
                 self.coverage.hit("add: refused, unhealthy cluster");
             }
             return Err(refusal);
+        }
+        if let Some(inactive) = self.inactive.filter(|inactive| *inactive != uid && etcd.voter(*inactive))
+            && matches!(change, Change::Add { .. })
+        {
+            let active = etcd.entries.iter().filter(|entry| entry.uid != inactive);
+            self.deferral =
+                Some(Deferral { by: id_of(uid), active_peers: active.map(|entry| entry.id).collect() });
+            return Err("unhealthy cluster");
         }
         if etcd.pending.is_some() {
             return Err("request timed out");

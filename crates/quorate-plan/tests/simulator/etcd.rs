@@ -224,6 +224,7 @@ impl Model {
             self.supervise();
             self.boot();
             self.apply_lasting_fault();
+            self.apply_settings();
             self.keep_snapshots();
             if let Some(mut etcd) = self.etcd.take() {
                 let result = self.tick_etcd(&mut etcd, slice);

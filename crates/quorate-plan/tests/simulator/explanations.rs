@@ -14,6 +14,10 @@ const INVARIANTS: &[(&str, &str)] = &[
     ("leadership is handed over first", "a serving leader is neither removed nor stopped"),
     ("clients are told first", "a voter is drained for the policy's `drain` time before it is taken down"),
     ("a pause between two", "two disruptions are at least the policy's `settle` time apart"),
+    (
+        "no restart without a trial",
+        "a serving voter restarts only after a trial of that exact change has passed",
+    ),
     ("one disruptive step", "a decision takes down at most one member"),
     ("one membership change", "a decision makes at most one membership change, and changes never overlap"),
     ("messages decide nothing", "the decision and the status are the same if every message is random text"),

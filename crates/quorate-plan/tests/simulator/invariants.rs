@@ -2,8 +2,8 @@
 //! planner.
 
 use quorate_plan::{
-    Admission, ClusterState, Data, Decision, Incarnation, Listed, Membership, ProbeError, Scheme, Side, Step,
-    World, certificates::Source, quorum, transport::Listen,
+    Admission, Change, ClusterState, Data, Decision, Incarnation, Listed, Membership, ProbeError, Scheme,
+    Side, Step, World, certificates::Source, quorum, transport::Listen,
 };
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
 };
 
 pub const ON_PROOF: &str = "data is given up only on proof";
+pub const TRIED: &str = "no restart without a trial";
 
 #[derive(Debug)]
 pub struct Violation {
@@ -42,7 +43,11 @@ pub fn decision(world: &World, decision: &Decision) -> Result<(), Violation> {
     // Before the cluster has formed, there is nothing to disrupt.
     let formed = world.record.cluster_id.is_some();
     let disrupts = |step: &&Step| match step {
-        Step::Stop { .. } | Step::Remove { .. } | Step::MoveLeader { .. } => true,
+        Step::Stop { .. }
+        | Step::Remove { .. }
+        | Step::MoveLeader { .. }
+        | Step::UpdateInPlace { .. }
+        | Step::Reconnect { .. } => true,
         Step::Recreate { .. } => formed,
         _ => false,
     };
@@ -174,6 +179,24 @@ pub fn step(model: &Model, world: &World, from: i64, step: &Step) -> Result<(), 
     }
 }
 
+/// Checks that a member that serves in a confirmed cluster restarts only after that exact change has passed its trial.
+pub fn tried(world: &World, step: &Step) -> Result<(), Violation> {
+    let serves = |member: &&Incarnation| {
+        member.name.0 == step.member()
+            && member.running()
+            && member.report.as_ref().is_some_and(|report| report.ready)
+    };
+    let change = match (step, world.incarnations.iter().find(serves), &world.membership) {
+        (Step::Stop { .. }, Some(member), Membership::Known(_)) => Change::Restart(member.template()),
+        (Step::Recreate { recipe, .. }, Some(_), Membership::Known(_)) => Change::Restart((**recipe).clone()),
+        _ => return Ok(()),
+    };
+    let mut passed = world.trials.finished.iter().filter(|trial| trial.result.is_ok());
+    require(passed.any(|trial| trial.member.0 == step.member() && trial.change == change), TRIED, || {
+        format!("{step:?}")
+    })
+}
+
 /// Returns the members that are in etcd's member list.
 pub fn members(model: &Model) -> impl Iterator<Item = &SimMember> {
     let listed =
@@ -260,6 +283,7 @@ pub fn state(model: &Model) -> Result<(), Violation> {
     let crashes = |member: &SimMember| {
         is_bad(&member.options)
             || member.pod.never_ready()
+            || model.in_place.is_harmful(member)
             || (!member.joined && model.startup_error(member).is_some())
     };
     let bad = |uid: u32| model.member_by_uid(uid).is_some_and(|member| !member.lost() && crashes(member));
@@ -302,7 +326,7 @@ pub fn converged(model: &Model) -> Result<(), String> {
         if member.options != model.desired.options || member.version != model.desired.version {
             return Err(format!("{} has other options or another version than the spec", member.name));
         }
-        if model.drift(member).is_some() {
+        if model.drift(member).is_some() || model.in_place.observe(member).due.is_some() {
             return Err(format!("{} has another podTemplate than the spec says", member.name));
         }
         if member.storage != model.storage && model.desired.replaces_misplaced {

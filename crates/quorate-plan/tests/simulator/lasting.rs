@@ -1,9 +1,6 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
-use quorate_plan::{
-    Contents, Incarnation, Process, World,
-    preparation::{self, Change},
-};
+use quorate_plan::{Change, Contents, Incarnation, Process, Ruling, Step, Trial, Trials, World, apply_rules};
 
 use crate::model::{Model, SimMember, at};
 
@@ -29,7 +26,8 @@ pub enum Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
     UnreadableIsAbsent,
-    NoTrials,
+    BlindTrials,
+    UntriedIsPassed,
     ForgetsAttempts,
     NoGate,
 }
@@ -121,20 +119,30 @@ impl Model {
         member
     }
 
-    /// Adds the failed trials to an observation, as the reconciler does.
-    pub fn run_trials(&self, world: &mut World) {
-        if self.lasting.is_none() || self.has_flaw(Flaw::NoTrials) {
-            return;
+    /// Calls the planner, and runs the trials that it asks for, as the reconciler does.
+    pub fn decide(&self, world: &mut World) -> Ruling {
+        if self.has_flaw(Flaw::UntriedIsPassed) {
+            world.trials = Trials::waived();
         }
-        for (member, change) in preparation::due(&world.clone(), at(self.now)) {
-            let index = self.index(&member.name).unwrap();
-            let uid = match change {
-                Change::Restart(_) => self.members[index].uid,
-                Change::Replace(_) => self.next_uid,
-            };
-            if let Some(error) = self.fault_of(uid).and_then(Fault::start_error) {
-                change.refuse(&mut world.incarnations[index], error.into());
+        loop {
+            let ruling = apply_rules(world, at(self.now));
+            let trials: Vec<_> =
+                ruling.decision.steps().iter().filter_map(|step| self.run_trial(step)).collect();
+            if trials.is_empty() {
+                return ruling;
             }
+            world.trials.finished.extend(trials);
         }
+    }
+
+    fn run_trial(&self, step: &Step) -> Option<Trial> {
+        let Step::Try { name, change } = step.clone() else { return None };
+        let uid = match *change {
+            Change::Restart(_) => self.members[self.index(&name)?].uid,
+            Change::Replace(_) => self.next_uid,
+        };
+        let error =
+            self.fault_of(uid).and_then(Fault::start_error).filter(|_| !self.has_flaw(Flaw::BlindTrials));
+        Some(Trial { member: name, change: *change, result: error.map_or(Ok(()), |error| Err(error.into())) })
     }
 }

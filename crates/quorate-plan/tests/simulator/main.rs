@@ -10,7 +10,8 @@
 //! * HashKV is modeled only by its result: a comparison reports a divergence, or is inconclusive if a voter
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.
-//! * Only `waits.rs`, `moves.rs` and `sweep.rs` have machines, and only `sweep.rs` has failing disks and trials.
+//! * Only `waits.rs`, `moves.rs` and `sweep.rs` have machines, and only `sweep.rs` has failing disks. A trial finds
+//!   only those faults, so that bad options still test how an update stops.
 //! * Rolled-back data directories, alarms, external certificates, authentication and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
@@ -34,6 +35,7 @@ mod etcd;
 mod expiry;
 mod explanations;
 mod faults;
+mod in_place;
 mod invariants;
 mod lasting;
 mod log;

@@ -44,11 +44,11 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     let desired = &mut world.desired;
     all.extend([&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit].into_iter().flatten());
     all.extend(&mut world.restored);
+    all.extend(world.trials.finished.iter_mut().filter_map(|trial| trial.result.as_mut().err()));
     all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));
     let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());
     for member in world.incarnations.iter_mut().chain(successor) {
         all.extend(member.closed.iter_mut().chain(&mut member.misplaced));
-        all.extend(member.unprepared.restart.iter_mut().chain(&mut member.unprepared.replacement));
         if let Contents::Unreadable(error) = &mut member.data.contents {
             all.push(error);
         }

@@ -4,9 +4,10 @@ use std::{collections::HashSet, fmt::Write as _};
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Admission, Attempts, ClusterId, ClusterSize, Data, Desired, Draining, EtcdOptions, EtcdVersion,
-    Incarnation, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
+    Admission, Attempts, ClusterId, ClusterSize, Contents, Data, Deferral, Desired, Draining, EtcdOptions,
+    EtcdVersion, Incarnation, MemberId, MemberName, Policy, Process, Record, Report, Sides, Transport,
     certificates::{Certificates, LeafFacts, Source},
+    evidence::Integrity,
 };
 
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
     coverage::Coverage,
     etcd::Etcd,
     expiry::{Expiry, RenewalBlocked},
+    in_place::Settings,
     lasting::Lasting,
     log::Log,
     machines::Machines,
@@ -142,6 +144,10 @@ pub struct Model {
     pub comparisons: Comparisons,
     pub lasting: Option<Lasting>,
     pub attempts: Option<Attempts>,
+    pub in_place: Settings,
+    /// The UID of a follower that etcd has marked as inactive, although it is serving.
+    pub inactive: Option<u32>,
+    pub deferral: Option<Deferral>,
     /// Whether each decision is repeated with random messages. Doing so for every seed would double the run time.
     pub checks_messages: bool,
     pub next_uid: u32,
@@ -228,6 +234,9 @@ impl Model {
             comparisons: Comparisons::default(),
             lasting: None,
             attempts: None,
+            in_place: Settings::default(),
+            inactive: None,
+            deferral: None,
             next_uid: 1,
             coverage: Coverage::default(),
             trace: traced.then(String::new),
@@ -285,16 +294,19 @@ impl Model {
             data: match self.is_cut_off() {
                 // While the members are unreachable, only what has been recorded is known.
                 true => Data::known(member.started && self.formed.is_some(), member.started),
+                false if member.corrupt && member.has_data && member.exits >= 2 && !member.running() => {
+                    Data { started: member.started, contents: Contents::Inspected(Integrity::CorruptLog) }
+                }
                 false => Data::known(member.started, member.has_data),
             },
             supervised: self.supervised,
-            supervisor_responded: false,
+            supervisor_responded: self.in_place.is_edited(),
             server_only: false,
             blocker: None,
             resources: Default::default(),
             unready_since: match member.process {
                 State::Running { since } if self.supervised && !member.served => Some(at(since)),
-                _ => self.unready(member).map(at),
+                _ => self.unready(member).or(self.in_place.unready_since(member, self.now)).map(at),
             },
             drift: self.drift(member),
             ephemeral: false,
@@ -306,7 +318,7 @@ impl Model {
             awaits_service: false,
             active_peers: None,
             on_cloud_node: false,
-            unprepared: Default::default(),
+            in_place: self.in_place.observe(member),
             lost_since: None,
             draining: member.draining.map(at).map(Draining::seen),
             returned: member.returned.max(member.pod.returned(self.now)).map(at),

@@ -22,18 +22,18 @@ impl Model {
         self.coverage.passes += 1;
         self.renew_leaves();
         self.reschedule();
-        let (world, from) = self.observe()?;
+        let (mut world, from) = self.query()?;
         self.compare_data(&world);
-        if self.checks_messages && mutation.is_none() {
-            messages::check(&world, at(self.now))?;
-        }
-        let distorted = mutation.map(|mutation| {
+        let mut distorted = mutation.map(|mutation| {
             let mut observed = world.clone();
             mutation.before(&mut observed, at(self.now));
             observed
         });
+        let Ruling { rule, mut decision } = self.decide(distorted.as_mut().unwrap_or(&mut world));
+        if self.checks_messages && mutation.is_none() {
+            messages::check(&world, at(self.now))?;
+        }
         let observed = distorted.as_ref().unwrap_or(&world);
-        let Ruling { rule, mut decision } = plan::apply_rules(observed, at(self.now));
         if let Some(mutation) = mutation {
             mutation.after(&mut decision, &world);
         }
@@ -66,6 +66,9 @@ impl Model {
             }
             if seen {
                 invariants::step(self, &world, from, step)?;
+            }
+            if mutation.is_none() {
+                invariants::tried(&world, step)?;
             }
             let result = self.execute(step)?;
             self.coverage.steps += 1;
@@ -118,8 +121,14 @@ impl Model {
         }
     }
 
-    /// Returns the observed state, and the time of its oldest part.
+    /// Returns the observed state with the results of trials, and the time of its oldest part.
     pub fn observe(&mut self) -> Result<(World, i64), Violation> {
+        let (mut world, from) = self.query()?;
+        self.decide(&mut world);
+        Ok((world, from))
+    }
+
+    fn query(&mut self) -> Result<(World, i64), Violation> {
         let mut from = self.now;
         self.refresh_health();
         let membership = self.member_list();
@@ -158,7 +167,7 @@ impl Model {
             let observed = self.through_fault(member, self.incarnation(member, report));
             incarnations.push(self.through_machine(member, observed));
         }
-        let mut world = World {
+        let world = World {
             orphaned_volumes: Vec::new(),
             successor: None,
             old: Vec::new(),
@@ -178,6 +187,8 @@ impl Model {
             rejected_logins: [].into(),
             attempts: self.attempts.clone(),
             failed_switch: Default::default(),
+            trials: Default::default(),
+            deferral: self.deferral.clone(),
             membership,
             certificates: self.observed_certificates(),
             divergence: self.comparisons.known.clone(),
@@ -186,7 +197,6 @@ impl Model {
             domain: None,
             policy: self.policy,
         };
-        self.run_trials(&mut world);
         Ok((world, from))
     }
 

@@ -9,6 +9,7 @@ use quorate_plan::{
 };
 
 use crate::{
+    in_place::Setting,
     invariants::{self, Violation, require},
     lasting::{Fault, Flaw, Lasting},
     machines::Silence,
@@ -35,6 +36,9 @@ enum Operation {
     ScaleOut,
     ScaleIn,
     RollingUpdate,
+    UpdateInPlace,
+    /// A scale-out while etcd has marked a follower as inactive.
+    Reconnection,
     CertificateChange,
     Move,
     Restore,
@@ -56,9 +60,19 @@ fn cells() -> Vec<Cell> {
     use {Fault::*, Operation::*, PlatformKind::*};
     let mut cells = Vec::new();
     for platform in [Hosts, Kubernetes, Local] {
-        for operation in
-            [Create, ScaleOut, ScaleIn, RollingUpdate, CertificateChange, Move, Restore, Adoption, Uninstall]
-        {
+        for operation in [
+            Create,
+            ScaleOut,
+            ScaleIn,
+            RollingUpdate,
+            CertificateChange,
+            Move,
+            Restore,
+            Adoption,
+            Uninstall,
+            UpdateInPlace,
+            Reconnection,
+        ] {
             for fault in [
                 PermissionDenied,
                 IoError,
@@ -76,6 +90,7 @@ fn cells() -> Vec<Cell> {
         }
     }
     cells.retain(|cell| match cell.fault {
+        _ if cell.operation == UpdateInPlace => cell.platform == Kubernetes,
         MachineDown => cell.platform != Local,
         TerminatingPvc => cell.platform == Kubernetes && cell.operation != Create,
         _ => true,
@@ -92,6 +107,11 @@ impl Cell {
             Operation::ScaleOut => model.desired.size = ClusterSize::new(5).unwrap(),
             Operation::ScaleIn => model.desired.size = ClusterSize::new(3).unwrap(),
             Operation::RollingUpdate => model.desired.options = good_options(0),
+            Operation::UpdateInPlace => model.in_place.edit(Setting::Label(1)),
+            Operation::Reconnection => {
+                model.mark_follower_inactive();
+                model.desired.size = ClusterSize::new(5).unwrap();
+            }
             Operation::CertificateChange => model.desired.rotate = Some(at(model.now)),
             Operation::Move => model.members[model.rng.below(3)].replace_requested = true,
             Operation::Adoption => model.storage += 1,
@@ -282,8 +302,9 @@ fn every_flaw_is_caught() {
             false,
             invariants::ON_PROOF,
         ),
-        (Flaw::NoTrials, Operation::RollingUpdate, Fault::MissingSecret, true, KEEPS_VOTERS),
-        (Flaw::NoTrials, Operation::Adoption, Fault::FullDisk, true, KEEPS_COPIES),
+        (Flaw::BlindTrials, Operation::RollingUpdate, Fault::MissingSecret, true, KEEPS_VOTERS),
+        (Flaw::BlindTrials, Operation::Adoption, Fault::FullDisk, true, KEEPS_COPIES),
+        (Flaw::UntriedIsPassed, Operation::RollingUpdate, Fault::BlockedPeers, true, invariants::TRIED),
         (Flaw::ForgetsAttempts, Operation::ScaleOut, Fault::BadNewDisks, true, BOUNDED),
         (Flaw::NoGate, Operation::Uninstall, Fault::MachineDown, false, KEEPS_QUORUM),
     ] {

@@ -10,6 +10,7 @@ pub enum Operation {
     ScaleOut,
     ScaleIn,
     RollingUpdate,
+    UpdateInPlace,
     CertificateChange,
     Move,
     Restore,
@@ -68,9 +69,18 @@ impl Cell {
     pub fn shuffled(seed: u64) -> Vec<Self> {
         use {Fault::*, Operation::*};
         let mut cells = Vec::new();
-        for operation in
-            [Create, ScaleOut, ScaleIn, RollingUpdate, CertificateChange, Move, Restore, Adoption, Uninstall]
-        {
+        for operation in [
+            Create,
+            ScaleOut,
+            ScaleIn,
+            RollingUpdate,
+            UpdateInPlace,
+            CertificateChange,
+            Move,
+            Restore,
+            Adoption,
+            Uninstall,
+        ] {
             for fault in [
                 PermissionDenied,
                 IoError,

@@ -1,6 +1,10 @@
 //! Files that are unreadable, missing or damaged, and installations that get in each other's way.
 
-use quorate_test::hosts::{Hosts, MEMBERS, assert_refused, succeeded};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use quorate_test::{
+    corruption::branch_children,
+    hosts::{Hosts, MEMBERS, assert_refused, succeeded},
+};
 
 use super::processes;
 use crate::RATE;
@@ -15,7 +19,7 @@ fn only_data_that_is_proven_damaged_is_given_up() {
 
     let invalid = "size: 3, etcd: {extraArgs: {no-such-flag: x}}";
     assert_refused(&hosts.try_up(invalid, 3, 1), 5, "");
-    hosts.wait_for_message("etcd rejects its flags");
+    hosts.wait_for_message("etcd exits in a trial");
     hosts.up("size: 3", 3);
     hosts.sh(2, &format!("chown root {database}"));
     hosts.succeed(&["restart", "host2"]);
@@ -42,6 +46,20 @@ fn only_data_that_is_proven_damaged_is_given_up() {
     hosts.sh(3, &format!("kill -STOP {}; truncate -s 16384 {database}", before[2]));
     reboot(3);
     hosts.wait("the damaged member is replaced", |status| {
+        status.is("Ready") && status.members.iter().all(|member| member.name != damaged)
+    });
+
+    let damaged = hosts.member_on(2).name;
+    hosts.sh(2, &format!("kill -STOP {}", processes(&hosts)[1]));
+    let bytes = BASE64_STANDARD.decode(hosts.sh(2, &format!("base64 -w0 {database}"))).unwrap();
+    for (first, second) in branch_children(&bytes) {
+        hosts.sh(
+            2,
+            &format!("set {database}; dd if=$1 of=$1 bs=1 count=8 skip={first} seek={second} conv=notrunc"),
+        );
+    }
+    reboot(2);
+    hosts.wait("the member with a damaged branch page is replaced", |status| {
         status.is("Ready") && status.members.iter().all(|member| member.name != damaged)
     });
     hosts.finish_load("unreadable and damaged data");

@@ -44,6 +44,7 @@ impl Subject for Cluster {
 
     fn exclusion(Cell { operation, fault, scope }: Cell) -> Option<&'static str> {
         match (fault, operation, scope) {
+            (_, Operation::UpdateInPlace, _) => Some("only Pods are updated in place"),
             (Fault::AdmissionRefusal, ..) => Some("hosts have no admission control"),
             (Fault::OtherUser, ..) => Some("only the agent writes a member's files"),
             (
@@ -159,6 +160,7 @@ impl Subject for Cluster {
         match self.cell.operation {
             Operation::Create => up("size: 3", ""),
             Operation::Adoption => up("size: 3, bootstrap: {adopt: true}", ""),
+            Operation::UpdateInPlace => unreachable!("the operation is excluded"),
             Operation::RollingUpdate => up("size: 3, etcd: {snapshotCount: 4321}", ""),
             Operation::CertificateChange => up(
                 "size: 3, tls: {rotationWindow: 2s}",

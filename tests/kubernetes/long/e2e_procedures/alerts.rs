@@ -42,7 +42,8 @@ fn diagnose_a_healthy_cluster(site: &Site) {
 fn repair_a_member(site: &Site) {
     const DOWN: &str = "troubleshooting/README#find-out-why-a-member-is-down";
     const REPORT: &str = "troubleshooting/README#report-a-bug";
-    site.patch("etcd: {extraArgs: {max-txn-opps: '512'}}");
+    // A flag gets past the trial only together with another change of the Pod.
+    site.patch("etcd: {extraArgs: {max-txn-opps: '512'}}\nimagePullPolicy: Never");
     site.wait_for_reason("SpecApplied", "RolloutStopped");
     site.wait("the crash loop is reported", |status| {
         status.condition("Degraded").is_some_and(|found| found.message.contains("times in a row"))
@@ -56,7 +57,7 @@ fn repair_a_member(site: &Site) {
     assert!(terminal.step("troubleshooting/README#a-change-is-stuck", "explain").contains(&member));
     terminal.run(REPORT);
     terminal.step(REPORT, "tar -x");
-    site.patch("etcd: {extraArgs: null}");
+    site.patch("etcd: {extraArgs: null}\nimagePullPolicy: null");
     site.wait_healthy();
     terminal.step(DOWN, "quorate replace");
     assert!(!site.home.names().contains(&member));

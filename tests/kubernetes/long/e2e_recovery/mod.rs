@@ -97,11 +97,7 @@ fn the_advice_completes_a_restore_and_a_recovery_under_a_pvc_quota() {
 
     // Now the last member needs the room of the PVC that the first member has mounted.
     namespace.kubectl.must(&["delete", "quota", "team"], "");
-    // Between the deletions of the PVCs and of the Pods, a rescue would create another PVC.
-    namespace.apply("demo", "size: 3\npaused: true");
-    namespace.wait("demo", "paused", |status| status.is("Paused"));
     namespace.delete_all_with_data(&namespace.names()[1..]);
-    namespace.apply("demo", "size: 3");
     limit(&namespace, "persistentvolumeclaims", 4);
     wait_for_prompt(&namespace, &["will be recovered"]);
     assert_eq!(run(&namespace, &["recover", "--yes", "--timeout=1s"]).0, Some(5));

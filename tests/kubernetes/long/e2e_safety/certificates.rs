@@ -33,7 +33,7 @@ fn without_any_secret_no_pod_is_deleted_and_the_advice_works() {
     let lost = ["False AuthorityLost", &secret, "spec.bootstrap.adopt"];
     wait_for(&namespace, "CertificatesReady", &lost);
     namespace.apply("demo", DISABLED);
-    wait_for(&namespace, "Progressing", &["could not start again: cannot create Secret demo-"]);
+    wait_for(&namespace, "Progressing", &["would fail: cannot create Secret demo-"]);
     linger();
     wait_for(&namespace, "CertificatesReady", &lost);
     assert_eq!(namespace.pod_uids(), pods);

@@ -284,6 +284,10 @@ impl Subject for Cluster {
             Operation::Create | Operation::ScaleIn => self.apply(3, ""),
             Operation::ScaleOut => self.apply(5, ""),
             Operation::RollingUpdate => self.apply(3, "etcd: {snapshotCount: 5000}"),
+            Operation::UpdateInPlace => self.kubectl(concat!(
+                r#"patch etcd demo --type=json --patch=[{"op":"add","path":"/spec/podTemplate/metadata","value":{"labels":{"a":"b"}}},"#,
+                r#"{"op":"add","path":"/spec/podTemplate/spec/containers/0/resources","value":{"requests":{"cpu":"20m","memory":"200Mi"}}}]"#
+            )),
             Operation::CertificateChange => self.quorate("rotate-certificates")?,
             Operation::Move => self.kubectl(&format!(
                 "annotate etcdmember {} quorate.dev/replace-requested=true",

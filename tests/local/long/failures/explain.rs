@@ -17,6 +17,6 @@ fn a_failed_trial_is_explained() {
     });
     let explained: Value = serde_json::from_str(&up.succeed(&["explain", "-o", "json"])).unwrap();
     assert_eq!(explained["decision"], "Wait", "{explained:#}");
-    assert!(explained["reason"].to_string().contains("etcd rejects its flags"), "{explained:#}");
+    assert!(explained["reason"].to_string().contains("etcd exits in a trial"), "{explained:#}");
     assert_eq!(up.status().ready_members, 3);
 }

@@ -74,9 +74,11 @@ impl SnapshotStatus {
     }
 }
 
-/// Creates a fake etcd binary that reports `version` and exits immediately when started.
+/// Creates an etcd binary that reports `version` and passes its trial, but crashes on a member's data.
 fn broken(dir: &tempfile::TempDir, version: &str) -> Binary {
-    fake_etcd(dir, version, "echo 'panic: not today' >&2\nexit 1")
+    let trial =
+        format!("case $* in *--name=trial*) exec {} \"$@\" ;; esac", binary(Minor::V3_6).path.display());
+    fake_etcd(dir, version, &format!("{trial}\necho 'panic: not today' >&2\nexit 1"))
 }
 
 #[test]

@@ -110,7 +110,9 @@ impl Local {
             Operation::Uninstall => !self.machine.up.dir().join("record.yaml").exists(),
             Operation::Adoption => at("BothServe")(status),
             _ if !is_whole => false,
-            Operation::RollingUpdate => status.observed_generation > self.before.observed_generation,
+            Operation::RollingUpdate | Operation::UpdateInPlace => {
+                status.observed_generation > self.before.observed_generation
+            }
             Operation::CertificateChange => {
                 authority(status) != authority(&self.before)
                     && authority(status).is_some_and(|(_, step)| step.is_none())
@@ -148,6 +150,7 @@ impl Subject for Local {
     fn exclusion(Cell { operation, fault, scope }: Cell) -> Option<&'static str> {
         use Operation::{Adoption, Create, RollingUpdate};
         match (operation, fault, scope) {
+            (Operation::UpdateInPlace, ..) => Some("only Pods are updated in place"),
             (_, Fault::AdmissionRefusal, _) => Some("only Kubernetes has admission control"),
             (_, Fault::TruncatedDatabase, Scope::All) => Some("the loss of all copies cannot be undone"),
             (Create | Adoption, Fault::TruncatedDatabase, _) => Some("a new member has no database to lose"),
@@ -231,6 +234,7 @@ impl Subject for Local {
         }
         let command = match self.cell.operation {
             Operation::Create | Operation::Adoption => return Ok(()),
+            Operation::UpdateInPlace => unreachable!("the operation is excluded"),
             Operation::RollingUpdate => {
                 self.write_spec("snapshotCount: 5000");
                 return Ok(());

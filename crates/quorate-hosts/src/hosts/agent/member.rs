@@ -17,7 +17,7 @@ use crate::{
     hosts::{
         error::{HostsError, Result},
         extras::drain_notice,
-        stored_state::{MemberEntry, StoredState},
+        stored_state::MemberEntry,
     },
     process::{ProcessError, network::Site},
 };
@@ -201,10 +201,7 @@ impl Agent {
     pub(super) async fn restart(&self, name: &MemberName, template: Option<&MemberTemplate>) -> Result<()> {
         let working = self.working.lock().await;
         self.members.stop_process(self.check_own_member(name)?).await?;
-        let site = |state: &StoredState| Some(state.site(&state.host_of(&self.id())?.spec));
-        if let (Some(template), Some(site)) =
-            (template, self.replica().and_then(|replica| site(&replica.register)))
-        {
+        if let (Some(template), Some(site)) = (template, self.desired_site()) {
             self.members.recreate(name, template).await?;
             site.network.write(&self.dir.member(name))?;
             self.members.edit_member(name, |file| file.ports.address = site.ports.address)?;
@@ -212,6 +209,12 @@ impl Agent {
         drop(working);
         self.wake.notify_one();
         Ok(())
+    }
+
+    /// Returns the address and the network settings that the member gets when it is recreated.
+    pub(super) fn desired_site(&self) -> Option<Site> {
+        let replica = self.replica()?;
+        Some(replica.register.site(&replica.register.host_of(&self.id())?.spec))
     }
 
     /// Stops the member.

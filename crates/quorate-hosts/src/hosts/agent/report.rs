@@ -41,6 +41,7 @@ impl Agent {
             stall: None,
             failures: self.failures.all(),
             data_fault: None,
+            integrity: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
             runs_trials: true,
             instance: Some(self.instance.clone()),
@@ -54,9 +55,8 @@ impl Agent {
             Ok(((process, data), site, file)) => {
                 let process = match process {
                     // A new member is added to etcd only once its ports are free.
-                    Process::NotStarted => {
-                        ports::check(&site, &file.transport).map_or_else(blocked, |()| Process::NotStarted)
-                    }
+                    Process::NotStarted => ports::check(&site, &file.transport, &[])
+                        .map_or_else(blocked, |()| Process::NotStarted),
                     exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
                     other => other,
                 };
@@ -78,6 +78,7 @@ impl Agent {
         report.stall = self.members.stall(&name);
         report.space = quorate_member::space(&self.dir.member(&name).data());
         report.host.member = Some(MemberReport { name, made, process, data: (&data).into() });
+        report.integrity = data.integrity();
         report.data_fault = DataFault::of(data.contents);
         report
     }

@@ -1,7 +1,7 @@
 //! Tries a change for the leading agent, while the member keeps serving.
 
 use quorate_etcd::Endpoint;
-use quorate_plan::preparation::Change;
+use quorate_plan::Change;
 
 use super::Agent;
 use crate::hosts::{error::Result, protocol::Trial};
@@ -17,7 +17,9 @@ impl Agent {
         self.save()?;
         match trial {
             Trial::Restart(name, template) => {
-                self.members.prepare(self.check_own_member(&name)?, &Change::Restart(template))?
+                self.members
+                    .prepare(self.check_own_member(&name)?, &Change::Restart(template), self.desired_site())
+                    .await?
             }
             Trial::Successor(template, bytes) => self.members.prepare_new(&template, bytes)?,
             Trial::Authority(side, id) => {
