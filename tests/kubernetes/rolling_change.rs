@@ -81,7 +81,7 @@ fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
     outcome.assert_drained(3);
 
     let previous = namespace.pod_uids();
-    for (options, error) in WRONG_OPTIONS.iter().rev().take(2) {
+    for (options, error) in WRONG_OPTIONS.last_chunk::<2>().unwrap() {
         namespace.apply_spec("demo", &format!("size: 3\n{IN_PLAIN_TEXT}\netcd: {{{options}}}"));
         namespace.wait("demo", error, |status| {
             status.condition("SpecApplied").is_some_and(|condition| condition.message.contains(error))
