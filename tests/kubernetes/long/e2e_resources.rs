@@ -207,7 +207,7 @@ fn a_limit_that_the_containers_do_not_have_is_not_reported_as_applied() {
 fn a_mistyped_cpu_limit_reaches_one_member() {
     let namespace = cluster("quorate-mistyped", "limits: {cpu: 2}");
     let (leader, pods) = (namespace.leader(), namespace.pod_uids());
-    apply(&namespace, "limits: {cpu: 2m}");
+    apply(&namespace, "requests: {cpu: 2m}, limits: {cpu: 2m}");
     wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RolloutStopped, "1 of 3 members updated");
     // The update would go on within this time.
     std::thread::sleep(SECONDS(40));
