@@ -191,9 +191,19 @@ impl CallError {
 /// Formats an error, using the API server's own message and status code if it responded.
 fn describe(error: &kube::Error) -> String {
     match error {
+        kube::Error::Api(status) if lacks_image(status) => format!(
+            "{} ({}); the podTemplate adds a container without an image, so check its name: the operator's containers are \
+             etcd (backup in a backup Pod) and the init container guard",
+            status.message, status.code
+        ),
         kube::Error::Api(status) => format!("{} ({})", status.message, status.code),
         other => other.to_string(),
     }
+}
+
+fn lacks_image(status: &Status) -> bool {
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    causes.any(|cause| cause.reason == "FieldValueRequired" && cause.field.ends_with("].image"))
 }
 
 /// Builds the error for a failed request on an object of kind `K`. `verb` completes "failed to ...".

@@ -9,6 +9,22 @@ use serde_json::{Value, json};
 use super::{cluster, member, named, pod, render_context, with_template};
 
 #[test]
+fn a_mistyped_quantity_or_container_is_named() {
+    let template = |name: &str, memory: &str| json!({"spec": {"containers": [{"name": name, "resources": {"limits": {"memory": memory}}}]}});
+    let error = render::check(&template("etcd", "1GB")).unwrap_err();
+    assert!(error.starts_with(r#"spec.containers[0].resources.limits.memory: "1GB" is not"#), "{error}");
+    for (name, warns) in [("ectd", true), ("etcd", false)] {
+        let template = template(name, "8Gi");
+        assert_eq!(render::check(&template), Ok(()));
+        let spec = serde_json::from_value(json!({"size": 3, "podTemplate": template})).unwrap();
+        assert_eq!(
+            render::warnings(&spec).concat().contains(&format!("container {name} without an image")),
+            warns
+        );
+    }
+}
+
+#[test]
 fn a_template_adds_and_overrides_fields() {
     let rendered = with_template(&json!({
         "metadata": {"labels": {"team": "a"}, "annotations": {"scrape": "yes"}},

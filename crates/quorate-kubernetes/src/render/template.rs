@@ -4,10 +4,12 @@ use k8s_openapi::{
     api::core::v1::{PodTemplateSpec, ServiceSpec},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
+use quorate_api::Quantity;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use super::merge;
+use super::{merge, names};
+use crate::labels;
 
 /// Checks that `spec.podTemplate` is a valid Pod template.
 ///
@@ -15,7 +17,54 @@ use super::merge;
 /// Returns a message with the path of the problem: an unknown field, a value of the wrong type, or a list
 /// item without its merge key.
 pub fn check(template: &Value) -> Result<(), String> {
-    validate::<PodTemplateSpec>(template)
+    validate::<PodTemplateSpec>(template)?;
+    // The API server's own error names neither the field nor the value.
+    for (path, value) in quantities(template) {
+        if value.as_str().is_some_and(|text| Quantity(text.trim().to_owned()).parse().is_none()) {
+            return Err(format!("{path}: {value} is not a quantity; use a value such as 1Gi, 1G or 500m"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the requests and limits in a Pod template, each with its path.
+fn quantities(template: &Value) -> Vec<(String, &Value)> {
+    let mut owners = Vec::from_iter(template.get("spec").map(|spec| ("spec".to_owned(), spec)));
+    for list in ["containers", "initContainers", "volumes"] {
+        let items = containers(Some(template), list).enumerate();
+        let applied = items.filter(|(_, item)| list != "volumes" || !names::VOLUMES.contains(&name(item)));
+        owners.extend(applied.map(|(index, item)| (format!("spec.{list}[{index}]"), item)));
+    }
+    let mut found = Vec::new();
+    for (path, owner) in owners {
+        found.extend(
+            owner.pointer("/emptyDir/sizeLimit").map(|size| (format!("{path}.emptyDir.sizeLimit"), size)),
+        );
+        for kind in ["requests", "limits"] {
+            let amounts = owner.pointer(&format!("/resources/{kind}")).and_then(Value::as_object);
+            for (resource, value) in amounts.into_iter().flatten() {
+                found.push((format!("{path}.resources.{kind}.{resource}"), value));
+            }
+        }
+    }
+    found
+}
+
+/// Describes the containers that a template adds without an image, which suggests a mistyped name. This is no error, because an
+/// admission webhook may set the image. `main` is the container that the operator creates.
+pub(super) fn without_image(field: &str, template: Option<&Value>, main: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for (list, own) in [("containers", main), ("initContainers", labels::INIT_CONTAINER)] {
+        let lacking = containers(template, list).filter(|item| item.get("image").is_none());
+        found.extend(lacking.map(name).filter(|name| *name != own).map(|name| {
+            format!("{field} adds the container {name} without an image; to change the operator's container, name it {own}")
+        }));
+    }
+    found
+}
+
+fn name(item: &Value) -> &str {
+    item.get("name").and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Checks that `spec.services.client` is a valid Service template.

@@ -48,12 +48,28 @@ pub(super) async fn run(
     let stderr = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
     match output.status.code() {
         Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        Some(NO_SESSION) => Err(failed(format!(
-            "cannot connect over SSH ({stderr}): `ssh {destination} true` must succeed without a prompt; \
-             install your key with `ssh-copy-id {destination}`"
-        ))),
+        Some(NO_SESSION) => {
+            Err(failed(format!("cannot connect over SSH ({stderr}): {}", advice(&stderr, &destination))))
+        }
         _ => Err(failed(stderr)),
     }
+}
+
+/// Returns what to do about an error of `ssh`, which has only one exit code for all causes.
+fn advice(stderr: &str, destination: &str) -> String {
+    let has = |phrases: &[&str]| phrases.iter().any(|phrase| stderr.contains(phrase));
+    let remedy = if has(&["Permission denied ("]) {
+        format!("; install your key with `ssh-copy-id {destination}`")
+    } else if has(&["Host key verification failed"]) {
+        "; run it once, and verify the host key".into()
+    } else if has(&["Connection refused"]) {
+        "; check that the host runs an SSH server".into()
+    } else if has(&["connect to host", "timed out", "Could not resolve"]) {
+        return "check that the host is switched on and still has this address".into();
+    } else {
+        String::new()
+    };
+    format!("`ssh {destination} true` must succeed without a prompt{remedy}")
 }
 
 /// Returns the host as an argument for `ssh`.
@@ -74,6 +90,22 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+
+    #[test]
+    fn the_advice_fits_the_error() {
+        for (stderr, expected) in [
+            ("root@a: Permission denied (publickey).", "ssh-copy-id"),
+            ("ssh: connect to host a port 22: No route to host", "switched on"),
+            ("ssh: connect to host a port 22: Connection timed out", "switched on"),
+            ("ssh: connect to host a port 22: Connection refused", "SSH server"),
+            ("Host key verification failed.", "verify the host key"),
+            ("Bad configuration option", "`ssh a true`"),
+        ] {
+            let advice = advice(stderr, "a");
+            assert!(advice.contains(expected), "{advice}");
+            assert_eq!(advice.contains("ssh-copy-id"), expected == "ssh-copy-id", "{advice}");
+        }
+    }
 
     #[test]
     fn arguments_and_input_reach_the_script_unchanged() {
