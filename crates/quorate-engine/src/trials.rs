@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use quorate_plan::{Change, Incarnation, MemberName, Ruling, Sides, Step, Trial, World, apply_rules};
+use quorate_plan::{
+    Change, Incarnation, MemberName, Ruling, Sides, Step, Trial, TrialError, World, apply_rules,
+};
 use tokio::time::{Instant, timeout};
 
 use super::platform::Platform;
@@ -86,14 +88,18 @@ fn find<'w>(world: &'w World, name: &MemberName) -> Option<&'w Incarnation> {
 
 async fn run(platform: &impl Platform, member: &Incarnation, change: &Change) -> Recent {
     let start = Instant::now();
-    let result = match timeout(TIMEOUT, platform.prepare(member, change)).await {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("the checks did not finish within {} s", TIMEOUT.as_secs())),
+    let result = timeout(TIMEOUT, platform.prepare(member, change)).await.unwrap_or_else(|_| {
+        Err(TrialError::Unknown(format!("the checks did not finish within {} s", TIMEOUT.as_secs())))
+    });
+    let validity = match result {
+        // A command gives up on a rejection that lasts, so a rejection must not outlive its cause for long.
+        Err(TrialError::Rejected(_)) => VALIDITY,
+        // Slow trials leave most of the time to the other work of the reconciler.
+        _ => VALIDITY.max(start.elapsed() * 4),
     };
     Recent {
         trial: Trial { member: member.name.clone(), change: change.clone(), result },
         was_drained: member.draining.is_some(),
-        // Slow trials leave most of the time to the other work of the reconciler.
-        expires: Instant::now() + VALIDITY.max(start.elapsed() * 4),
+        expires: Instant::now() + validity,
     }
 }

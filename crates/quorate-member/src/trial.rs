@@ -15,6 +15,7 @@ use std::{
 use quorate_backup::reserve_port;
 use quorate_etcd::http::Http;
 use quorate_plan::{
+    TrialError,
     evidence::{exit_cause, shorten},
     options::REFUSED_FLAGS,
 };
@@ -54,7 +55,7 @@ pub struct TrialRunner(Mutex<Option<Finished>>);
 
 struct Finished {
     subject: Subject,
-    result: Result<(), String>,
+    result: Result<(), TrialError>,
     expires: Instant,
 }
 
@@ -85,9 +86,15 @@ impl TrialRunner {
     ///
     /// # Errors
     /// Returns why etcd does not serve.
-    pub async fn run(&self, start: &Command, parent: Option<&Path>) -> Result<(), String> {
+    pub async fn run(&self, start: &Command, parent: Option<&Path>) -> Result<(), TrialError> {
         let start = start.as_std();
-        let not_run = |error| format!("cannot run {}: {error}", start.get_program().display());
+        let not_run = |error: io::Error| {
+            let cause = format!("cannot run {}: {error}", start.get_program().display());
+            match error.kind() {
+                io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied => TrialError::Rejected(cause),
+                _ => TrialError::Unknown(cause),
+            }
+        };
         let subject = Subject::of(start);
         let mut last = self.0.lock().await;
         if let Some(last) =
@@ -130,7 +137,7 @@ impl Subject {
         &self,
         working_dir: Option<&Path>,
         scratch: Option<&Scratch>,
-    ) -> io::Result<Result<(), String>> {
+    ) -> io::Result<Result<(), TrialError>> {
         let reserved = [reserve_port()?, reserve_port()?, reserve_port()?];
         let ports @ [.., metrics] = reserved.each_ref().map(|(port, _)| *port);
         let flags = match scratch {
@@ -154,13 +161,18 @@ impl Subject {
             biased;
             status = exit => match status? {
                 status if status.success() && scratch.is_none() => Ok(()),
-                status => Err(match cause(&String::from_utf8_lossy(&log)) {
+                status if status.code().is_none() => {
+                    Err(TrialError::Unknown(format!("etcd was killed in a trial ({status})")))
+                }
+                status => Err(TrialError::Rejected(match cause(&String::from_utf8_lossy(&log)) {
                     Some(line) => format!("etcd exits in a trial; last log line: {}", shorten(line)),
                     None => format!("etcd exits in a trial ({status})"),
-                }),
+                })),
             },
             () = until_serving(metrics) => Ok(()),
-            () = sleep(TRIAL_TIMEOUT) => Err(format!("etcd does not serve within {TRIAL_TIMEOUT:?} in a trial")),
+            () = sleep(TRIAL_TIMEOUT) => {
+                Err(TrialError::Unknown(format!("etcd does not serve within {TRIAL_TIMEOUT:?} in a trial")))
+            }
         };
         // The process must be gone before its directory is deleted. It may have exited already.
         let _ = child.kill().await;

@@ -5,6 +5,7 @@ use quorate_backup::{BackupError, RestoreError, SalvageError, SourceError, ToolE
 use quorate_etcd::{CredentialsError, Failure, IdentityError};
 use quorate_join::JoinError;
 use quorate_pki::PkiError;
+use quorate_plan::TrialError;
 use quorate_util::files::FileError;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,27 @@ pub enum HostsError {
 impl From<JoinError> for HostsError {
     fn from(JoinError(reason): JoinError) -> Self {
         Self::Refused(reason)
+    }
+}
+
+impl From<TrialError> for HostsError {
+    fn from(error: TrialError) -> Self {
+        match error {
+            TrialError::Rejected(cause) => Self::Refused(cause),
+            TrialError::Unknown(cause) => Self::Failed(cause),
+        }
+    }
+}
+
+impl HostsError {
+    /// Returns what this response to a trial proves. An older agent reports every error as `Failed`.
+    pub(super) fn of_trial_on(&self, host: &str) -> TrialError {
+        let cause = format!("{host}: {self}");
+        if matches!(self, Self::Refused(_)) {
+            TrialError::Rejected(cause)
+        } else {
+            TrialError::Unknown(cause)
+        }
     }
 }
 

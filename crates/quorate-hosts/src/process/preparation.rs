@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path};
 
 use quorate_member::data;
-use quorate_plan::{Change, MemberName, MemberTemplate};
+use quorate_plan::{Change, MemberName, MemberTemplate, TrialError};
 use quorate_util::files::{self, FileError};
 #[cfg(target_os = "linux")]
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -37,7 +37,18 @@ impl Members {
         name: &MemberName,
         change: &Change,
         site: Option<Site>,
-    ) -> Result<(), ProcessError> {
+    ) -> Result<(), TrialError> {
+        let (dir, next, site) = self.check_change(name, change, site).map_err(rejected)?;
+        self.try_start(&dir, &next, &site).await
+    }
+
+    /// Runs the checks that need no etcd process, and returns the member as it would start.
+    fn check_change(
+        &self,
+        name: &MemberName,
+        change: &Change,
+        site: Option<Site>,
+    ) -> Result<(MemberDir, MemberFile, Site), ProcessError> {
         let (dir, current) = self.member(name)?;
         let (Change::Restart(template) | Change::Replace(template)) = change;
         let MemberTemplate { version, options, transport } = template.clone();
@@ -54,7 +65,7 @@ impl Members {
                 .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
             self.try_certificates(&dir, &next, &site.network)?;
         }
-        self.try_start(&dir, &next, &site).await
+        Ok((dir, next, site))
     }
 
     /// Checks that a new member can be created, and can receive a database of this size.
@@ -77,11 +88,15 @@ impl Members {
         Ok(())
     }
 
-    async fn try_start(&self, dir: &MemberDir, file: &MemberFile, site: &Site) -> Result<(), ProcessError> {
-        let command = self.start_command(dir, file, site, true)?;
-        let result = Box::pin(self.trials.run(&command, Some(dir.root()))).await;
-        result.map_err(|why| ProcessError::NotStarted { name: file.name.clone(), why })
+    async fn try_start(&self, dir: &MemberDir, file: &MemberFile, site: &Site) -> Result<(), TrialError> {
+        let command = self.start_command(dir, file, site, true).map_err(rejected)?;
+        Box::pin(self.trials.run(&command, Some(dir.root()))).await
     }
+}
+
+/// Converts an error that the real start would meet too.
+pub(super) fn rejected(error: impl ToString) -> TrialError {
+    TrialError::Rejected(error.to_string())
 }
 
 /// Checks that a start can write the member's files. A restart needs no room for the next WAL file, because the
@@ -141,7 +156,8 @@ pub(super) async fn check_restore(current: &Members, prepared: &Path) -> Result<
         check_files(&member_dir)?;
         if starts {
             let site = Site::of(&member_dir, &file)?;
-            current.try_start(&member_dir, &file, &site).await?;
+            let tried = current.try_start(&member_dir, &file, &site).await;
+            tried.map_err(|error| ProcessError::NotStarted { name, why: error.to_string() })?;
             current.try_certificates(&member_dir, &file, &site.network)?;
         }
     }

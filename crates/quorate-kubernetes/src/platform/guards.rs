@@ -142,13 +142,15 @@ impl Guards {
     }
 
     /// Has the guard start a scratch etcd with other options.
+    ///
+    /// Returns why etcd rejects the options, if it does. After an error, that is unknown.
     pub(crate) async fn try_options(
         &self,
         pod: &PodView,
         name: &str,
         uid: &str,
         request: &TryOptions,
-    ) -> Result<(), GuardError> {
+    ) -> Result<Option<String>, GuardError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
         self.post_within(TRIAL_TIMEOUT + PATIENCE, Some(pod), name, uid, "trial", body).await
     }
@@ -161,9 +163,13 @@ impl Guards {
         description: &'static str,
         body: Vec<u8>,
     ) -> Result<(), GuardError> {
-        self.post_within(PATIENCE, pod, name, uid, description, body).await
+        let rejection = self.post_within(PATIENCE, pod, name, uid, description, body).await?;
+        rejection.map_or(Ok(()), |why| {
+            Err(GuardError::Refused { member: name.to_owned(), what: description, why })
+        })
     }
 
+    /// Returns the guard's reason if it rejects the contents of the request.
     async fn post_within(
         &self,
         deadline: Duration,
@@ -172,7 +178,7 @@ impl Guards {
         uid: &str,
         description: &'static str,
         body: Vec<u8>,
-    ) -> Result<(), GuardError> {
+    ) -> Result<Option<String>, GuardError> {
         let address =
             pod.and_then(|pod| pod.address.as_ref()).ok_or_else(|| GuardError::NoAddress(name.to_owned()))?;
         let reply = self
@@ -181,7 +187,8 @@ impl Guards {
             .await
             .map_err(|source| GuardError::Silent { member: name.to_owned(), source })?;
         match reply.status {
-            200..=299 => Ok(()),
+            200..=299 => Ok(None),
+            422 => Ok(Some(String::from_utf8_lossy(&reply.body).into_owned())),
             404 => Err(GuardError::Older(name.to_owned())),
             _ => Err(GuardError::Refused {
                 member: name.to_owned(),

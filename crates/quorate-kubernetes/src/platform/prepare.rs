@@ -7,7 +7,7 @@ use quorate_api::{
     added::{self, Extended},
 };
 use quorate_member::guard::protocol::TryOptions;
-use quorate_plan::{Change, Incarnation};
+use quorate_plan::{Change, Incarnation, TrialError};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -20,6 +20,16 @@ use crate::{
     labels, render,
     resources::{references, update_in_place::missing_room},
 };
+
+/// Returns what the error of a trial proves.
+pub(super) fn classify(error: KubernetesError) -> TrialError {
+    let cause = error.to_string();
+    match error {
+        KubernetesError::Render(_) => TrialError::Rejected(cause),
+        KubernetesError::Call(call) if call.refused() => TrialError::Rejected(cause),
+        _ => TrialError::Unknown(cause),
+    }
+}
 
 impl KubernetesPlatform {
     /// Checks that the Pod that follows a member's Pod can be created, and has its Secrets and ConfigMaps.
@@ -102,8 +112,9 @@ impl KubernetesPlatform {
         let may_write = current.storage.as_ref().is_none_or(|storage| storage.empty_dir.is_none());
         let request = TryOptions { options: next.spec.options.clone(), may_write };
         match self.shared.guards.try_options(&pod, name, &member.identity.uid, &request).await {
-            Err(GuardError::Older(_)) => Ok(()),
-            result => Ok(result?),
+            Ok(None) | Err(GuardError::Older(_)) => Ok(()),
+            Ok(Some(cause)) => Err(unworkable(format!("the next Pod {name}"), cause)),
+            Err(error) => Err(error.into()),
         }
     }
 

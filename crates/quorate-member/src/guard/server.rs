@@ -12,7 +12,7 @@ use axum::{
     routing::{get, post},
 };
 use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient, http::Http};
-use quorate_plan::version::Minor;
+use quorate_plan::{TrialError, version::Minor};
 use quorate_util::files;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
@@ -129,7 +129,10 @@ async fn try_options(
 ) -> Result<(), Refusal> {
     let request = read(&shared, &headers, &body, "trial")?;
     let etcd = shared.etcd.get().ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
-    trial::run(&shared, etcd, request).await.map_err(|cause| (StatusCode::UNPROCESSABLE_ENTITY, cause))
+    trial::run(&shared, etcd, request).await.map_err(|error| match error {
+        TrialError::Rejected(cause) => (StatusCode::UNPROCESSABLE_ENTITY, cause),
+        TrialError::Unknown(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause),
+    })
 }
 
 async fn reconnect(

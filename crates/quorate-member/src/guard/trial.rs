@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use quorate_plan::TrialError;
+
 use super::{
     command, etcd,
     protocol::{Assignment, TryOptions},
@@ -10,7 +12,7 @@ use super::{
 };
 
 /// Returns why etcd would not serve with the requested options.
-pub(super) async fn run(state: &SharedState, binary: &Path, request: TryOptions) -> Result<(), String> {
+pub(super) async fn run(state: &SharedState, binary: &Path, request: TryOptions) -> Result<(), TrialError> {
     let next = Assignment { options: request.options, ..state.assignment.clone() };
     let (addresses, data) = (command::addresses(&next, None), state.markers.data());
     let flags =

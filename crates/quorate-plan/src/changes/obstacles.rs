@@ -5,7 +5,7 @@ use crate::{
     decision::Decision,
     step::Step,
     view::{ListedMember, View},
-    world::{Change, Contents, Incarnation, World},
+    world::{Change, Contents, Incarnation, TrialError, World},
 };
 
 /// Returns why a running voter must not be restarted or updated.
@@ -32,13 +32,33 @@ pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step
 
 /// Describes the failed trial of a member's next start.
 pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
-    Some(would_fail(member, world.trials.result(&member.name, &restart(world, member))?.err()?))
+    Some(match restart_error(world, member)? {
+        TrialError::Rejected(cause) => would_fail(member, cause),
+        TrialError::Unknown(cause) => {
+            format!("the trial for {} was inconclusive and will be repeated: {cause}", member.name)
+        }
+    })
+}
+
+/// Like [`to_restart`], but only if a trial has proven that the change would fail.
+pub fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
+    to_try(view, entry, entry.incarnation?).find_map(|member| match restart_error(view.world, member)? {
+        TrialError::Rejected(cause) => Some(would_fail(member, cause)),
+        TrialError::Unknown(_) => None,
+    })
+}
+
+fn restart_error<'w>(world: &'w World, member: &Incarnation) -> Option<&'w TrialError> {
+    world.trials.result(&member.name, &restart(world, member))?.err()
 }
 
 /// Returns why a healthy voter must not be removed before its successor exists.
 pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
-    if let Some(Err(cause)) = view.world.trials.result(&member.name, &replacement(view.world)) {
-        return Some(format!("its successor could not start: {cause}"));
+    if let Some(Err(error)) = view.world.trials.result(&member.name, &replacement(view.world)) {
+        return Some(match error {
+            TrialError::Rejected(cause) => format!("its successor could not start: {cause}"),
+            TrialError::Unknown(cause) => format!("the trial for its successor was inconclusive: {cause}"),
+        });
     }
     voters(view).filter(|other| other.name != member.name && other.data.is_unreadable()).find_map(at_risk)
 }

@@ -3,6 +3,8 @@
 //! A rule that needs a result asks for it with [`crate::Step::Try`]. The reconciler runs such steps while it observes, and adds the
 //! results to [`crate::World::trials`]. A voter whose trial has failed keeps serving.
 
+use std::fmt;
+
 use super::incarnation::MemberTemplate;
 use crate::name::MemberName;
 
@@ -15,6 +17,22 @@ pub enum Change {
     Replace(MemberTemplate),
 }
 
+/// Why a trial has not passed. The voter keeps serving in both cases.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TrialError {
+    /// The change would fail.
+    Rejected(String),
+    /// The trial timed out or could not run, so the next one may pass.
+    Unknown(String),
+}
+
+impl fmt::Display for TrialError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Rejected(cause) | Self::Unknown(cause)) = self;
+        f.write_str(cause)
+    }
+}
+
 /// A change that a platform has tried.
 #[derive(Debug, Clone)]
 pub struct Trial {
@@ -22,8 +40,8 @@ pub struct Trial {
     pub member: MemberName,
     /// The change. The result says nothing about any other change.
     pub change: Change,
-    /// Why the change would fail, if it would.
-    pub result: Result<(), String>,
+    /// Whether the trial has passed.
+    pub result: Result<(), TrialError>,
 }
 
 /// The recent trials.
@@ -43,9 +61,9 @@ impl Trials {
     }
 
     /// Returns the result for a change of a member, or `None` if that change has not been tried.
-    pub fn result(&self, member: &MemberName, change: &Change) -> Option<Result<(), &str>> {
+    pub fn result(&self, member: &MemberName, change: &Change) -> Option<Result<(), &TrialError>> {
         match self.finished.iter().find(|trial| trial.member == *member && trial.change == *change) {
-            Some(trial) => Some(trial.result.as_ref().copied().map_err(String::as_str)),
+            Some(trial) => Some(trial.result.as_ref().copied()),
             None => self.are_waived.then_some(Ok(())),
         }
     }

@@ -1,7 +1,7 @@
 //! Tries a change for the leading agent, while the member keeps serving.
 
 use quorate_etcd::Endpoint;
-use quorate_plan::Change;
+use quorate_plan::{Change, TrialError};
 
 use super::Agent;
 use crate::hosts::{error::Result, protocol::Trial};
@@ -21,7 +21,10 @@ impl Agent {
                     .prepare(self.check_own_member(&name)?, &Change::Restart(template), self.desired_site())
                     .await?
             }
-            Trial::Successor(template, bytes) => self.members.prepare_new(&template, bytes)?,
+            Trial::Successor(template, bytes) => self
+                .members
+                .prepare_new(&template, bytes)
+                .map_err(|error| TrialError::Rejected(error.to_string()))?,
             Trial::Authority(side, id) => {
                 self.members.try_authority(side, &id, self.other_member().as_ref()).await?
             }
