@@ -5,7 +5,11 @@ use quorate_plan::{Side, join::JoinRequest};
 
 use super::{
     Target, WaitArgs,
-    client::{Client, Receipt, Request, wait},
+    client::{
+        Client, Receipt, Request,
+        outcome::{Baseline, Goal, Outcome},
+        wait,
+    },
     exit::{self, CommandError},
     kubernetes::KubernetesClient,
     progress::WaitNotice,
@@ -33,10 +37,11 @@ pub(super) async fn run(
     let notice = WaitNotice::start(&target.location());
     let mut client = target.client(cluster).await?;
     let request = client.resolve(request).await?;
-    let Some(Accepted { warnings, rotated }) = check(client.as_mut(), &request, args.wait).await? else {
+    let Some(Accepted { warnings, rotated, baseline }) = check(client.as_mut(), &request, args.wait).await?
+    else {
         return exit::print("nothing to do: the migration has already ended as requested\n");
     };
-    let receipt = Receipt { rotated, ..client.submit(&request, args).await? };
+    let receipt = Receipt { rotated, baseline, ..client.submit(&request, args).await? };
     drop(notice);
     exit::print(&format!("{}\n", confirmation(&request, &receipt, args.wait)))?;
     let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
@@ -53,6 +58,7 @@ struct Accepted {
     warnings: Vec<String>,
     /// See [`Receipt::rotated`].
     rotated: Vec<(Side, Option<String>)>,
+    baseline: Baseline,
 }
 
 /// Checks the preconditions of a request on any platform. Returns `None` if the request is already fulfilled.
@@ -65,14 +71,15 @@ async fn check(
     // A migration ends only once, so a request may be unnecessary or too late.
     if let Request::Join(_) = request {
         let unsent = Receipt::default();
-        if request.is_done(&unsent, &client.poll(request, &unsent).await?)? {
+        if Goal::Request(request, &unsent).outcome(&client.poll(request, &unsent).await?)? == Outcome::Done {
             return Ok(None);
         }
     }
     match client.situation(request).await {
         Ok(situation) => {
             let warnings = situation.check(request).map_err(|error| CommandError::refused(&[error]))?;
-            Ok(Some(Accepted { warnings, rotated: situation.rotated() }))
+            let baseline = Baseline::of(situation.spec.size, &situation.status);
+            Ok(Some(Accepted { warnings, rotated: situation.rotated(), baseline }))
         }
         Err(error) if matches!(request, Request::RotateCertificates) => Err(error),
         // The other requests need no status, and may be what repairs the cluster.

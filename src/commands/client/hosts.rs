@@ -9,9 +9,14 @@ use quorate_hosts::hosts::{
     host_dir::AGENT,
     stored_state::StoredState,
 };
-use quorate_plan::{MemberName, Policy, Side, status::ClusterStatus};
+use quorate_plan::{
+    MemberName, Policy, Side,
+    status::{ClusterStatus, ConditionType},
+};
 
-use super::{Actor, Client, Poll, Receipt, Request, Situation, rotation_note, spec_size, wait};
+use super::{
+    Actor, Client, Poll, Receipt, Request, Situation, outcome::Goal, rotation_note, spec_size, wait,
+};
 use crate::commands::{
     WaitArgs,
     exit::{self, CommandError},
@@ -144,8 +149,23 @@ fn describe_rotation(admin: &Admin, state: &StoredState) -> Option<String> {
     lines.reduce(|text, line| format!("{text}\n{line}"))
 }
 
-/// Waits for a change that only exists on hosts, such as the removal of a host: polls until
-/// the status reflects the latest spec and `done` returns true.
+/// Waits for the outcome of a change that only exists on hosts. `pending` tells whether the cluster state has work left.
+pub(in crate::commands) async fn until_reached(
+    admin: &Admin,
+    deadline: Deadline,
+    goal: Goal<'_>,
+    pending: impl Fn(&StoredState) -> bool,
+) -> Result<(), CommandError> {
+    wait::follow(&admin.actor(), deadline, async || {
+        let (survey, mut poll) = read(admin, ELECTION_TIME.min(deadline.remaining())).await?;
+        poll.pending = pending(&survey.replica.register);
+        let outcome = goal.outcome(&poll)?;
+        Ok((poll.status, outcome))
+    })
+    .await
+}
+
+/// Polls until the status reflects the latest spec and `done` returns true.
 pub(in crate::commands) async fn until(
     admin: &Admin,
     deadline: Deadline,
@@ -181,5 +201,10 @@ async fn read(admin: &Admin, timeout: Duration) -> Result<(Survey, Poll), Comman
     let cluster = &survey.replica.register.cluster;
     let current = status.observed_generation == Some(cluster.generation)
         && status.cluster_id == cluster.record.cluster_id.map(|id| id.to_string());
-    Ok((survey, Poll { status, current, pending: false }))
+    let whole = match status.holds(ConditionType::Ready) {
+        true => None,
+        false => Box::pin(admin::published_status(admin, &survey)).await.ok().flatten(),
+    };
+    let rejections = whole.unwrap_or_default().added.rejections;
+    Ok((survey, Poll { status, current, pending: false, rejections }))
 }

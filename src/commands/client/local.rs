@@ -11,7 +11,7 @@ use quorate_hosts::process::{
 };
 use quorate_plan::{
     MemberName, Policy,
-    status::{ClusterStatus, ConditionType, unobserved, with_age},
+    status::{ClusterStatus, ConditionType, Status, unobserved, with_age},
 };
 use quorate_util::files;
 
@@ -101,7 +101,9 @@ impl Client for ClusterDir {
         // The status reports an unreadable cluster record.
         let record = files::read_yaml::<RecordFile>(&self.record()).ok().flatten();
         let current = record.is_some_and(|record| status.observed_generation >= Some(record.generation));
-        Ok(Poll { status, current, pending })
+        let whole = files::read_yaml::<Status>(&ClusterDir::status(self)).ok().flatten();
+        let rejections = whole.unwrap_or_default().added.rejections;
+        Ok(Poll { status, current, pending, rejections })
     }
 }
 

@@ -28,7 +28,10 @@ use quorate_telemetry::logs::LogFormat;
 
 use super::{
     Dir, WaitArgs,
-    client::hosts::{check_leader, until},
+    client::{
+        hosts::{check_leader, until_reached},
+        outcome::{Baseline, Goal},
+    },
     examples,
     exit::{self, CommandError, ExitCode},
     target::Location,
@@ -162,7 +165,9 @@ async fn remove_host(
     HostArgs { name, wait, .. }: &HostArgs,
     dead: bool,
 ) -> Result<(), CommandError> {
-    let replica = admin.survey().await?.replica;
+    let survey = admin.survey().await?;
+    let baseline = Baseline::of(survey.replica.register.cluster.spec.size, &admin.status(&survey).await?);
+    let replica = survey.replica;
     let host = replica.register.host(name)?;
     let refused = |reason: String| Err(refused(reason));
     let request = match (dead, admin.responds(host).await) {
@@ -175,7 +180,8 @@ async fn remove_host(
         }
         (false, false) => {
             return refused(format!(
-                "cannot remove host {name}: it is unreachable; wait for it to return, or run \
+                "cannot remove host {name}: it is unreachable; wait for it to return, run \
+                 `quorate host add {name}=ADDRESS` if its address has changed, or run \
                  `quorate host forget {name}` if it has failed permanently"
             ));
         }
@@ -191,5 +197,5 @@ async fn remove_host(
         member.unwrap_or_default()
     ))?;
     let Some(deadline) = wait.deadline() else { return Ok(()) };
-    until(admin, deadline, |state, status| state.host(name).is_err() && status.members_are_ready()).await
+    until_reached(admin, deadline, Goal::HostRemoval(&baseline), |state| state.host(name).is_ok()).await
 }

@@ -9,6 +9,7 @@ use quorate_api::{
     Tls,
     manifest::{Manifest, hosts::HostSpec},
 };
+use quorate_backup::schedule;
 use quorate_hosts::{
     daemon::EtcdctlAccess,
     hosts::{
@@ -18,13 +19,18 @@ use quorate_hosts::{
     process::logins::Logins,
     restorer::Purpose,
 };
-use quorate_plan::status::{ClusterStatus, ConditionType, Reason};
+use quorate_plan::status::{ClusterStatus, ConditionType};
 
 use super::{create::Creation, refused, setup::inspect, update::update};
 use crate::commands::{
     Dir, UpArgs,
     backup::restore::RestoreArgs,
-    client::{hosts::until, restorer::Bootstrap},
+    client::{
+        hosts::until_reached,
+        outcome::{Baseline, Goal, refused_users},
+        restorer::Bootstrap,
+        wait::not_in_effect,
+    },
     exit::{self, CommandError},
     manifest,
     timeout::Deadline,
@@ -69,13 +75,8 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
     if args.dry_run {
         return exit::print("dry run: nothing was changed\n");
     }
-    // A settled cluster is accepted too, so that a spec that cannot be applied does not block the command.
-    until(admin, Deadline::after(args.timeout), |state, status| {
-        let settled = status.reason(ConditionType::Progressing) == Some(Reason::Settled);
-        let blocked = status.holds(ConditionType::Paused) || drained(state).next().is_some();
-        status.holds(ConditionType::Available) && (status.holds(ConditionType::Ready) || settled || blocked)
-    })
-    .await?;
+    let deadline = Deadline::after(args.timeout);
+    Box::pin(until_applied(admin, deadline)).await?;
     let (survey, status) = survey_with_users(admin).await?;
     let state = &survey.replica.register;
     let of_spec = admin::probe(admin, &survey.replica).await?.desired.warnings;
@@ -84,6 +85,17 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
         exit::note(&joined.message);
     } else {
         admin.distribute_credentials(&survey.replica, &status)?;
+        // These checks come last, so that the other users get their credentials.
+        if let Some((_, Manifest { spec, .. })) = &desired {
+            if let Some(cause) =
+                spec.backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule))
+            {
+                return Err(not_in_effect(&cause));
+            }
+            if refused_users(&status).is_some() {
+                Box::pin(until_reached(admin, deadline, Goal::Users, |_| false)).await?;
+            }
+        }
         if desired.is_some_and(|(_, manifest)| manifest.spec.asleep) {
             admin.down(state, true).await?;
             return exit::print(
@@ -97,7 +109,25 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
         && !Tls::server_only(state.cluster.spec.tls.as_ref());
     // If authentication was enabled before the adoption, no etcd user has the name in the certificate.
     access.uses_password |= state.has_adopted_login() || state.cluster.spec.auth.is_some() && !by_certificate;
-    exit::print(&format!("the cluster is ready: {}\n", access.export(&admin.folder)))
+    let health = if status.holds(ConditionType::Ready) { "ready" } else { "available" };
+    exit::print(&format!("the cluster is {health}: {}\n", access.export(&admin.folder)))
+}
+
+/// Waits until the members match the stored spec. Each must serve, unless its host is drained or does not respond.
+async fn until_applied(admin: &Admin, deadline: Deadline) -> Result<(), CommandError> {
+    let replica = admin.survey_with_retries().await?.replica;
+    let state = &replica.register;
+    let mut baseline = Baseline { size: state.cluster.spec.size, down: Vec::new() };
+    for (member, host) in state.placed() {
+        if state.cluster.spec.paused || state.is_drained(&host.spec.name) || !admin.responds(host).await {
+            baseline.down.push(member.name.0.clone());
+        }
+    }
+    let is_partial =
+        admin::probe(admin, &replica).await.is_ok_and(|observed| !observed.desired.not_applied.is_empty());
+    let goal =
+        Goal::Spec { baseline: &baseline, is_partial, drained: drained(state).next().map(String::as_str) };
+    until_reached(admin, deadline, goal, |_| false).await
 }
 
 /// Surveys the cluster once its state says which users are ready, or after [`USERS_TIMEOUT`].
@@ -121,16 +151,14 @@ fn drained(state: &StoredState) -> impl Iterator<Item = &String> {
     state.placed().map(|(_, host)| &host.spec.name).filter(|name| state.is_drained(name))
 }
 
-/// Returns the warnings about a cluster. Those in `of_spec` matter only once the spec is applied.
+/// Returns the warnings about a cluster.
 fn warnings(state: &StoredState, status: &ClusterStatus, of_spec: Vec<String>) -> Vec<String> {
     let unready = status.get(ConditionType::AuthReady).filter(|condition| !condition.is_true());
     let users =
         unready.map(|condition| format!("cannot write the credentials of every user: {}", condition.message));
-    let unapplied = status.get(ConditionType::SpecApplied).filter(|condition| !condition.is_true());
-    let spec = unapplied.map_or(of_spec, |condition| vec![condition.message.clone()]);
     let drains = drained(state)
         .map(|name| format!("no member is changed until you run `quorate host undrain {name}`"));
-    users.into_iter().chain(spec).chain(drains).collect()
+    users.into_iter().chain(of_spec).chain(drains).collect()
 }
 
 /// Refuses a manifest that has no host in common with the cluster in the directory. A host whose address has

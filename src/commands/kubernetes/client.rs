@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use kube::ResourceExt;
 use quorate_api::EtcdMember;
 use quorate_kubernetes::{
-    admin::{Cluster, Restarts, Server},
+    admin::{Cluster, Restarts, Server, added_status},
     labels,
 };
 use quorate_plan::{
@@ -113,11 +113,18 @@ impl Client for KubernetesClient {
         };
         let pending = member_remains || self.restarts.are_pending(&self.server).await?;
         let cluster = self.cluster().await?;
+        let mut rejections = added_status(&cluster).rejections;
         let mut status = cluster.status.unwrap_or_default().released;
         if let Some(reason) = self.operator.health.why_outdated(&cluster.metadata) {
             status = unobserved(Some(&status), &reason, jiff::Timestamp::now());
+            rejections.clear();
         }
-        Ok(Poll { current: status.observed_generation >= cluster.metadata.generation, status, pending })
+        Ok(Poll {
+            current: status.observed_generation >= cluster.metadata.generation,
+            status,
+            pending,
+            rejections,
+        })
     }
 }
 

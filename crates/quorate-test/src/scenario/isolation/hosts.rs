@@ -6,7 +6,7 @@ use quorate_plan::status::MemberStatus;
 
 use super::{Isolated, STORE_DOWN, scrape};
 use crate::{
-    hosts::{Hosts, MEMBERS, number, succeeded},
+    hosts::{Hosts, MEMBERS, assert_refused, number},
     scenario::Platform,
 };
 
@@ -37,7 +37,11 @@ impl Isolated for Hosts {
     }
 
     fn edit(&mut self, fields: &[&str], users: &str) {
-        succeeded(self.apply(&manifest(self, fields, users), &[]));
+        let output = self.apply(&manifest(self, fields, users), &[]);
+        // The agents apply the rest of a manifest with an unusable schedule or password.
+        if !output.status.success() {
+            assert_refused(&output, 1, "the change is not in effect");
+        }
     }
 
     fn reboot(&mut self, members: &[&MemberStatus]) {
