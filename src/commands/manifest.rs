@@ -66,6 +66,7 @@ fn check(file: &Path, warnings: &mut Vec<String>) -> Result<String, CommandError
     warnings.extend(risks(&manifest.name, &manifest.spec));
     warnings.extend(render::not_applied(&manifest.spec));
     warnings.extend(render::warnings(&manifest.spec));
+    warnings.extend(validate::sample_key_warning(manifest.spec.backup.as_ref()));
     Ok(manifest.name)
 }
 

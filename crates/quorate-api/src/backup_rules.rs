@@ -15,7 +15,7 @@ pub(super) const POST_QUANTUM: &str = "age1pq1";
 pub(super) const COMPRESSION: &str = "compression must be zstd or none";
 pub(super) const NO_RECIPIENTS: &str = "list at least one age public key";
 pub(super) const RECIPIENT_FORMAT: &str = "a recipient must be an age public key, as `age-keygen -y FILE` prints it; \
-    never put the private key into a manifest";
+    create a key with `age-keygen -o FILE`, and never put the private key into a manifest";
 pub(super) const MIXED: &str = "post-quantum keys (age1pq1) cannot be combined with other keys";
 pub(super) const ONE_IDENTITY: &str = "set exactly one of secretName and files";
 

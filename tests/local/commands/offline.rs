@@ -90,6 +90,35 @@ fn a_directory_without_a_cluster_is_reported() {
 }
 
 #[test]
+fn a_command_without_its_cluster_mentions_the_namespace_flag() {
+    let dir = tempfile::tempdir().unwrap();
+    for line in
+        ["status", "restart --all", "replace demo-x --wait", "backup list", "diff --from 5", "restore"]
+    {
+        let error = assert_exit_code(&command(&Vec::from_iter(line.split(' ')), Some(dir.path())), 4);
+        assert!(error.contains("with -n") && !error.contains("quorate up"), "{line}: {error}");
+    }
+}
+
+#[test]
+fn the_placeholder_for_a_key_is_refused_and_the_sample_key_causes_a_warning() {
+    const SAMPLE: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.yaml");
+    let example = quorate_test::tree::read("examples/kubernetes/production.yaml");
+    let cluster = example.split("---\n").nth(1).unwrap();
+    for (key, code, expected) in [("PUBLIC_KEY", 3, "is invalid"), (SAMPLE, 0, "sample key")] {
+        std::fs::write(&file, cluster.replace("PUBLIC_KEY", key)).unwrap();
+        let output = command(&["validate", "-f", file.to_str().unwrap()], None);
+        assert_contains_all(&assert_exit_code(&output, code), &[expected, "age-keygen -o"]);
+    }
+    // The status shows these warnings.
+    let manifest = quorate_api::manifest::read(&cluster.replace("PUBLIC_KEY", SAMPLE)).unwrap();
+    let desired = quorate_api::validate::check(&manifest.name, &manifest.spec).unwrap();
+    assert_contains_all(&desired.warnings.concat(), &["sample key"]);
+}
+
+#[test]
 fn etcd_binaries_can_be_set_in_the_environment() {
     let dir = tempfile::tempdir().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/demo.yaml");

@@ -40,6 +40,16 @@ pub fn check_backup(policy: &BackupPolicy) -> Vec<Problem> {
     problems.0
 }
 
+/// Warns about the public key in age's README, which is valid. It is not an error, because clusters already use it.
+pub fn sample_key_warning(policy: Option<&BackupPolicy>) -> Option<String> {
+    const SAMPLE: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+    policy?.recipients()?.iter().any(|key| key == SAMPLE).then(|| {
+        "spec.backup.encryption.recipients has the sample key from age's documentation, whose private key you do not \
+         have; replace it with a key from `age-keygen -o FILE`, and take a new backup"
+            .to_owned()
+    })
+}
+
 /// No message repeats a recipient, because it may be a private key.
 fn check_recipients(recipients: &[String]) -> Result<(), String> {
     let is_post_quantum = |key: &str| key.starts_with(backup_rules::POST_QUANTUM);

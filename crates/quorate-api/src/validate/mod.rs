@@ -9,7 +9,7 @@ mod tls;
 
 use std::fmt;
 
-pub use self::backup::{check_backup, check_source};
+pub use self::backup::{check_backup, check_source, sample_key_warning};
 
 use quorate_plan::{
     CLUSTER_NAME_LIMIT, ClusterSize, Desired, EtcdVersion, Side, Sides,
@@ -58,7 +58,7 @@ impl Problems {
 
 /// Validates the name and spec of a cluster, and converts the spec to the planner's desired state.
 ///
-/// In the result, `not_applied` and `warnings` are empty because they depend on the platform. `tls` has the
+/// In the result, `not_applied` and `warnings` lack whatever depends on the platform. `tls` has the
 /// values for a new cluster: for an existing cluster, the platform resolves the modes that the spec leaves
 /// unset.
 ///
@@ -119,7 +119,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             joins: spec.join().is_some(),
             join_request: None,
             not_applied: Vec::new(),
-            warnings: Vec::new(),
+            warnings: Vec::from_iter(sample_key_warning(spec.backup.as_ref())),
             unfit: Vec::new(),
         }),
         _ => Err(problems.0),

@@ -74,6 +74,7 @@ fn desired(
         desired.not_applied.push(format!("annotation {} is not applied: {error}", labels::REPLACE_DATA));
     }
     desired.warnings = render::warnings(&spec);
+    desired.warnings.extend(validate::sample_key_warning(cluster.spec.backup.as_ref()));
     desired.warnings.extend(objects.resource_defaults().advice(spec.pod_template.as_ref()));
     desired.warnings.extend(kept_settings(cluster, &desired));
     desired.join_request = parse_own_annotation(cluster, labels::JOIN_REQUEST);
