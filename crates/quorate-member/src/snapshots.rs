@@ -1,6 +1,6 @@
 //! Snapshots taken before a change of the minor version, with one file for each target version.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -8,6 +8,9 @@ use quorate_etcd::{Credentials, snapshot};
 use quorate_plan::{Snapshot, SnapshotState, version::Minor};
 
 use crate::v2::Precheck;
+
+/// How long a snapshot stays, so that a problem with the new version has time to show.
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A directory of snapshots. Running and failed snapshots are tracked only in memory, so only complete files
 /// are reported after a restart.
@@ -69,6 +72,23 @@ impl Snapshots {
             Err(error) => {
                 tracing::warn!(path = %path.display(), error, "failed to save snapshot");
                 attempts.insert(to, SnapshotState::Failed { at: Timestamp::now(), why: error });
+            }
+        }
+    }
+
+    /// Deletes the snapshots that are older than [`RETENTION`].
+    pub(crate) fn expire(&self) {
+        // The lock keeps a new snapshot from taking the place of an expired one meanwhile.
+        let attempts = self.attempts.lock();
+        for path in Minor::ALL.into_iter().filter(|to| !attempts.contains_key(to)).map(|to| self.path(to)) {
+            let age = fs::metadata(&path).and_then(|meta| meta.modified()).map(|at| at.elapsed());
+            if matches!(age, Ok(Ok(age)) if age > RETENTION) {
+                match fs::remove_file(&path) {
+                    Ok(()) => tracing::info!(path = %path.display(), "deleted expired snapshot"),
+                    Err(error) => {
+                        tracing::debug!(path = %path.display(), %error, "failed to delete expired snapshot")
+                    }
+                }
             }
         }
     }

@@ -108,14 +108,11 @@ fn repair_the_store(site: &Site) {
 }
 
 fn delete_the_snapshot_of_an_upgrade(site: &Site) {
-    const UPGRADE: &str = "guides/upgrade#upgrade-or-downgrade-etcd";
     site.patch("version: 3.7.5");
     site.wait_healthy();
-    let has_snapshot = |member: &String| {
-        let code = site.terminal.set("MEMBER", member).code(UPGRADE, "snapshot status");
-        site.terminal.sh(&format!("if {code}; then echo present; fi")).contains("present")
-    };
-    let member = site.home.names().into_iter().find(has_snapshot).expect("a member has the snapshot");
-    site.terminal.set("MEMBER", &member).step(UPGRADE, "quorate replace");
-    assert!(!site.home.names().iter().any(has_snapshot));
+    let path = |member: &String| site.data_dir(member).with_file_name("snapshots/before-3.7.db");
+    let snapshot =
+        site.home.names().iter().map(path).find(|path| path.exists()).expect("a new snapshot is kept");
+    site.terminal.sh(&format!("touch -d '8 days ago' {}", snapshot.display()));
+    crate::adoption::until("the old snapshot is deleted", || snapshot.exists(), |exists| !*exists);
 }
