@@ -44,6 +44,13 @@ fn a_service_reads_only_its_own_credentials_and_learns_of_their_renewal() {
     hosts.wait_on(1, &notified);
     assert_ne!(hosts.sh(1, &read("app", &key)), before);
 
+    let with_new_user = hosts.edited_manifest("size: 3, tls: {rotationWindow: 1s}", 3, |text| {
+        format!("{text}credentialGroups: {{user2: app}}\n{}", users::many(3))
+    });
+    succeeded(hosts.apply(&with_new_user, &[]));
+    // The files exist as soon as `up` returns.
+    hosts.sh(1, &read("app", &format!("{SHARED}/user2/hosts")));
+
     succeeded(apply(""));
     hosts.sh(1, &format!("[ ! -e {SHARED} ]"));
 }
