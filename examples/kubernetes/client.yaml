@@ -1,11 +1,13 @@
-# A client Pod that connects to the cluster `demo` with mutual TLS. The Secret `demo-client` holds the CA certificate and
-# the client certificate and key. Mount the Secret instead of copying it, because the operator updates it on every renewal.
+# An application that writes a key as the EtcdUser `app` of production.yaml. The user's Secret holds the endpoint, the CA
+# certificate, and the client certificate and key. Mount it instead of copying it, because it changes on every renewal.
 apiVersion: v1
 kind: Pod
 metadata:
-  name: demo-client
+  name: app
+  # The NetworkPolicies of production.yaml and network-policy.yaml admit only clients with this label.
+  labels: { etcd-client: "true" }
 spec:
-  restartPolicy: Never
+  restartPolicy: OnFailure
   securityContext:
     runAsNonRoot: true
     runAsUser: 65532
@@ -16,9 +18,9 @@ spec:
   containers:
     - name: etcdctl
       image: quay.io/coreos/etcd:v3.6.18
-      command: [etcdctl, endpoint, status, --write-out=table]
+      command: [etcdctl, put, /app/greeting, hello]
       env:
-        - { name: ETCDCTL_ENDPOINTS, value: "https://demo:2384" }
+        - { name: ETCDCTL_ENDPOINTS, valueFrom: { secretKeyRef: { name: app-etcd, key: endpoints } } }
         - { name: ETCDCTL_CACERT, value: /certificates/ca.crt }
         - { name: ETCDCTL_CERT, value: /certificates/tls.crt }
         - { name: ETCDCTL_KEY, value: /certificates/tls.key }
@@ -31,4 +33,4 @@ spec:
   volumes:
     - name: certificates
       # 288 is mode 0440, which lets the fsGroup read the files.
-      secret: { secretName: demo-client, defaultMode: 288 }
+      secret: { secretName: app-etcd, defaultMode: 288 }

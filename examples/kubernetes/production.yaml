@@ -29,8 +29,8 @@ spec:
     continuous: true # enables point-in-time recovery
     compression: zstd
     encryption:
-      # Replace this with your own public key from age-keygen, or you cannot restore the backups.
-      recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]
+      # Replace this with the public key that `age-keygen -o key.txt` prints, and keep key.txt safe.
+      recipients: [PUBLIC_KEY]
       includeCredentials: true # clients keep their certificates after a total loss
   storage:
     volumeClaimTemplate:
@@ -73,6 +73,7 @@ spec:
   cluster: production
   access: [{ prefix: /app/, may: ReadWrite }]
 ---
+# An application's Pods need the label etcd-client: "true", as in client.yaml.
 # network-policy.yaml explains these rules, and also restricts outgoing connections.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -17,4 +17,6 @@ spec:
         - topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: DoNotSchedule
           maxSkew: 1
+          # Without this, the scheduler counts only the zones that already have nodes, and one zone could get all members.
+          minDomains: 3
           labelSelector: { matchLabels: { quorate.dev/cluster: across-zones } }

@@ -49,8 +49,7 @@ fn the_api_server_accepts_every_example() {
     let namespace = Namespace::create("quorate-e2e-examples");
     // One example sets its namespace explicitly.
     let text = |path: &Path| {
-        std::fs::read_to_string(path)
-            .unwrap()
+        quorate_test::pages::with_sample_values(&std::fs::read_to_string(path).unwrap())
             .replace(&format!("namespace: {NAMESPACE}"), &format!("namespace: {}", namespace.name()))
     };
     let all: Vec<_> = ["examples", "examples/kubernetes"].into_iter().flat_map(manifests).collect();

@@ -24,7 +24,7 @@ impl Guide {
         let mut found: Vec<_> =
             self.0.blocks().into_iter().filter(|block| block.text.contains(text)).collect();
         assert_eq!(found.len(), 1, "blocks of {} with {text:?}", self.0.path.display());
-        found.remove(0).text
+        found.remove(0).code()
     }
 
     /// Returns the guide's EtcdUsers, as documents to append to a cluster's manifest.

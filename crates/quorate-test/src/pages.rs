@@ -18,6 +18,42 @@ pub struct Block {
     pub not_run: Option<String>,
 }
 
+impl Block {
+    /// Returns whether the block has commands, and no reason for not running them.
+    pub fn is_run(&self) -> bool {
+        ["sh run", "console"].contains(&self.info.as_str()) && self.not_run.is_none()
+    }
+
+    /// Returns what a reader copies: the whole block, or the commands of a transcript.
+    pub fn code(&self) -> String {
+        if self.info != "console" {
+            return self.text.clone();
+        }
+        let mut code = String::new();
+        for line in self.text.split_inclusive('\n') {
+            let continued = code.ends_with("\\\n").then_some(line);
+            code.extend(continued.or(line.strip_prefix("$ ")));
+        }
+        code
+    }
+}
+
+/// Replaces the manual's placeholders that have a syntax with valid values, for checks that run nothing.
+pub fn with_sample_values(text: &str) -> String {
+    [
+        ("PUBLIC_KEY", "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa"),
+        ("SOURCE_URL", "http://127.0.0.1:2379"),
+        ("GOOD_REVISION", "5"),
+        (" TIME", " 2026-12-26T17:22:29Z"),
+        (" NAME=", " host1="),
+        ("=ADDRESS", "=10.9.17.201"),
+        (" COPY", " /copy"),
+        (" PVC", " demo-abcde"),
+    ]
+    .iter()
+    .fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, value))
+}
+
 /// A page of the documentation.
 #[derive(Debug, Clone)]
 pub struct Page {

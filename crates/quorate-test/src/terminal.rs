@@ -56,7 +56,7 @@ fn section(name: &str) -> Page {
     found.unwrap_or_else(|| panic!("the manual has no section {name}")).1
 }
 
-/// An administrator's shell. When dropped, it asserts that no `sh run` block of a used section was left out.
+/// An administrator's shell. When dropped, it asserts that no command block of a used section was left out.
 pub struct Terminal {
     dir: TempDir,
     programs: PathBuf,
@@ -89,15 +89,26 @@ impl Terminal {
         writeln!(file, "export {name}='{value}'").unwrap();
     }
 
+    /// Forgets all environment variables. Files stay.
+    pub fn new_shell(&self) {
+        fs::write(self.path("variables"), "").unwrap();
+    }
+
+    /// Runs the commands in the notes that Helm has printed, with their indentation.
+    pub fn paste_notes(&self, output: &str) -> String {
+        let notes = output.split_once("NOTES:").unwrap().1;
+        self.sh(&String::from_iter(notes.split_inclusive('\n').filter(|line| line.starts_with("  "))))
+    }
+
     /// Replaces a word, such as `MEMBER`, in all later steps.
     pub fn set(&self, placeholder: &str, value: &str) -> &Self {
         self.placeholders.borrow_mut().insert(placeholder.into(), value.into());
         self
     }
 
-    /// Runs all `sh run` blocks of a section, and returns their output.
+    /// Runs all command blocks of a section, and returns their output.
     pub fn run(&self, name: &str) -> String {
-        let blocks = section(name).blocks().into_iter().filter(|block| block.info == "sh run");
+        let blocks = section(name).blocks().into_iter().filter(Block::is_run);
         let outputs: Vec<_> = blocks.map(|block| self.step(name, &block.text)).collect();
         assert!(!outputs.is_empty(), "{name} has nothing to run");
         outputs.concat()
@@ -130,13 +141,13 @@ impl Terminal {
     fn find(&self, name: &str, text: &str) -> (String, String) {
         let (page, mut used) = (section(name), self.used.borrow_mut());
         let (blocks, location) = (page.blocks(), |block: &Block| (page.path.clone(), block.line));
-        for block in blocks.iter().filter(|block| block.info == "sh run") {
+        for block in blocks.iter().filter(|block| block.is_run()) {
             used.entry(location(block)).or_default();
         }
         if let Some(at) = blocks.iter().position(|block| block.text.contains(text)) {
             used.insert(location(&blocks[at]), true);
             let shown = blocks.get(at + 1).filter(|next| next.info == "text output");
-            return (blocks[at].text.clone(), shown.map(|block| block.text.clone()).unwrap_or_default());
+            return (blocks[at].code(), shown.map(|block| block.text.clone()).unwrap_or_default());
         }
         let mut inline = page.prose().into_iter().flat_map(|(_, line)| line.split('`').skip(1).step_by(2));
         let code = inline.find(|code| code.contains(text));

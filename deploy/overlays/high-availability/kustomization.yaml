@@ -1,5 +1,6 @@
 # Runs three high-priority operator replicas on three nodes, spread over three zones if possible. The operator then
 # survives a zone failure while a node in another zone is being drained.
+# On GKE Autopilot, also raise the CPU request to 500m, the minimum for a Pod with a required anti-affinity.
 resources:
 - ../default
 - priorityclass.yaml

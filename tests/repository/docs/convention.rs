@@ -32,6 +32,28 @@ const PROCEDURE_TESTS: [&str; 6] = [
     "tests/registrator/long/registrator/outages/runbooks.rs",
 ];
 
+/// The directories of the guides.
+pub const GUIDES: [&str; 2] = ["docs/guides", "docs/clients"];
+
+/// The tests that run the guides, besides [`PROCEDURE_TESTS`].
+const GUIDE_TESTS: [&str; 6] = [
+    "crates/quorate-test/src/kubernetes/reader.rs",
+    "tests/kubernetes/long/e2e_charts/operator_chart.rs",
+    "tests/kubernetes/long/e2e_cloud/production.rs",
+    "tests/kubernetes/long/e2e_procedures/guides.rs",
+    "tests/registrator/long/registrator/outages/shipped/mod.rs",
+    "tests/registrator/long/registrator/outages/shipped/shell.rs",
+];
+
+/// The registrator's tests select a block by its page and a text, instead of by its section.
+const DOCKER_BLOCKS: [(&str, &str); 5] = [
+    ("clients/service-discovery#", "docker run -d --name=registrator"),
+    ("clients/service-discovery#", "--scale"),
+    ("guides/registrator#", "docker run -d --name=registrator"),
+    ("guides/registrator#", "-dry-run"),
+    ("guides/registrator-sidecar#", "docker compose up --wait"),
+];
+
 /// The other languages that a block may have.
 const OTHERS: [&str; 6] = ["console", "text", "text output", "yaml", "json", "promql"];
 
@@ -58,11 +80,12 @@ fn every_block_of_commands_is_run_or_says_why_not() {
             match (block.info.as_str(), &block.not_run) {
                 ("sh run", None) if RUN.contains(&path.as_str()) => {}
                 ("sh run", None) if PROCEDURES.iter().any(|dir| path.starts_with(dir)) => {}
+                ("sh run", None) if GUIDES.iter().any(|dir| path.replace("zh-CN/", "").starts_with(dir)) => {}
                 ("sh run", None) => wrong.push(format!("{at}: no test runs the blocks of this page")),
                 ("sh run", Some(_)) => {
                     wrong.push(format!("{at}: the block is run, but has a `not run` comment"))
                 }
-                ("sh", Some(reason)) if !reason.trim().is_empty() => {}
+                ("sh" | "console", Some(reason)) if !reason.trim().is_empty() => {}
                 ("sh", _) => wrong.push(format!("{at}: use `sh run`, or add `<!-- not run: REASON -->`")),
                 (other, None) if OTHERS.contains(&other) => {}
                 (other, _) => wrong.push(format!("{at}: {other:?} is not sh, sh run or one of {OTHERS:?}")),
@@ -78,6 +101,22 @@ fn a_page_that_is_run_has_something_to_run() {
         let blocks = Page::read(path).blocks();
         assert!(blocks.iter().any(|block| block.info == "sh run"), "{path} has no block that is run");
     }
+}
+
+#[test]
+fn every_command_block_of_the_guides_has_a_test_or_a_reason() {
+    let tests = GUIDE_TESTS.map(tree::read).concat() + &PROCEDURE_TESTS.map(tree::read).concat();
+    let mut untested = Vec::new();
+    for (name, section) in GUIDES.into_iter().flat_map(pages::all_under).flat_map(|page| sections(&page)) {
+        for block in section.blocks().iter().filter(|block| block.is_run()) {
+            let docker =
+                DOCKER_BLOCKS.iter().find(|(page, text)| name.starts_with(page) && block.text.contains(text));
+            if !tests.contains(&format!("\"{}\"", docker.map_or(name.as_str(), |(_, text)| *text))) {
+                untested.push(format!("{name}, line {}", block.line));
+            }
+        }
+    }
+    assert!(untested.is_empty(), "run these blocks, or add `<!-- not run: REASON -->`: {untested:#?}");
 }
 
 /// A test that names a section must run all of its blocks, which its terminal checks.

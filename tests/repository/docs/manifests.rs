@@ -4,7 +4,11 @@ use std::path::Path;
 
 use quorate_api::{manifest, validate};
 use quorate_kubernetes::render;
-use quorate_test::{crd::Crd, pages::ROOT, tree};
+use quorate_test::{
+    crd::Crd,
+    pages::{ROOT, with_sample_values},
+    tree,
+};
 use quorate_util::yaml;
 use serde_json::Value;
 
@@ -12,6 +16,7 @@ use super::convention::all_pages;
 
 /// Returns the errors that the CRD and Quorate's own validation report for an EtcdCluster manifest.
 fn errors(text: &str) -> Vec<String> {
+    let text = &with_sample_values(text);
     let object: Value = yaml::from_str(text).unwrap();
     let mut found = Crd::shared().validate(&object, None);
     match manifest::read(text) {
@@ -83,7 +88,7 @@ fn every_example_is_valid() {
     assert!(count >= 5, "only {count} clusters were found in the examples");
 }
 
-/// The items of the checklist that a manifest decides. The suite `e2e-procedures` runs the example.
+/// The items of the checklist that a manifest decides. The suite `e2e-cloud` runs the example.
 #[test]
 fn the_production_example_follows_the_checklist() {
     let all = tree::objects(&tree::read("examples/kubernetes/production.yaml"));
@@ -115,6 +120,20 @@ fn the_production_example_follows_the_checklist() {
     );
     let resources = &spec["podTemplate"]["spec"]["containers"][0]["resources"];
     assert!(bytes(&resources["requests"]["memory"]) > quota && resources["limits"]["cpu"].is_null());
+}
+
+#[test]
+fn the_zones_example_requires_three_zones() {
+    let cluster: Value = yaml::from_str(&tree::read("examples/kubernetes/zones.yaml")).unwrap();
+    assert_eq!(cluster["spec"]["podTemplate"]["spec"]["topologySpreadConstraints"][0]["minDomains"], 3);
+}
+
+/// A reader who copied such a key could not restore the backups.
+#[test]
+fn no_block_has_a_usable_age_recipient() {
+    for page in all_pages() {
+        assert!(page.blocks().iter().all(|block| !block.text.contains("age1")), "{}", page.path.display());
+    }
 }
 
 #[test]

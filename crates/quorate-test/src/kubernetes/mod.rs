@@ -6,6 +6,7 @@ pub mod machines;
 pub mod namespace;
 pub mod operator;
 pub mod pressure;
+pub mod reader;
 
 pub const PVC: &str = "
 apiVersion: v1

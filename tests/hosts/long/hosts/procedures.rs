@@ -31,6 +31,7 @@ fn assert_recovered(hosts: &Hosts) {
 fn the_credentials_of_a_compromised_host_stop_working() {
     let (hosts, terminal) = start(4);
     terminal.export("ETCDCTL_ENDPOINTS", &hosts.member_on(1).client_url);
+    assert!(terminal.run("guides/hosts#apply-a-manifest").contains("nothing was changed"));
     terminal.sh("cp -rL DIRECTORY/tls old");
     let read = "etcdctl --cacert DIRECTORY/tls/ca.crt --cert old/client.crt --key old/client.key get key";
     terminal.sh(read);

@@ -1,6 +1,9 @@
 //! The cases of [`crate::operator_chart`] that run in the suite `e2e-charts`.
 
-use quorate_test::kubectl::{Namespace, TIMEOUT_FLAG};
+use quorate_test::{
+    kubectl::{Namespace, TIMEOUT_FLAG},
+    kubernetes::reader::workstation,
+};
 
 use crate::operator_chart::{
     BACKUP_CRD, USER_CRD, etcdctl, name, pods,
@@ -49,4 +52,26 @@ fn a_chart_from_git_is_installed_upgraded_rolled_back_and_reinstalled() {
     release.run(&["install", "quorate", chart]);
     let after = wait_recreated(&clusters, &before);
     assert!(etcdctl(&clusters, &after[0], &["get", "kept"]).contains("through it all"));
+    drop(clusters);
+    follow_the_notes_and_the_guides(&release);
+}
+
+fn follow_the_notes_and_the_guides(release: &Release) {
+    const UPGRADE: &str = "guides/upgrade#upgrade-quorate";
+    const UNINSTALL: &str = "guides/delete#uninstall-the-operator";
+    let (home, terminal) = (Namespace::create("quorate-notes"), workstation());
+    terminal.set("quorate-system", release.namespace());
+    // The notes use the namespace of the context.
+    terminal.sh("kubectl config view --minify --flatten >kubeconfig");
+    terminal.export("KUBECONFIG", terminal.path("kubeconfig").to_str().unwrap());
+    terminal.sh(&format!("kubectl config set-context --current --namespace={}", home.name()));
+    terminal.paste_notes(&terminal.step(UPGRADE, "helm upgrade"));
+    assert_eq!(home.must(&["get", "etcdcluster/demo", "--output=jsonpath={.spec.size}"], ""), "5");
+
+    terminal.new_shell();
+    terminal.run("guides/teams#all-namespace-administrators");
+    terminal.step(UNINSTALL, "helm uninstall");
+    terminal.step(UPGRADE, "kubectl apply");
+    terminal.step(UNINSTALL, "kubectl delete -f");
+    home.must(&["get", "etcdcluster/demo"], "");
 }

@@ -2,6 +2,7 @@
 
 mod disks;
 mod network;
+mod production;
 mod resize;
 
 use std::{io::ErrorKind, net::TcpStream};

@@ -3,5 +3,5 @@
 mod alerts;
 mod database;
 mod disasters;
-mod production;
+mod guides;
 mod site;

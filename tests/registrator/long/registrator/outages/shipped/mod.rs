@@ -70,6 +70,8 @@ fn the_tutorials_the_unit_and_the_compose_file_fail_no_request() {
     on_private_host(|docker| {
         let (mut stage, shell, _exporter) = plain_host(docker);
         let _consumers = consumers(&shell.dir, None);
+        let preview = shell.run(&page("docs/guides/registrator.md").block("-dry-run"));
+        assert!(preview.contains("/registrator/web/host1:"), "{preview}");
         for path in ["README.md", "docs/getting-started/registrator.md"] {
             check_docker_run(&shell, &page(path).block(DOCKER_RUN));
         }
@@ -191,10 +193,19 @@ fn each_of_two_sidecars_registers_only_its_own_project() {
         clients::start(&mut up, AUTHENTICATION, &users);
         shell.export("OPTIONS", "");
         docker.run_web("bystander", "-p 80");
+        let in_new_shell = |project: &str, script: &str| {
+            let dir = shell.dir.join(project);
+            std::fs::create_dir_all(&dir).unwrap();
+            std::fs::write(dir.join("compose.yaml"), tree::read("examples/registrator/sidecar/compose.yaml"))
+                .unwrap();
+            shell.run(&format!(
+                "unset HOST_IP ETCD_HOSTS DOCKER_GID CREDENTIALS_GID; cd '{}'\n{script}",
+                dir.display()
+            ))
+        };
         for project in ["blog", "shop"] {
-            shell.export("COMPOSE_PROJECT_NAME", project);
-            let start = guide.block("docker compose up --wait").replace("/shop/", &format!("/{project}/"));
-            shell.run(&start.replace("/var/lib/quorate-users", &published));
+            let start = guide.block("docker compose up --wait").replace("shop", project);
+            in_new_shell(project, &start.replace("/var/lib/quorate-users", &published));
         }
         let etcdctl = |user: &str, arguments: &str| {
             output(&mut shell.command(&format!(
@@ -219,12 +230,12 @@ fn each_of_two_sidecars_registers_only_its_own_project() {
             }
         };
         expect([1, 1]);
-        shell.run("docker compose run -d --no-deps --service-ports --name=one-off web");
-        shell.run("docker compose up -d --force-recreate registrator");
+        in_new_shell("shop", "docker compose run -d --no-deps --service-ports --name=one-off web");
+        in_new_shell("shop", "docker compose up -d --force-recreate registrator");
         shell.wait_for_takeover("shop-registrator-1");
-        shell.run("docker compose up --wait --scale web=2");
+        in_new_shell("shop", "docker compose up --wait --scale web=2");
         expect([2, 1]);
-        shell.run("docker rm -f one-off; docker compose down");
+        in_new_shell("shop", "docker rm -f one-off; docker compose down");
         assert_eq!(etcdctl("shop", "get --prefix /services/shop/").unwrap(), "");
         expect([0, 1]);
     });
