@@ -6,7 +6,10 @@ use std::{
     path::Path,
 };
 
-use quorate_hosts::process::{restore::clear_abandoned, work_dir::WorkDir};
+use quorate_hosts::process::{
+    restore::clear_abandoned,
+    work_dir::{WorkDir, clear_scratch},
+};
 use uuid::Uuid;
 
 use super::{Target, exit::CommandError, target::Location};
@@ -33,7 +36,7 @@ pub(super) fn clear(target: &Target) {
     }
     match target.location() {
         Location::Local(dir) => clear_abandoned(&dir),
-        Location::Hosts(dir) => WorkDir::clear_if_abandoned(dir.scratch()),
+        Location::Hosts(dir) => clear_scratch(dir.scratch()),
         Location::Kubernetes => {}
     }
 }

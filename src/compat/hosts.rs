@@ -102,6 +102,10 @@ impl<T: ClusterAccess> access::ClusterAccess for Adapter<'_, T> {
         self.0.scratch()
     }
 
+    fn backup_scratch(&self) -> PathBuf {
+        self.0.scratch()
+    }
+
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {
         self.0.edit_backups(edit).await
     }
@@ -113,7 +117,7 @@ impl<T: BackupAccess> backups::BackupAccess for Adapter<'_, T> {
     }
 }
 
-/// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
+/// Backs up a cluster and saves a success for its status. Calls `warn` if the outcome cannot be saved.
 ///
 /// # Errors
 /// Returns an error if no backup was stored or its verification failed.

@@ -5,7 +5,7 @@ use quorate_api::{BackupPolicy, BackupStore};
 use quorate_backup::{
     ChooseError, choose_timeline, layout::Owner, newest_timeline, pod, store::Store, timeline::TimelineId,
 };
-use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
+use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::ClusterId;
 
 use super::store::StoreArgs;
@@ -68,7 +68,7 @@ impl ChooseArgs {
 /// Records the choice in the store of a cluster in local mode or on hosts.
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ChooseArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
-    let url = store_url(&args.store(record.spec.backup.as_ref())?)?;
+    let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     of_store(&url, args.of.as_ref().unwrap_or(&record.name), record.record.cluster_id, args).await
 }
 

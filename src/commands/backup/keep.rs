@@ -9,7 +9,7 @@ use quorate_backup::{
     store::Store,
     timeline::{Hold, Selection},
 };
-use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
+use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::ClusterId;
 
 use super::{
@@ -106,7 +106,7 @@ pub async fn of_cluster(
     hold: Option<&Hold>,
 ) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
-    let url = store_url(&args.store(record.spec.backup.as_ref())?)?;
+    let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), record.record.cluster_id, args, hold).await
 }
 

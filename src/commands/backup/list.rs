@@ -11,7 +11,7 @@ use quorate_backup::{
     store::Store,
     timeline::{Backup, Point, Selection, StoredTimeline, route},
 };
-use quorate_hosts::hosts::{access::ClusterAccess, backups::store_url};
+use quorate_hosts::hosts::{access::ClusterAccess, backups::reachable_url};
 use quorate_plan::status::amount;
 use serde::Serialize;
 use serde_json::json;
@@ -58,7 +58,7 @@ impl ListArgs {
 /// Lists the backups in the store of a cluster in local mode or on hosts.
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &ListArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
-    let url = store_url(&args.store(record.spec.backup.as_ref())?)?;
+    let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     of_store(&url, Some(args.of.as_ref().unwrap_or(&record.name)), args.output).await
 }
 

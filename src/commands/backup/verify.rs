@@ -14,7 +14,7 @@ use quorate_backup::{
     timeline::{Backup, Selection, TimelineId, check_version},
 };
 use quorate_hosts::{
-    hosts::{access::ClusterAccess, backups::store_url},
+    hosts::{access::ClusterAccess, backups::reachable_url},
     process::binaries::Binaries,
     restorer::desired_version,
 };
@@ -111,7 +111,7 @@ impl VerifyArgs {
 /// Checks the store of a cluster in local mode or on hosts.
 pub async fn of_cluster(cluster: &impl ClusterAccess, args: &VerifyArgs) -> Result<(), CommandError> {
     let record = cluster.read_record().await?;
-    let url = store_url(&args.store(record.spec.backup.as_ref())?)?;
+    let url = reachable_url(cluster, &args.store(record.spec.backup.as_ref())?).await?;
     let mut members = cluster.observed().await.map(|observed| observed.incarnations).unwrap_or_default();
     members.sort_by_key(|member| Reverse(member.version));
     let etcd = members.iter().find_map(|member| cluster.etcd(member).ok());

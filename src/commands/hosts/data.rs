@@ -19,7 +19,7 @@ use crate::commands::{
         hosts::until,
         restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable, serves_clients},
     },
-    exit::CommandError,
+    exit::{self, CommandError},
     progress::{Progress, detachable, stoppable_until},
     timeout::Deadline,
 };
@@ -59,6 +59,7 @@ impl Restorer for HostsRestorer<'_> {
 
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
         let RecordFile { name, spec, record, .. } = &self.0.replica.register.cluster;
+        self.0.check_store(&from.store).await?.iter().for_each(|warning| exit::warn(warning));
         let current = (record.cluster_id, self.0.revision().await?);
         let (origin, description) = restore::find(&from, Receiver { name, spec, current }).await?;
         Ok((Data::Backup(origin), description))

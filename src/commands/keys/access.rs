@@ -13,7 +13,7 @@ use quorate_backup::EtcdBinaries;
 use quorate_engine::{Clients, observe_world};
 use quorate_etcd::{MemberClient, http::Http, patient};
 use quorate_hosts::{
-    hosts::access::ClusterAccess,
+    hosts::access::{ClusterAccess, check_clock},
     process::{binaries::Binaries, work_dir::WorkDir},
     restorer,
 };
@@ -93,6 +93,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
         let (record, observed) = (self.cluster.read_record().await?, self.cluster.observed().await?);
         let (endpoints, http) = (observed.endpoints.clone(), Http::with(observed.credentials.clone()));
         let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
+        check_clock(&world)?;
         // A member that was too slow to report may still serve, so it is only tried last.
         let mut voters: Vec<_> = world
             .incarnations
@@ -117,6 +118,8 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
     }
 
     async fn stored<'a>(&'a self, query: Query, etcd: &'a [PathBuf]) -> Result<Messages<'a>, CommandError> {
-        Ok(messages(query, self.scratch_etcd(etcd)))
+        let store = query.source.store.clone();
+        let check_store = async move { self.cluster.check_store(&store).await.map_err(CommandError::from) };
+        Ok(messages(query, check_store, self.scratch_etcd(etcd)))
     }
 }

@@ -56,7 +56,7 @@ pub(in crate::commands) async fn run(args: &ReadBackupArgs) -> Result<(), Comman
                 guard: (),
             })
         };
-        let mut messages = messages(query, scratch_etcd);
+        let mut messages = messages(query, std::future::ready(Ok(())), scratch_etcd);
         let send = async {
             let mut message = Message::Progress(String::new());
             loop {

@@ -97,14 +97,16 @@ pub(super) struct ScratchEtcd<Guard> {
     pub guard: Guard,
 }
 
-/// Reads a state while the returned stream is polled. `scratch_etcd` is awaited only once the state has been found.
+/// Reads a state while the returned stream is polled. `scratch_etcd` is awaited only once the state has been found, and
+/// `check_store` only once the store is needed.
 pub(super) fn messages<'a, Guard: 'a>(
     query: Query,
+    check_store: impl Future<Output = Result<(), CommandError>> + 'a,
     scratch_etcd: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>> + 'a,
 ) -> Messages<'a> {
     let (sender, mut receiver) = mpsc::channel(2);
     let producer = async move {
-        if let Err(error) = Box::pin(produce(&query, scratch_etcd, &sender)).await {
+        if let Err(error) = Box::pin(produce(&query, check_store, scratch_etcd, &sender)).await {
             let _ = sender.send(Err(error)).await;
         }
     };
@@ -114,6 +116,7 @@ pub(super) fn messages<'a, Guard: 'a>(
 
 async fn produce<Guard>(
     query: &Query,
+    check_store: impl Future<Output = Result<(), CommandError>>,
     scratch_etcd: impl Future<Output = Result<ScratchEtcd<Guard>, CommandError>>,
     sender: &Sender<Result<Message, CommandError>>,
 ) -> Result<(), CommandError> {
@@ -122,6 +125,7 @@ async fn produce<Guard>(
     if let Some(revision) = requested_own_revision(query).await? {
         send(Message::Own(revision)).await;
     }
+    check_store.await?;
     let origin = select(&query.source, &query.own, None, (Some(query.cluster_id), None)).await?;
     let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
     if query.find_own

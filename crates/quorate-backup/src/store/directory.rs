@@ -3,15 +3,23 @@
 //! They run on other threads. The directory may be on a hung network share, and the calling thread may also manage
 //! members.
 
-use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};
+use std::{
+    fs,
+    io::{self, Write},
+    os::unix::fs::DirBuilderExt,
+    path::Path,
+};
 
 use jiff::Timestamp;
 use object_store::ObjectStoreExt;
 use quorate_util::files::{self, FileError};
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{DISK, REQUEST_TIMEOUT, Store, StoreError, mounts, owner, path};
+use super::{DISK, REQUEST_TIMEOUT, Store, StoreError, mounts, open::detached, owner, path};
 use crate::{cloud::is_full, layout::BackupLocation};
+
+/// The file with the ID of a directory.
+const ID_FILE: &str = ".quorate-store";
 
 impl Store {
     /// Creates a directory if the store is local. Object stores have no directories.
@@ -92,6 +100,29 @@ impl Store {
             Err(_) => Err(self.timed_out(action, key)),
         }
     }
+}
+
+/// Returns the random ID of a directory, which shows whether two machines share it. A directory without an ID gets `new`.
+///
+/// # Errors
+/// Returns an error if the directory is missing, is not accessible or does not respond.
+pub async fn directory_id(directory: &str, new: Option<String>) -> Result<Option<String>, StoreError> {
+    detached(directory, move |directory| {
+        let (directory, file) = (Path::new(directory), Path::new(directory).join(ID_FILE));
+        if let Some(id) = new
+            && !files::exists(&file)?
+        {
+            // Of several hosts, only the first succeeds.
+            let created = create(directory).and_then(|()| fs::File::create_new(&file));
+            let mut created = created.map_err(|error| FileError::io("creating", &file, error))?;
+            if created.write_all(id.as_bytes()).is_err() {
+                files::remove(&file)?;
+            }
+        }
+        fs::metadata(directory).map_err(|error| FileError::io("reading", directory, error))?;
+        Ok(files::read(&file)?.filter(|id| !id.is_empty()))
+    })
+    .await
 }
 
 /// Creates a directory with its parents. Every write to a store begins with this.

@@ -19,7 +19,7 @@ use object_store::{ObjectStore, ObjectStoreExt, path::Path};
 use quorate_util::files::FileError;
 use serde::Serialize;
 
-pub use self::open::environment;
+pub use self::{directory::directory_id, open::environment};
 use super::{
     cloud::{is_archived, is_full, reason},
     encoding::{AGE, DecodeError, ZSTD, decode, worker},

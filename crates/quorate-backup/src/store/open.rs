@@ -68,24 +68,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the URL or the settings are invalid, or if the file system does not respond.
     pub async fn open_async(url: &str, settings: Vec<(String, String)>) -> Result<Self, StoreError> {
-        let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
-        let opened = async {
-            let lock = Arc::clone(OPENING.lock().await.entry(url.to_owned()).or_default());
-            let (turn, url, (sender, receiver)) =
-                (lock.lock_owned().await, url.to_owned(), oneshot::channel());
-            let open = move || {
-                let _ = sender.send(Self::open(&url, &settings));
-                drop(turn);
-            };
-            std::thread::Builder::new().spawn(open).map_err(|error| unusable(error.to_string()))?;
-            receiver.await.map_err(|error| unusable(error.to_string()))?
-        };
-        timeout(OPEN_TIMEOUT, opened).await.unwrap_or_else(|_| {
-            let seconds = OPEN_TIMEOUT.as_secs();
-            Err(unusable(format!(
-                "its file system did not respond within {seconds} s; check the network share"
-            )))
-        })
+        detached(url, move |url| Self::open(url, &settings)).await
     }
 
     fn new(inner: Arc<dyn ObjectStore>, prefix: Path, base: String) -> Self {
@@ -112,6 +95,28 @@ impl Store {
         let inner = Arc::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true));
         Ok(Self::new(inner, prefix, DISK.to_owned()))
     }
+}
+
+/// Runs `work` with a deadline, on a thread that nothing waits for.
+pub(super) async fn detached<T: Send + 'static>(
+    url: &str,
+    work: impl FnOnce(&str) -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, StoreError> {
+    let unusable = |reason: String| StoreError::Settings { url: url.to_owned(), why: reason };
+    let opened = async {
+        let lock = Arc::clone(OPENING.lock().await.entry(url.to_owned()).or_default());
+        let (turn, url, (sender, receiver)) = (lock.lock_owned().await, url.to_owned(), oneshot::channel());
+        let open = move || {
+            let _ = sender.send(work(&url));
+            drop(turn);
+        };
+        std::thread::Builder::new().spawn(open).map_err(|error| unusable(error.to_string()))?;
+        receiver.await.map_err(|error| unusable(error.to_string()))?
+    };
+    timeout(OPEN_TIMEOUT, opened).await.unwrap_or_else(|_| {
+        let seconds = OPEN_TIMEOUT.as_secs();
+        Err(unusable(format!("its file system did not respond within {seconds} s; check the network share")))
+    })
 }
 
 /// Explains why `path`, the directory that `url` would name, is almost certainly not what was meant. Without

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use quorate_api::BackupStore;
 use quorate_engine::Observed;
-use quorate_plan::Incarnation;
+use quorate_plan::{CLOCKS_DIFFER, Incarnation, World};
 use quorate_util::files;
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
         binaries::Binaries,
         cluster_dir::ClusterDir,
         state::{RecordFile, StoredRecord},
+        work_dir,
     },
 };
 
@@ -40,14 +42,46 @@ pub trait ClusterAccess {
     /// Returns an error if no such binary is known.
     fn etcd(&self, member: &Incarnation) -> Result<PathBuf, HostsError>;
 
-    /// Returns the scratch directory for verifying backups.
+    /// Returns the scratch directory of commands.
     fn scratch(&self) -> PathBuf;
+
+    /// Returns the scratch directory of backups to the cluster's own store.
+    fn backup_scratch(&self) -> PathBuf {
+        work_dir::for_backups(&self.scratch())
+    }
+
+    /// Refuses a store that only other machines of the cluster have.
+    fn check_store(&self, _store: &BackupStore) -> impl Future<Output = Result<(), HostsError>> {
+        async { Ok(()) }
+    }
 
     /// Updates the stored backup status.
     fn edit_backups(
         &self,
         edit: impl FnOnce(&mut BackupsFile),
     ) -> impl Future<Output = Result<(), HostsError>>;
+}
+
+/// Explains why no member responds to this machine, if its clock differs from those of all running members with TLS.
+///
+/// # Errors
+/// Refuses in that case.
+pub fn check_clock(world: &World) -> Result<(), HostsError> {
+    let members = || world.incarnations.iter();
+    let secured = members().filter(|member| member.running() && member.client_url.starts_with("https:"));
+    let offset = secured.filter_map(|member| member.clock_offset).min_by_key(|ahead| ahead.abs());
+    match offset {
+        Some(ahead) if ahead.abs() > CLOCKS_DIFFER && members().all(|member| member.report.is_none()) => {
+            Err(HostsError::Refused(format!(
+                "cannot connect to cluster {}: this machine's clock is {} minutes {} the hosts' clocks, which can make \
+                 certificates invalid; correct the clock, or run the command on a host",
+                world.cluster,
+                (ahead.abs().as_secs() + 30) / 60,
+                if ahead.is_positive() { "behind" } else { "ahead of" }
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl ClusterAccess for ClusterDir {
@@ -108,6 +142,10 @@ impl ClusterAccess for Admin {
 
     fn scratch(&self) -> PathBuf {
         self.folder.scratch()
+    }
+
+    async fn check_store(&self, store: &BackupStore) -> Result<(), HostsError> {
+        self.check_share(&self.survey().await?.replica.register, store).await
     }
 
     async fn edit_backups(&self, edit: impl FnOnce(&mut BackupsFile)) -> Result<(), HostsError> {

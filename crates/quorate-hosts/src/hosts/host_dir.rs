@@ -25,13 +25,16 @@ use super::{
     error::Result,
     stored_state::{FORMAT, Replica},
 };
-use crate::process::{binaries::Binaries, cluster_dir::ClusterDir};
+use crate::process::{
+    binaries::{Binaries, INSTALLED},
+    cluster_dir::ClusterDir,
+};
 
 /// The agent directory that `up` creates on each host.
 pub const AGENT: &str = "/var/lib/quorate";
 /// Where `up` installs `VERSION/etcd` and `VERSION/etcdutl`. Owned by root, because root runs these binaries
 /// too.
-pub const ETCD_BINARY_DIR: &str = "/usr/local/lib/quorate/etcd";
+pub const ETCD_BINARY_DIR: &str = INSTALLED;
 /// Holds a directory for each etcd user whose credentials a Unix group can read.
 pub(super) const SHARED: &str = "/var/lib/quorate-users";
 /// Holds an executable for each etcd user whose service is notified of new credentials.

@@ -38,6 +38,7 @@ pub mod own_ca;
 mod password;
 mod platform;
 pub mod protocol;
+pub(crate) mod share;
 pub mod stored_state;
 #[cfg(test)]
 mod tests;

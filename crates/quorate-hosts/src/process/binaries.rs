@@ -20,6 +20,9 @@ use quorate_plan::{EtcdVersion, evidence::shorten, version::VersionError};
 /// How long to wait before a binary that reported no version is run again. It may block the process every time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Where a host has `VERSION/etcd` for its agent.
+pub(crate) const INSTALLED: &str = "/usr/local/lib/quorate/etcd";
+
 /// The last result of running each binary.
 static PROBES: Mutex<BTreeMap<PathBuf, Probe>> = Mutex::new(BTreeMap::new());
 
@@ -63,16 +66,22 @@ pub enum BinaryError {
 }
 
 impl Binaries {
-    /// Queries the version of each binary. If `paths` is empty, uses `etcd` from `PATH`.
+    /// Queries the version of each binary. If `paths` is empty, uses `etcd` from `PATH`, and on a host also the agent's
+    /// binaries.
     ///
     /// # Errors
-    /// Returns an error if a binary is unusable, or if `paths` is empty and `PATH` has no etcd.
+    /// Returns an error if a binary is unusable, or if `paths` is empty and there is no etcd.
     pub async fn find(paths: &[PathBuf]) -> Result<Self, BinaryError> {
-        let mut found = Vec::new();
         if paths.is_empty() {
-            let path = in_path("etcd").ok_or(BinaryError::None)?;
-            found.push((probe(&path)?, path));
+            let installed = Self::installed(INSTALLED.as_ref());
+            let found =
+                in_path("etcd").ok_or(BinaryError::None).and_then(|path| Ok(Self::at(probe(&path)?, path)));
+            return match found {
+                Err(_) if !installed.is_empty() => Ok(installed),
+                found => Ok(found?.or(installed)),
+            };
         }
+        let mut found = Vec::new();
         for path in paths {
             let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
             // The last binary of a version takes precedence.

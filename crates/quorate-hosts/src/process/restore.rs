@@ -180,7 +180,8 @@ pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
 
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
 pub fn clear_abandoned(dir: &ClusterDir) {
-    [dir.restoring(), dir.verifying()].into_iter().for_each(WorkDir::clear_if_abandoned);
+    WorkDir::clear_if_abandoned(dir.restoring());
+    super::work_dir::clear_scratch(dir.verifying());
 }
 
 /// Returns whether the last restore replaced members that were all [exposed](server_only::is_exposed), and the spec

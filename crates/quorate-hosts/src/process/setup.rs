@@ -88,6 +88,7 @@ pub fn wipe(dir: &ClusterDir) -> Result<(), FileError> {
     for path in restores.into_iter().chain([dir.members(), dir.snapshots(), dir.tls()]) {
         files::remove_dir(&path)?;
     }
+    files::remove_dir(&super::work_dir::for_backups(&dir.verifying()))?;
     tls::remove_users(dir, |_| true)?;
     // The record is deleted last, because it identifies the cluster of any remaining members.
     for path in [

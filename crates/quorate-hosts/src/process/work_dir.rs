@@ -95,6 +95,17 @@ impl Drop for WorkDir {
     }
 }
 
+/// Returns the directory beside `scratch` in which the backups to a cluster's own store take turns. Such a backup holds
+/// its lock for as long as that store hangs, so no other work may need the same lock.
+pub(crate) fn for_backups(scratch: &Path) -> PathBuf {
+    scratch.with_extension("backup")
+}
+
+/// Deletes what killed processes have left in `scratch`, and in the directory for backups beside it.
+pub fn clear_scratch(scratch: PathBuf) {
+    [for_backups(&scratch), scratch].into_iter().for_each(WorkDir::clear_if_abandoned);
+}
+
 /// Kills the processes whose data is in the directory, and deletes its contents.
 fn clear(dir: &Path) -> std::io::Result<()> {
     for process in child::on_data_below(dir).map_err(std::io::Error::other)? {

@@ -31,6 +31,11 @@ impl Announcement {
         Self { record: Box::new(record), source }
     }
 
+    /// Leaves the store in `spec.backup` to the reconciler, whose next check tells it of the restore.
+    pub(super) fn skip_own_store(&mut self) {
+        self.record.file.spec.backup = None;
+    }
+
     /// Writes to the stores. Returns a note for the user if that fails, because the restore itself has succeeded.
     pub async fn send(self) -> Option<(String, String)> {
         let Self { record, source } = self;

@@ -6,6 +6,7 @@
 use std::{cell::Cell, path::PathBuf};
 
 use futures::future::join_all;
+use quorate_api::BackupStore;
 use quorate_backup::{
     Fetched, OnProgress, Origin, Restored,
     survivors::{Candidate, Survivors, narrow},
@@ -55,6 +56,12 @@ impl<'a> Cluster<'a> {
     /// Creates a handle without contacting any agent. `etcd` holds the binaries from `--etcd`.
     pub fn new(admin: &'a Admin, replica: Replica, etcd: &'a [PathBuf]) -> Self {
         Self { admin, replica, etcd, has_uploaded: Cell::new(false) }
+    }
+
+    /// Refuses a store that only the hosts have. Returns a warning if they do not share it.
+    pub async fn check_store(&self, store: &BackupStore) -> Result<Option<String>> {
+        self.admin.check_share(&self.replica.register, store).await?;
+        Ok(self.admin.share(&self.replica.register, store).await.and_then(|share| share.problem()))
     }
 
     /// Returns the highest revision that a member reports.
@@ -150,11 +157,16 @@ impl<'a> Cluster<'a> {
             admin.seed_with_parent(replica, &host, seen, notes, parent, raft_index).await?;
         let mut record = replica.register.stored_record();
         let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
-        let announcement = purpose.declare(
+        let mut announcement = purpose.declare(
             &mut record,
             previous,
             if let Data::Backup(origin) = data { Some(origin) } else { None },
         );
+        if let Some(policy) = &record.spec.backup
+            && admin.check_share(&self.replica.register, &policy.store).await.is_err()
+        {
+            announcement.skip_own_store();
+        }
         replica.register.extras.lineage = record.lineage;
         Ok(Loaded { host, replica, restored, announcement })
     }

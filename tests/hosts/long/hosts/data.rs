@@ -11,7 +11,10 @@ use crate::RATE;
 #[test]
 fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() {
     let hosts = Hosts::prepare(3);
-    hosts.up("size: 3, backup: {store: {url: 'file:///var/lib/quorate/store'}, schedule: 0 0 29 2 *, continuous: true}", 3);
+    hosts.up(
+        "size: 3, backup: {store: {url: 'file:///var/share/store'}, schedule: 0 0 29 2 *, continuous: true}",
+        3,
+    );
     hosts.wait("the leading agent records changes", |status| status.is("Recording") && status.is("BackedUp"));
     let store = hosts.temp_dir.path().join("store").display().to_string();
     let value = || hosts.etcdctl(&["get", "key", "--print-value-only"]);
@@ -45,7 +48,7 @@ fn a_backup_is_restored_on_empty_disks_and_into_a_new_cluster_that_hibernates() 
 #[test]
 fn an_encrypted_backup_restores_the_cas_and_the_login() {
     let hosts = Hosts::prepare(3);
-    let (dir, own) = (hosts.temp_dir.path(), "/var/lib/quorate/store");
+    let (dir, own) = (hosts.temp_dir.path(), "/var/share/store");
     let (key, store) = (Key::generate(&dir.join("key.txt"), &[]), dir.join("store").display().to_string());
     let encryption = format!("encryption: {{recipients: [{}], includeCredentials: true}}", key.recipient);
     let backup =
@@ -94,7 +97,7 @@ fn an_encrypted_backup_restores_the_cas_and_the_login() {
 fn the_writes_just_before_a_shutdown_are_restored() {
     let hosts = Hosts::prepare(3);
     let spec = |added: &str| {
-        let store = "store: {url: 'file:///var/lib/quorate/store'}";
+        let store = "store: {url: 'file:///var/share/store'}";
         format!("size: 3, backup: {{{store}, schedule: 0 0 29 2 *, continuous: true, testOnly: {added}}}")
     };
     hosts.up(&spec("first"), 3);

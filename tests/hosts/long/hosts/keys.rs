@@ -16,7 +16,7 @@ fn a_prefix_is_restored_from_the_history_and_from_an_encrypted_backup() {
     let hosts = Hosts::prepare(3);
     let (identity, recipient) = KEYPAIR;
     let backup = format!(
-        "backup: {{store: {{url: 'file:///var/lib/quorate/store'}}, schedule: 0 0 29 2 *, \
+        "backup: {{store: {{url: 'file:///var/share/store'}}, schedule: 0 0 29 2 *, \
          encryption: {{recipients: [{recipient}]}}}}"
     );
     hosts.up(&format!("size: 3, tls: {{}}, auth: {{mode: Enabled}}, {backup}"), 3);

@@ -22,3 +22,4 @@ mod services;
 mod setup;
 mod systems;
 mod unmanaged;
+mod workstation;

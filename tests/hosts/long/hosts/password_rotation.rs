@@ -33,7 +33,7 @@ fn a_password_rotation_locks_out_only_a_removed_host() {
     fs::write(&secret, "my-own").unwrap();
     let users = app("app", "secret: {}") + &app("own", &format!("password: {{file: {}}}", secret.display()));
     let spec = format!(
-        "size: 3, auth: {{mode: Enabled}}, tls: {{client: {{mode: Disabled}}}}, backup: {{store: {{url: /var/lib/quorate/store}}, \
+        "size: 3, auth: {{mode: Enabled}}, tls: {{client: {{mode: Disabled}}}}, backup: {{store: {{url: /var/share/store}}, \
          schedule: 0 0 29 2 *, continuous: true, encryption: {{recipients: [{}]}}}}",
         key.recipient
     );

@@ -34,8 +34,9 @@ fn a_backup_share_that_is_down_or_hung_stops_only_the_backups() {
     on_all(&hosts, SHARE);
     hosts.up("size: 3", 3);
     let (members, pids) = (hosts.wait_healthy(), etcd_pids(&hosts));
+    // Each host has its own server, so `BackedUp` is False.
     let recording =
-        || hosts.wait("changes are recorded", |status| status.is("Recording") && status.is("BackedUp"));
+        || hosts.wait("changes are recorded", |status| status.is("Recording") && status.backup.is_some());
     let failing = |reason: &str| {
         let status = hosts.wait_for_message(reason);
         assert!(!status.is("Recording"), "{:#?}", status.conditions);

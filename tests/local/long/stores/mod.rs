@@ -4,6 +4,7 @@ mod archives;
 mod damage;
 mod delays;
 mod deletions;
+mod emergency;
 mod extra;
 mod growth;
 mod keys_workload;

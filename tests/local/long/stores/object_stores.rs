@@ -108,8 +108,9 @@ fn a_slow_store_and_an_expired_token_do_not_affect_the_cluster() {
         let _ = write!(client, "HTTP/1.1 400 Bad Request\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     }));
     let output = assert_exit_code(&up.command(&["backup", "--to", "s3://backups"]), 1);
-    let status = wait_for(&up, "BackedUp", "False", &["s3://backups", "token has expired"]);
-    assert!(!format!("{output}{status:?}").contains("a-secret-token"), "{output}");
+    assert_contains_all(&output, &["s3://backups", "token has expired"]);
+    assert!(!output.contains("a-secret-token"), "{output}");
+    assert!(!up.dir().join("backups.yaml").exists(), "the caller's expired token is no fault of the cluster");
 
     let address = cloud.url.replace("http://", "");
     up.environment.push(endpoint(move |client| {

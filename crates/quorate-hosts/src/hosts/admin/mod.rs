@@ -11,6 +11,7 @@ mod requests;
 mod restore;
 pub mod setup;
 mod ssh;
+mod store;
 pub mod uninstall;
 mod unmanaged;
 pub mod update;

@@ -1,8 +1,8 @@
-//! Runs `spec.backup` in the leading agent.
+//! Runs `spec.backup` in the leading agent. Every agent identifies a store in a directory.
 
 use std::{convert::Infallible, path::PathBuf, rc::Rc, time::Duration};
 
-use quorate_backup::Protection;
+use quorate_backup::{Protection, store::directory_id};
 use quorate_engine::Observed;
 use quorate_plan::Incarnation;
 use tokio::time::{Instant, sleep};
@@ -17,6 +17,7 @@ use crate::{
         backups::{BackupAccess, policy::Backups, secrets},
         error::{HostsError, Result},
         platform::HostsPlatform,
+        share,
     },
     process::{
         backups::BackupsFile,
@@ -27,8 +28,26 @@ use crate::{
 /// How long to retry saving the result of a backup. Writes fail while etcd elects a leader.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const STORE_ID_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Agent {
+    /// Keeps the ID of the backup store up to date for the agent's report.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the ID is then unknown, and the backups report an unusable store"
+    )]
+    pub(super) async fn read_store_id(&self) -> Infallible {
+        loop {
+            let read = async {
+                let path = share::directory(&self.replica()?.register)?;
+                let id = directory_id(&path, Some(uuid::Uuid::new_v4().to_string())).await.ok()??;
+                Some((path, id))
+            };
+            self.store_id.replace(read.await);
+            sleep(STORE_ID_INTERVAL).await;
+        }
+    }
+
     /// Like [`Self::run`], and takes the scheduled backups and records the change log while this agent leads.
     ///
     /// # Errors

@@ -20,14 +20,26 @@ use tokio::time::timeout;
 
 pub use self::secrets::BackupAccess;
 use crate::{
-    hosts::{HostsError, access::ClusterAccess},
-    process::work_dir::WorkDir,
+    hosts::{
+        HostsError,
+        access::{ClusterAccess, check_clock},
+    },
+    process::{ProcessError, work_dir::WorkDir},
 };
 
 /// How long a backup to another store waits for the store in `spec.backup`, which may be a hung network share.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Backs up a cluster and saves the outcome for its status. Calls `warn` if the outcome cannot be saved.
+/// Who takes a backup.
+#[derive(Clone, Copy)]
+enum Caller {
+    /// A command. Its machine, its user or its environment may be why it fails, so the status shows only a success.
+    Command,
+    /// The process that runs the reconciler. `extra` is the retention period of an extra backup.
+    Reconciler { extra: Option<Duration> },
+}
+
+/// Backs up a cluster and saves a success for its status. Calls `warn` if that cannot be saved.
 ///
 /// The backup is compressed and encrypted as the cluster's `spec.backup` requires, whichever store it goes to.
 ///
@@ -39,18 +51,30 @@ pub async fn back_up(
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
-    back_up_as(cluster, spec, None, on_progress, warn).await
+    cluster.check_store(&spec.store).await?;
+    back_up_as(cluster, spec, Caller::Command, on_progress, warn).await
 }
 
-/// Like [`back_up`]. `extra` is the retention period of an extra backup.
 async fn back_up_as(
     cluster: &impl BackupAccess,
     spec: &EtcdBackupSpec,
-    extra: Option<Duration>,
+    caller: Caller,
     on_progress: OnProgress<'_>,
     warn: &dyn Fn(&str),
 ) -> Result<Outcome, HostsError> {
-    let work = WorkDir::begin_when_unlocked(cluster.scratch()).await?;
+    let (extra, saves_failure) = match caller {
+        Caller::Command => (None, false),
+        Caller::Reconciler { extra } => (extra, true),
+    };
+    let is_own = !is_elsewhere(cluster, &spec.store).await;
+    let scratch = if is_own { cluster.backup_scratch() } else { cluster.scratch() };
+    let work = match WorkDir::begin(scratch.clone()) {
+        Err(ProcessError::AtWork(_)) => {
+            on_progress("waiting for another backup or command", 0, 0);
+            WorkDir::begin_when_unlocked(scratch).await?
+        }
+        begun => begun?,
+    };
     let outcome = async {
         let store = &open(&spec.store).await?.protected(cluster.protection().await?);
         let Voters { first, client, others } = voters(cluster, false).await?;
@@ -72,7 +96,8 @@ async fn back_up_as(
         run_job(job, periods, live, on_progress).await?.proven().map_err(HostsError::Failed)
     }
     .await;
-    if !is_elsewhere(cluster, &spec.store).await
+    if is_own
+        && (saves_failure || outcome.is_ok())
         && let Err(error) =
             cluster.edit_backups(|file| file.note(outcome.as_ref().map_err(ToString::to_string))).await
     {
@@ -92,8 +117,10 @@ async fn is_elsewhere(cluster: &impl ClusterAccess, store: &BackupStore) -> bool
 /// Checks what a store can restore of a cluster.
 ///
 /// # Errors
-/// Returns an error if the cluster cannot be observed. A problem with the store is part of the result.
+/// Returns an error if the cluster cannot be observed, or if only other machines have the store. A problem with the
+/// store is part of the result.
 pub async fn check(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<StoreCheck, HostsError> {
+    cluster.check_store(store).await?;
     Ok(check_for_repair(cluster, store).await?.status)
 }
 
@@ -130,6 +157,15 @@ pub fn store_url(store: &BackupStore) -> Result<String, HostsError> {
     Ok(store.address(""))
 }
 
+/// Returns the URL at which this machine reads a store for a cluster.
+///
+/// # Errors
+/// Returns an error if this machine cannot use the store.
+pub async fn reachable_url(cluster: &impl ClusterAccess, store: &BackupStore) -> Result<String, HostsError> {
+    cluster.check_store(store).await?;
+    store_url(store)
+}
+
 pub(crate) async fn open(store: &BackupStore) -> Result<Store, HostsError> {
     Ok(Store::open_async(&store_url(store)?, environment()).await?)
 }
@@ -146,6 +182,7 @@ async fn voters(cluster: &impl ClusterAccess, leader: bool) -> Result<Voters, Ho
     let observed = cluster.observed().await?;
     let (endpoints, credentials) = (observed.endpoints.clone(), observed.credentials.clone());
     let world = observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await;
+    check_clock(&world)?;
     let reports = world.incarnations.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
     let (mut voters, http) = (quorate_backup::sources(reports), Http::with(credentials));
     let leads = |report: &Report| leader && report.leader == Some(report.id);

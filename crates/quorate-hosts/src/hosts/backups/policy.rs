@@ -30,7 +30,7 @@ use tokio::{
 use tracing::{error, info, warn};
 
 use super::{
-    BackupAccess,
+    BackupAccess, Caller,
     attempts::{self, Attempt},
     back_up_as, check_for_repair, open, voters,
 };
@@ -377,7 +377,10 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     /// `extra` is the retention period of an extra backup.
     async fn back_up(&self, spec: &EtcdBackupSpec, extra: Option<Duration>) -> Result<Outcome, HostsError> {
         let outcome =
-            back_up_as(self.cluster, spec, extra, &|_, _, _| {}, &|warning| warn!("{warning}")).await;
+            back_up_as(self.cluster, spec, Caller::Reconciler { extra }, &|_, _, _| {}, &|warning| {
+                warn!("{warning}")
+            })
+            .await;
         outcome.iter().for_each(|outcome| self.meter.rebase(&outcome.manifest));
         let failures = if outcome.is_ok() { 0 } else { self.recent.lock().failures.saturating_add(1) };
         *self.recent.lock() = Attempts { ended: Some(Timestamp::now()), failures };
