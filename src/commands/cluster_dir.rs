@@ -44,6 +44,26 @@ pub(super) async fn open(
     Ok((lock, record))
 }
 
+/// Makes the checks of [`open`] and returns the same record, without changing anything.
+#[expect(clippy::disallowed_methods, reason = "the step that needs etcd reports an unusable binary")]
+pub(super) async fn preview(
+    dir: &ClusterDir,
+    (text, manifest): &(String, Manifest),
+    file: Option<&Path>,
+    etcd: &[PathBuf],
+) -> Result<RecordFile, CommandError> {
+    // A running `up` takes over restored data, but no other manifest.
+    if file.is_some() && Lock::is_held(dir) {
+        Lock::take(dir)?;
+    }
+    if let Some(record) = files::read_yaml(&dir.record())? {
+        return updated(dir, record, text, manifest, file);
+    }
+    manifest::check_new(text, manifest, file.unwrap_or(&dir.manifest()))?;
+    let offered = Binaries::find(etcd).await.unwrap_or_default();
+    Ok(RecordFile::new(manifest, defaults_among(offered.versions())))
+}
+
 /// Refuses to create data as root in the cluster of an ordinary user.
 pub(super) fn check_owner(dir: &ClusterDir) -> Result<(), CommandError> {
     let Some(user) = owner::other_than_root(dir)? else { return Ok(()) };
@@ -97,8 +117,8 @@ pub(super) fn read_own_manifest(dir: &ClusterDir) -> Result<(String, Manifest), 
     manifest::read(&inside)
 }
 
-/// Checks that the manifest is a valid update of the last accepted spec, and copies it into the directory.
-fn accept(
+/// Checks that the manifest is a valid update of the last accepted spec, and returns the record with that update.
+fn updated(
     dir: &ClusterDir,
     record: RecordFile,
     text: &str,
@@ -118,6 +138,18 @@ fn accept(
     let inside = dir.manifest();
     let refused = |problems: Vec<_>| manifest::refused(text, file.unwrap_or(&inside), &problems);
     let spec = follow(&record, manifest).map_err(refused)?;
+    Ok(RecordFile { spec, ..record })
+}
+
+/// Like [`updated`], and copies the manifest into the directory.
+fn accept(
+    dir: &ClusterDir,
+    record: RecordFile,
+    text: &str,
+    manifest: &Manifest,
+    file: Option<&Path>,
+) -> Result<RecordFile, CommandError> {
+    let (record, inside) = (updated(dir, record, text, manifest, file)?, dir.manifest());
     #[expect(clippy::disallowed_methods, reason = "-f replaces an unreadable manifest too")]
     let current = std::fs::read(&inside).ok();
     // Without -f, the manifest came from this file, so a difference is a newer edit that must be kept.
@@ -128,7 +160,7 @@ fn accept(
         files::write(&inside, text)?;
     }
     files::remove(&dir.down_request())?;
-    Ok(RecordFile { spec, ..record })
+    Ok(record)
 }
 
 /// Fails if a local mode directory holds no cluster.

@@ -134,6 +134,9 @@ Examples:
   # Restore the latest data from the store in spec.backup
   quorate restore demo -n prod
 
+  # Show what that restore would use and lose
+  quorate restore demo -n prod --dry-run
+
   # Restore to a point in time
   quorate restore demo -n prod --at 2026-12-19T10:00:00Z
 

@@ -18,7 +18,7 @@ use quorate_plan::status::ConditionType;
 use quorate_util::{files, subprocess::quoted};
 
 use super::{
-    restore as command,
+    preview, restore as command,
     restore::{MOVED_ASIDE, PlaceArgs, Receiver, print_notes},
 };
 use crate::commands::{
@@ -98,6 +98,13 @@ impl Restorer for LocalRestorer<'_> {
             &record.and_then(|record| follow(&record, &self.desired.1).ok()).unwrap_or_else(|| spec.clone());
         let (origin, description) = command::find(&from, Receiver { name, spec, current }).await?;
         Ok((Data::Ready(origin), description))
+    }
+
+    async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
+        let Data::Ready(origin) = data else { return Ok(()) };
+        let record = cluster_dir::preview(&self.dir, &self.desired, self.file, &self.args.etcd).await?;
+        cluster(&self.dir, &record, self.args).check_binaries().await?;
+        preview::print(&origin, (record.record.cluster_id, last_revision(&self.dir)))
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {

@@ -10,6 +10,7 @@ pub(super) mod list;
 pub(super) mod local_restorer;
 pub(super) mod pod;
 pub(super) mod prefix;
+pub(super) mod preview;
 mod recorder_server;
 pub(super) mod recover;
 pub(super) mod restore;

@@ -9,8 +9,8 @@ use clap::{
 use quorate_plan::ClusterId;
 
 const HEADING: &str = "Options for one prefix";
-/// The flags that create a cluster. Each argument below conflicts with them, because clap does not insist on a required
-/// argument that conflicts with a given one, and `--dry-run -f FILE` would then start a full restore.
+/// The flags that create a cluster. Each argument that requires `--prefix` conflicts with them, because clap does not
+/// insist on a required argument that conflicts with a given one, and `--delete-newer -f FILE` would then start a full restore.
 const FULL_RESTORE: [&str; 2] = ["file", "port"];
 
 /// The arguments that restore one prefix instead of the whole cluster.
@@ -20,8 +20,9 @@ pub struct PrefixArgs {
     #[arg(long, help_heading = HEADING, value_name = "PREFIX", requires = "at", conflicts_with_all = FULL_RESTORE,
         value_parser = OsStringValueParser::new().try_map(not_empty))]
     prefix: Option<OsString>,
-    /// List the keys that would be changed, without changing them.
-    #[arg(long, help_heading = HEADING, requires = "prefix", conflicts_with_all = FULL_RESTORE)]
+    /// Check the restore and print the backup, the revision and what would be lost, without changing anything. With
+    /// --prefix, list the keys that would be changed.
+    #[arg(long)]
     pub dry_run: bool,
     /// Also delete the keys under the prefix that did not exist at that point.
     #[arg(long, help_heading = HEADING, requires = "prefix", conflicts_with_all = FULL_RESTORE)]

@@ -33,6 +33,9 @@ use crate::commands::{
 /// The last line of a prompt, on platforms that keep the previous data.
 pub(in crate::commands) const MOVED_ASIDE: &str = "the current data will be moved aside, not deleted";
 
+/// The last line of a dry run.
+pub(in crate::commands) const UNCHANGED: &str = "dry run: nothing was changed\n";
+
 /// The arguments of `quorate restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -189,6 +192,11 @@ pub(in crate::commands) async fn run(
         );
     }
     subject.warning.iter().for_each(|warning| exit::note(warning));
+    if args.prefix.dry_run {
+        Box::pin(cluster.preview(data, Deadline::after(args.timeout))).await?;
+        print_notes(subject.current_data.map(|fate| ("old data".to_owned(), fate.to_owned())).as_slice())?;
+        return exit::print(UNCHANGED);
+    }
     if let Some(current_data) = subject.current_data {
         let label = subject.label;
         confirm(

@@ -153,6 +153,12 @@ pub enum BackupCommand {
     /// Check what a store can restore (entry point of a check Pod).
     #[command(hide = true)]
     Check(CheckArgs),
+    /// Print what a restore would do (entry point of the Pod of a dry run).
+    #[command(hide = true)]
+    Preview {
+        /// The restore, as JSON.
+        query: String,
+    },
     /// Take a backup (entry point of an EtcdBackup's Pod).
     #[command(hide = true)]
     Pod(PodArgs),

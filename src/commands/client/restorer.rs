@@ -46,6 +46,9 @@ pub(in crate::commands) trait Restorer {
     /// Resolves the source of a restore. Returns the data and its description for the prompt.
     async fn find(&mut self, from: BackupSource) -> Result<(Self::Data, String), CommandError>;
 
+    /// Makes the checks that precede the loading of `data`, and prints what a restore would do. Changes nothing.
+    async fn preview(&self, data: Self::Data, deadline: Deadline) -> Result<(), CommandError>;
+
     /// Returns the members that a recovery can start from, or only the member `named`.
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Self::Data>, CommandError>;
 

@@ -10,7 +10,7 @@ use crate::commands::{
         choose, credentials,
         keep::{self, KeepArgs, OneBackupArgs},
         list::{self, ListArgs},
-        pod,
+        pod, preview,
         take::{self, BackupArgs, BackupCommand},
         verify,
     },
@@ -43,6 +43,7 @@ pub(super) async fn run(args: &BackupArgs, format: LogFormat) -> Result<(), Comm
             Box::pin(credentials::send(args)).await.inspect_err(pod::report)
         }
         (Some(BackupCommand::Check(args)), _) => pod::check(args).await.inspect_err(pod::report),
+        (Some(BackupCommand::Preview { query }), _) => Box::pin(preview::in_pod(query)).await,
         (Some(BackupCommand::Pod(args)), _) => pod::run(args).await,
         (Some(BackupCommand::Record(args)), _) => pod::record(args, format).await.inspect_err(pod::report),
         (None, Local(dir)) => take::run(existing(&dir)?, args).await,

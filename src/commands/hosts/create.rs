@@ -32,7 +32,10 @@ use quorate_plan::Side;
 
 use super::{data::HostsRestorer, refused};
 use crate::commands::{
-    backup::restore::{self, Receiver},
+    backup::{
+        preview,
+        restore::{self, Receiver},
+    },
     client::restorer::Restorer,
     exit::{self, CommandError},
     join::inspect_source,
@@ -87,6 +90,7 @@ impl Creation<'_> {
         replica.import_cas(&access, Timestamp::now())?;
         check_issuers(&replica, &NewCas::default(), hosts, &manifest.spec)?;
         if !self.announce("creating", hosts).await? {
+            origin.iter().try_for_each(|origin| preview::print(origin, (None, None)))?;
             return self.install(hosts, &replica.register.cluster).await.map(drop);
         }
         replica.register.hosts = self.install(hosts, &replica.register.cluster).await?;

@@ -14,7 +14,10 @@ use quorate_hosts::{
 };
 
 use crate::commands::{
-    backup::restore::{self, MOVED_ASIDE, Receiver},
+    backup::{
+        preview,
+        restore::{self, MOVED_ASIDE, Receiver},
+    },
     client::{
         hosts::until,
         restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable, serves_clients},
@@ -63,6 +66,12 @@ impl Restorer for HostsRestorer<'_> {
         let current = (record.cluster_id, self.0.revision().await?);
         let (origin, description) = restore::find(&from, Receiver { name, spec, current }).await?;
         Ok((Data::Backup(origin), description))
+    }
+
+    async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
+        let Data::Backup(origin) = data else { return Ok(()) };
+        self.0.check_binaries().await?;
+        preview::print(&origin, (self.0.replica.register.cluster.record.cluster_id, self.0.revision().await?))
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {

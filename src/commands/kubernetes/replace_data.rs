@@ -23,7 +23,7 @@ use quorate_plan::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{POLL_INTERVAL, operator::OperatorWatch};
+use super::{POLL_INTERVAL, operator::OperatorWatch, store::preview_restore};
 use crate::commands::{
     ClusterArgs,
     backup::identity::check_for_pod,
@@ -151,6 +151,18 @@ impl Restorer for KubernetesRestorer {
         }
         let text = describe_source(&from);
         Ok((from, text))
+    }
+
+    async fn preview(&self, from: BackupSource, deadline: Deadline) -> Result<(), CommandError> {
+        let is_member = |pvc: &&str| self.status.members.iter().any(|member| member.name == *pvc);
+        let Some(member) = from.store.claim_name.as_deref().filter(is_member) else {
+            return preview_restore(&self.server, &self.cluster, from, deadline).await;
+        };
+        // The operator takes this request for a recovery.
+        for survivor in replace_data::survivors(&self.cluster, Some(member))?.candidates {
+            exit::print(&format!("backup    the volume of member {survivor}\n"))?;
+        }
+        exit::print("lost      every write that has not reached this member\n")
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<BackupSource>, CommandError> {

@@ -2,8 +2,8 @@
 //! this one passes on its progress, its output and its exit code.
 
 use kube::ResourceExt;
-use quorate_api::BackupStore;
-use quorate_backup::timeline::Hold;
+use quorate_api::{BackupSource, BackupStore};
+use quorate_backup::{pod::VOLUME, timeline::Hold};
 use quorate_kubernetes::{
     admin::{Cluster, NOTE, Server, StorePod, backup_policy},
     labels,
@@ -12,7 +12,8 @@ use quorate_kubernetes::{
 
 use crate::commands::{
     backup::{
-        choose::ChooseArgs, identity::check_for_pod, keep::OneBackupArgs, list::ListArgs, verify::VerifyArgs,
+        choose::ChooseArgs, identity::check_for_pod, keep::OneBackupArgs, list::ListArgs, pod::cluster_id,
+        preview, verify::VerifyArgs,
     },
     exit::{self, CommandError, ExitCode},
     output::Format,
@@ -72,6 +73,34 @@ pub(in crate::commands) async fn choose_timeline(args: &ChooseArgs) -> Result<()
     relay(&server, &cluster, task, &store, Format::Table, Deadline::after(None)).await
 }
 
+/// Prints what a restore from `source` would do.
+pub(super) async fn preview_restore(
+    server: &Server,
+    cluster: &Cluster,
+    mut source: BackupSource,
+    deadline: Deadline,
+) -> Result<(), CommandError> {
+    // The Pod has the store and the keys as volumes.
+    let mounted = BackupStore { url: Some(source.store.address(VOLUME)), ..BackupStore::default() };
+    let (store, identity) = (std::mem::replace(&mut source.store, mounted), source.identity.take());
+    let status = cluster.status.clone().unwrap_or_default().released;
+    let version =
+        cluster.spec.get("version").and_then(|version| version.as_str()).or(status.version.as_deref());
+    let query = preview::Query {
+        source,
+        own: format!("{}/{}", server.namespace, cluster.name_any()),
+        version: version.and_then(|version| version.parse().ok()),
+        current: (status.cluster_id.as_deref().and_then(|id| cluster_id(id).ok()), status.revision),
+    };
+    let arguments = &["backup".to_owned(), preview::VERB.to_owned(), serde_json::to_string(&query)?];
+    let task = StoreTask::Run { verb: preview::VERB, arguments, identity: identity.as_ref(), status: None };
+    relay(server, cluster, task, &store, Format::Table, deadline).await.map_err(|error| match error.code {
+        // The operator refuses a request for a backup that does not exist.
+        ExitCode::NotFound => CommandError::new(ExitCode::Refused, error.to_string()),
+        _ => error,
+    })
+}
+
 async fn relay(
     server: &Server,
     cluster: &Cluster,
@@ -85,7 +114,7 @@ async fn relay(
     pod.options = TaskOptions {
         arguments: Vec::from_iter((format == Format::Json).then(|| "--output=json".to_owned())),
         cluster_id: cluster.status.as_ref().and_then(|status| status.cluster_id.clone()),
-        writes: matches!(task, StoreTask::Run { .. }),
+        writes: matches!(task, StoreTask::Run { verb, .. } if verb != preview::VERB),
     };
     let result = stoppable_until(deadline, async {
         let progress = Progress::new();

@@ -52,6 +52,15 @@ fn the_data_of_a_cluster_under_tls_with_authentication_is_replaced() {
         &assert_exit_code(&restore(&up, &url, &[]), 3),
         &["all data of cluster demo", "moved aside", "--yes"],
     );
+    let (old, backup) = (state(&up), manifests(store.path()).remove(0));
+    let lost = format!("every write after revision {}", backup.1.revision);
+    let preview = succeeds(&restore(&up, &url, &["--dry-run", "--yes"]));
+    assert_contains_all(&preview, &[&backup.0.folder, &lost, "dry run: nothing was changed"]);
+    for flag in ["--at=999999", "--of=other", "--timeline=1"] {
+        let code = |mode: &str| restore(&up, &url, &[flag, mode]).status.code();
+        assert_eq!(code("--dry-run"), code("--yes"), "{flag}");
+    }
+    assert_eq!(state(&up), old);
     assert_eq!(member_dirs(&up.dir()), members, "no data was changed");
     let output = succeeds(&restore(&up, &url, &["--yes"]));
     assert_contains_all(&output, &["authentication is enabled", "old data  moved to"]);

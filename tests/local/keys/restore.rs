@@ -166,8 +166,7 @@ fn refusals(up: &Up) {
 fn the_flags_of_a_partial_restore_never_start_a_full_one() {
     let dir = tempfile::tempdir().unwrap();
     for flags in [
-        "--dry-run",
-        "--dry-run -f cluster.yaml",
+        "--delete-newer -f cluster.yaml",
         "--delete-newer --port 2379",
         "--include-leased",
         "--cluster-id 1",

@@ -120,6 +120,11 @@ impl Cluster<'_> {
         Ok(Origin::Survivor(name, file))
     }
 
+    /// Checks that this machine has the binaries that [`Self::load`] needs.
+    pub async fn check_binaries(&self) -> Result<()> {
+        etcd_binaries(self.record, &self.binaries().await?).map(drop)
+    }
+
     /// Returns the binaries from `--etcd`, or else those of the members and from `PATH`.
     #[expect(clippy::disallowed_methods, reason = "the binaries of the members are enough")]
     async fn binaries(&self) -> Result<Binaries> {

@@ -103,6 +103,11 @@ impl<'a> Cluster<'a> {
         Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
     }
 
+    /// Checks that this machine has the binaries that [`Self::load`] needs.
+    pub async fn check_binaries(&self) -> Result<()> {
+        etcd_binaries(&self.replica.register.cluster, &binaries(self.admin, self.etcd).await?).map(drop)
+    }
+
     /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
     /// [`Self::discard_upload`].
     pub async fn load(&self, data: &Data, purpose: Purpose, on_progress: OnProgress<'_>) -> Result<Loaded> {

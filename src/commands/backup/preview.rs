@@ -1,0 +1,49 @@
+//! What `quorate restore --dry-run` prints for a whole cluster. On Kubernetes, a Pod that has the store does the work.
+
+use quorate_api::BackupSource;
+use quorate_backup::Origin;
+use quorate_plan::{ClusterId, EtcdVersion};
+use serde::{Deserialize, Serialize};
+
+use super::restore::{print_notes, select};
+use crate::commands::exit::CommandError;
+
+/// The subcommand of `quorate backup` that the Pod runs.
+pub const VERB: &str = "preview";
+
+/// The restore to check. A Pod receives this as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Query {
+    pub source: BackupSource,
+    /// The cluster's name in the store.
+    pub own: String,
+    pub version: Option<EtcdVersion>,
+    /// The cluster's ID, and the highest revision that it was observed at.
+    pub current: (Option<ClusterId>, Option<i64>),
+}
+
+/// Runs `quorate backup preview`.
+pub async fn in_pod(query: &str) -> Result<(), CommandError> {
+    let Query { source, own, version, current } = serde_json::from_str(query)?;
+    let origin = select(&source, &own, version, current).await?;
+    print(&origin.ok_or_else(|| CommandError::failed("no backups found"))?, current)
+}
+
+/// Prints what a restore of `origin` would do to the cluster with this ID and revision.
+pub fn print(origin: &Origin, (id, seen): (Option<ClusterId>, Option<i64>)) -> Result<(), CommandError> {
+    let branch = if let Origin::Backup(_, found, _) = origin { Some(found.branch) } else { None };
+    let revision = branch.map_or("unknown until the data is loaded".to_owned(), |branch| {
+        format!("{} on timeline {}", branch.revision, branch.timeline)
+    });
+    let mut lost = match branch.filter(|branch| Some(branch.timeline.cluster_id) == id) {
+        Some(branch) => format!("every write after revision {}", branch.revision),
+        None if id.is_none() => "nothing, because the cluster has not formed yet".to_owned(),
+        None => "all current data that is not in this backup".to_owned(),
+    };
+    lost.extend(seen.map(|seen| format!("; the cluster was last seen at revision {seen}")));
+    print_notes(&[
+        ("backup".into(), origin.to_string()),
+        ("revision".into(), revision),
+        ("lost".into(), lost),
+    ])
+}
