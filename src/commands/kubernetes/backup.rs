@@ -24,6 +24,7 @@ pub(in crate::commands) async fn backup(args: &BackupArgs) -> Result<(), Command
     let server = args.which.target.server().await?;
     let cluster = server.cluster(args.which.cluster.as_deref()).await?;
     let spec = args.spec(cluster.name_any(), backup_policy(&cluster).as_ref())?;
+    server.check_store(&spec.store, spec.pod_template.as_ref()).await?;
     operator.before_request(&server, true).await?;
     let name = format!("{}-{}", spec.cluster, Timestamp::now().strftime("%Y%m%d-%H%M%S"));
     server.create_backup(&EtcdBackup::new(&name, spec)).await?;

@@ -149,6 +149,7 @@ impl Restorer for KubernetesRestorer {
         if !problems.is_empty() {
             return Err(CommandError::refused(&problems));
         }
+        self.server.check_store(&from.store, self.cluster.spec.get("podTemplate")).await?;
         let text = describe_source(&from);
         Ok((from, text))
     }

@@ -13,7 +13,7 @@ use kube::{
     api::{ListParams, LogParams, Patch, PatchParams, PostParams},
     core::{ApiResource, DynamicObject},
 };
-use quorate_api::{EtcdBackup, EtcdCluster, EtcdMember};
+use quorate_api::{BackupStore, EtcdBackup, EtcdCluster, EtcdMember};
 use quorate_plan::join::JoinRequest;
 use serde_json::{Value, json};
 
@@ -222,6 +222,15 @@ impl Server {
     /// Returns the operator's writer, which adapts a Pod to the namespace's security constraints.
     pub(super) fn writer(&self) -> ApiWriter {
         ApiWriter::new(self.client.clone(), Arc::default())
+    }
+
+    /// Refuses a store whose Secret is known to be missing. A Pod with this template would wait for it.
+    pub async fn check_store(&self, store: &BackupStore, template: Option<&Value>) -> Result<(), AdminError> {
+        if !store.secret_name.as_deref().is_some_and(is_name) {
+            return Ok(());
+        }
+        let missing = self.writer().missing_secret(&self.namespace, store, template).await;
+        missing.map_or(Ok(()), |message| Err(AdminError::Refused(message)))
     }
 
     /// Creates an EtcdBackup.

@@ -132,6 +132,7 @@ impl<'s> StorePod<'s> {
         template: Option<&Value>,
         on_progress: &dyn Fn(String),
     ) -> Result<String, AdminError> {
+        self.server.check_store(store, template).await?;
         self.logs_progress = matches!(task, StoreTask::Run { .. });
         let (namespace, writer) = (&self.server.namespace, self.server.writer());
         let members = self.server.members(cluster).await?;

@@ -7,13 +7,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, KeyToPath, Pod, PodSpec};
 use kube::ResourceExt;
 
 use crate::{
-    api_server::writes::ApiWriter,
+    api_server::writes::{ApiWriter, SECRETS_STORE},
     error::{CallError, KubernetesError, unworkable},
     labels,
 };
-
-/// This CSI driver creates Secrets only once a Pod mounts its volume.
-const SECRETS_STORE: &str = "secrets-store.csi.k8s.io";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {

@@ -30,7 +30,7 @@ use serde_json::{Value, json};
 
 pub use self::kinds::{CachedKind, MemberObject};
 use self::kinds::{Response, entry};
-pub(crate) use self::warnings::{FAILED_MOUNT, USUAL_START};
+pub(crate) use self::warnings::{FAILED_MOUNT, SECRETS_STORE, USUAL_START};
 use super::terminating_namespaces::TerminatingNamespaces;
 use crate::{
     cache::{store::Identity, watch::Stores},

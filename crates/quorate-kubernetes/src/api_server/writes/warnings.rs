@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube::{ResourceExt, api::ListParams};
+use quorate_api::BackupStore;
 use quorate_plan::elapsed;
+use serde_json::Value;
 
 use super::ApiWriter;
 use crate::{
@@ -21,8 +23,27 @@ pub(crate) const USUAL_START: Duration = Duration::from_secs(10);
 /// The reason of the kubelet's Event for a volume that it cannot mount.
 pub(crate) const FAILED_MOUNT: &str = "FailedMount";
 const REASONS: [&str; 3] = ["FailedAttachVolume", FAILED_MOUNT, "FailedCreatePodSandBox"];
+/// This CSI driver creates Secrets only once a Pod mounts its volume.
+pub(crate) const SECRETS_STORE: &str = "secrets-store.csi.k8s.io";
 
 impl ApiWriter {
+    /// Names a store's Secret if it is known to be missing, so that a Pod with this template cannot start.
+    pub(crate) async fn missing_secret(
+        &self,
+        namespace: &str,
+        store: &BackupStore,
+        template: Option<&Value>,
+    ) -> Option<String> {
+        let volumes = template.and_then(|template| template.pointer("/spec/volumes")?.as_array());
+        let creates =
+            |volume: &Value| volume.pointer("/csi/driver").and_then(Value::as_str) == Some(SECRETS_STORE);
+        let is_created_later = volumes.is_some_and(|volumes| volumes.iter().any(creates));
+        let name = store.secret_name.as_ref().filter(|_| !is_created_later)?;
+        matches!(self.secret(namespace, name).await, Ok(None)).then(|| {
+            format!("Secret {name} of the backup store not found in namespace {namespace}; create it, or correct its name")
+        })
+    }
+
     /// Returns the latest Event that tells why a scheduled Pod has not started. An error only leaves the wait unexplained.
     pub(crate) async fn start_warning(&self, pod: &Identity) -> Option<Event> {
         let selector = ListParams::default().fields(&format!("involvedObject.uid={},type=Warning", pod.uid));

@@ -139,6 +139,18 @@ impl<'p> Policies<'p> {
             }
             None => drop(self.checks.lock().remove(&key)),
         }
+        // The Secret is read only while a Pod may be waiting for it, so that an idle cluster causes no requests.
+        let is_recorder_down = known.recording.as_ref().is_some_and(|state| *state != Recording::Works);
+        let writer = &self.caches.shared.writer;
+        if let Some(policy) = active.filter(|_| running.is_some() || is_recorder_down)
+            && let Some(missing) =
+                writer.missing_secret(&key.namespace, &policy.store, policy.pod_template.as_ref()).await
+        {
+            if is_recorder_down {
+                known.recording = Some(Recording::Fails(missing.clone()));
+            }
+            known.failure = Some(missing);
+        }
         let schedule =
             cluster.spec.backup.as_ref().and_then(|policy| schedule::not_applied(&policy.schedule));
         known.failure = unusable.or(schedule).or(known.failure);
