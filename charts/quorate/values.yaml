@@ -58,6 +58,8 @@ rbac:
   # -- The built-in roles that may create, change and delete clusters, backups and users: `[admin]`, or `[edit]` for both
   # `edit` and `admin`. By default, they and `view` can only read them.
   aggregateEditTo: []
+  # -- The groups that may read the operator's Lease, from which `quorate status` learns whether a status is current.
+  leaseReaders: ["system:authenticated"]
 
 # -- Refuse to delete an EtcdCluster with the label `quorate.dev/protected: "true"`, its namespace, its Helm release, the
 # objects with the label `quorate.dev/protected-with: CLUSTER`, and the CRDs.

@@ -9,7 +9,7 @@ use clap::Args;
 use quorate_kubernetes::{
     Context,
     api_server::client,
-    controllers::run::run_with_image_pull,
+    controllers::run::run_with_lease,
     leader_election::{self, Elector},
     render::ImagePull,
 };
@@ -89,6 +89,7 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
     let serving = http::serve(listener, (Arc::clone(&metrics), Arc::clone(&health)));
     let client = client::connect(Arc::clone(&metrics)).await?;
     let lease = (!args.no_leader_election).then(|| (args.lease_namespace.clone(), args.lease_name.clone()));
+    let lease_key = lease.as_ref().map(|(namespace, name)| format!("{namespace}/{name}"));
     let image_pull = args.images.settings();
     let context = context(args, client, metrics, health);
     let elector = lease.map(|(namespace, name)| {
@@ -105,7 +106,7 @@ pub(super) async fn run(args: OperatorArgs, format: LogFormat) -> Result<(), Com
         "starting the operator"
     );
     tokio::select! {
-        result = work(context, image_pull, elector, signals.received()) => result,
+        result = work(context, image_pull, lease_key, elector, signals.received()) => result,
         // Exit if the HTTP server does, because its failure would otherwise go unnoticed.
         result = serving => Err(CommandError::failed(format!("the HTTP server exited unexpectedly: {result:?}"))),
     }
@@ -134,12 +135,13 @@ fn context(args: OperatorArgs, client: kube::Client, metrics: Arc<Metrics>, heal
 async fn work(
     context: Context,
     image_pull: ImagePull,
+    lease: Option<String>,
     mut elector: Option<Elector>,
     stop_signal: impl Future<Output = ()>,
 ) -> Result<(), CommandError> {
     let (metrics, health) = (Arc::clone(&context.metrics), Arc::clone(&context.health));
     let work = async {
-        let controllers = run_with_image_pull(context, image_pull);
+        let controllers = run_with_lease(context, image_pull, lease);
         let Some(elector) = &mut elector else {
             metrics.operator().leader(true);
             health.stage(Stage::Reading);

@@ -35,3 +35,35 @@ rules:
   resources: [etcdmembers]
   verbs: [get, list, watch, patch]
 {{- end }}
+{{- /* A role in a team's namespace cannot grant access to the Lease, whose age tells whether a status is current. */}}
+{{- if and .Values.rbac.create .Values.rbac.leaseReaders }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ include "quorate.fullname" . }}-lease
+  namespace: {{ .Release.Namespace }}
+  {{- include "quorate.marks" (dict "root" .) | nindent 2 }}
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: [{{ include "quorate.leaseName" . | quote }}]
+  verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ include "quorate.fullname" . }}-lease
+  namespace: {{ .Release.Namespace }}
+  {{- include "quorate.marks" (dict "root" .) | nindent 2 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ include "quorate.fullname" . }}-lease
+subjects:
+{{- range .Values.rbac.leaseReaders }}
+- apiGroup: rbac.authorization.k8s.io
+  kind: Group
+  name: {{ quote . }}
+{{- end }}
+{{- end }}

@@ -26,7 +26,7 @@ pub(in crate::commands) async fn explain(
     let operator = OperatorHealth::of(&server).await;
     operator
         .why_outdated(&cluster.metadata)
-        .or_else(|| operator.warning())
+        .or_else(|| operator.caveat())
         .iter()
         .for_each(|warning| exit::warn(warning));
     exit::print(&explained(&server, &cluster).await?.text(output))

@@ -58,7 +58,7 @@ pub(super) async fn with_operator(server: &Server, clusters: impl IntoIterator<I
         }
     }
     if operator.outage().is_none() {
-        operator.warning().iter().for_each(|warning| exit::warn(warning));
+        operator.caveat().iter().for_each(|warning| exit::warn(warning));
     }
 }
 

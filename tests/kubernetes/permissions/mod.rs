@@ -23,8 +23,9 @@ pub fn granted(kind: &str) -> BTreeSet<Permission> {
     let mut all = BTreeSet::new();
     for document in yaml::documents(manifest) {
         let object: Value = yaml::from_str(&document).unwrap();
-        let is_for_users =
-            ["quorate-view", "quorate-edit"].iter().any(|name| object["metadata"]["name"] == *name);
+        let is_for_users = ["quorate-view", "quorate-edit", "quorate-lease"]
+            .iter()
+            .any(|name| object["metadata"]["name"] == *name);
         if object["kind"] != kind || is_for_users {
             continue;
         }

@@ -3,6 +3,7 @@
 mod etcdctl;
 mod kubernetes;
 mod live;
+mod namespace_admin;
 mod offline;
 mod proxy;
 mod requests;

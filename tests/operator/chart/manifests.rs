@@ -59,6 +59,7 @@ fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
         ("ClusterRoleBinding", "", "quorate-reads"),
         ("RoleBinding", "default", "quorate"),
         ("RoleBinding", "quorate-system", "quorate"),
+        ("RoleBinding", "quorate-system", "quorate-lease"),
     ];
     let bindings: Vec<_> =
         bindings.iter().map(|(kind, space, name)| (kind.as_str(), space.as_str(), name.as_str())).collect();
@@ -67,7 +68,8 @@ fn the_namespaced_overlay_binds_permissions_in_one_namespace() {
     let names =
         container["env"].as_array().unwrap().iter().find(|variable| variable["name"] == "QUORATE_NAMESPACES");
     assert_eq!(names.unwrap()["value"], "default");
-    let own = only(&rendered, "Role")["rules"].as_array().unwrap();
+    let role = ("Role".to_owned(), "quorate-system".to_owned(), "quorate".to_owned());
+    let own = rendered[&role]["rules"].as_array().unwrap();
     assert_eq!(
         own[1],
         json!({"apiGroups": ["events.k8s.io"], "resources": ["events"], "verbs": ["create", "patch"]})

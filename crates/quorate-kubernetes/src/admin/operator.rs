@@ -1,6 +1,9 @@
 //! Finds out whether the operator is running, from its Deployment, and whether it leads, from its Lease.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::join_all;
 use jiff::fmt::rfc2822;
@@ -11,10 +14,11 @@ use kube::{
     client::Body,
     core::{ApiResource, GroupVersionKind, Object, ObjectMeta},
 };
+use quorate_api::EtcdCluster;
 use quorate_plan::status::{MAX_AGE, with_age};
 use serde_json::Value;
 
-use super::server::Server;
+use super::server::{Server, is_name};
 use crate::{cache::store::Identity, labels};
 
 /// The state of the operator's Deployments.
@@ -76,10 +80,16 @@ impl From<OperatorState> for OperatorHealth {
 }
 
 impl OperatorHealth {
-    /// Reads the operator's Deployments and their Leases.
+    /// Reads the operator's Deployments and their Leases. Without access to the Deployments, reads the Leases that the
+    /// clusters name in their status.
     pub async fn of(server: &Server) -> Self {
         let deployments = server.deployments().await;
-        let leases = join_all(deployments.iter().flatten().map(|deployment| server.lease(deployment))).await;
+        let key = |one: &Deployment| Some(format!("{}/{}", one.namespace()?, lease_name(one)?));
+        let keys: BTreeSet<Option<String>> = match &deployments {
+            Some(deployments) => deployments.iter().map(key).collect(),
+            None => server.published_leases().await.into_iter().map(Some).collect(),
+        };
+        let leases = join_all(keys.iter().map(|key| server.lease(key.as_deref()))).await;
         // `None` sorts first: an operator whose Lease is unknown may be the one that works.
         let lease_age = leases.iter().map(|lease| lease.as_ref().map(|(_, age)| *age)).min().flatten();
         let held = leases.iter().flatten().filter(|(_, age)| *age <= MAX_AGE);
@@ -99,16 +109,29 @@ impl OperatorHealth {
 
     /// Returns the problem and what to do about it, if no operator is running or leading.
     pub fn outage(&self) -> Option<String> {
-        let leaderless = "no operator has renewed its Lease; the API server or a webhook may be too slow, so check the \
-                          operator's log";
+        let advice = match self.state {
+            OperatorState::Unknown => "ask an administrator whether the operator is running",
+            _ => "the API server or a webhook may be too slow, so check the operator's log",
+        };
         let is_expired = self.lease_age.is_some_and(|age| age > MAX_AGE);
-        let cause = self.state.outage().or_else(|| is_expired.then(|| leaderless.to_owned()))?;
+        let cause = self
+            .state
+            .outage()
+            .or_else(|| is_expired.then(|| format!("no operator has renewed its Lease; {advice}")))?;
         Some(self.lease_age.map_or(cause.clone(), |age| with_age(&cause, age)))
     }
 
     /// Like [`Self::outage`], but also reports an operator that does not seem to be installed.
     pub fn warning(&self) -> Option<String> {
         self.outage().or_else(|| self.state.warning())
+    }
+
+    /// Like [`Self::warning`], for a command that shows a status. Also reports that nothing is known about the operator.
+    pub fn caveat(&self) -> Option<String> {
+        let unknown = "the age of the status is unknown, because neither the operator's Deployment nor its Lease can be \
+                       read (see docs/reference/permissions.md)";
+        let is_unknown = self.state == OperatorState::Unknown && self.lease_age.is_none();
+        self.warning().or_else(|| is_unknown.then(|| unknown.to_owned()))
     }
 }
 
@@ -125,9 +148,23 @@ impl Server {
         Some(api.list(&selector).await.ok()?.items)
     }
 
+    /// Returns the Leases that the clusters in the namespace name, or else those in all namespaces.
+    async fn published_leases(&self) -> Vec<String> {
+        let clusters = match self.list::<EtcdCluster>(Some(self.namespace.as_str()), "").await {
+            Ok(clusters) if !clusters.is_empty() => clusters,
+            _ => self.list::<EtcdCluster>(None, "").await.unwrap_or_default(),
+        };
+        clusters
+            .iter()
+            .filter_map(|cluster| cluster.pointer("/status/operatorLease")?.as_str())
+            .map(str::to_owned)
+            .collect()
+    }
+
     /// Returns a Lease and its age by the API server's clock, so the clocks of this machine and of the operator do not matter.
-    async fn lease(&self, deployment: &Deployment) -> Option<(Lease, Duration)> {
-        let (namespace, name) = (deployment.namespace()?, lease_name(deployment)?);
+    async fn lease(&self, key: Option<&str>) -> Option<(Lease, Duration)> {
+        let (namespace, name) =
+            key?.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name))?;
         let path = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}");
         let response = self.client.send(hyper::Request::get(path).body(Body::empty()).ok()?).await.ok()?;
         let now = rfc2822::parse(response.headers().get("date")?.to_str().ok()?).ok()?.timestamp();

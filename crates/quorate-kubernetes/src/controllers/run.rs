@@ -78,6 +78,18 @@ pub async fn run(context: Context) -> Result<(), RunError> {
 /// # Errors
 /// Returns an error when a task exits.
 pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Result<(), RunError> {
+    run_with_lease(context, image_pull, None).await
+}
+
+/// Like [`run_with_image_pull`], and names the caller's Lease, as `NAMESPACE/NAME`, in the status of all clusters.
+///
+/// # Errors
+/// Returns an error when a task exits.
+pub async fn run_with_lease(
+    context: Context,
+    image_pull: ImagePull,
+    lease: Option<String>,
+) -> Result<(), RunError> {
     let Context { client, metrics, health, workers, .. } = context;
     let stores = Arc::new(Stores::default());
     let (clusters_due, clusters) = mpsc::unbounded_channel();
@@ -102,7 +114,7 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
     health.stage(Stage::Synced);
     let (events, sender) = events::channel(client.clone(), &context.identity, Arc::clone(&metrics));
     let writer = ApiWriter::new(client.clone(), stores);
-    let shared = OperatorState::new(Arc::new(Shared {
+    let shared = Arc::new(Shared {
         secrets: Secrets::new(writer.clone()),
         writer,
         guards: Guards::default(),
@@ -112,7 +124,8 @@ pub async fn run_with_image_pull(context: Context, image_pull: ImagePull) -> Res
         setbacks: Mutex::default(),
         backups: Mutex::default(),
         users: UserStore::new(&context.namespaces),
-    }));
+    });
+    let shared = OperatorState::with_lease(shared, lease);
     let mut spawn = |name: &'static str, work: Pin<Box<dyn Future<Output = ()> + Send>>| {
         let guard = health.task(name);
         tasks.spawn(async move {

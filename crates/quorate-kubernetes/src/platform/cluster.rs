@@ -92,12 +92,19 @@ pub(crate) struct OperatorState {
     pub rejected_logins: Mutex<BTreeMap<String, BTreeSet<String>>>,
     /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
     pub credential_specs: CredentialSpecs,
+    /// The Lease that the operator holds, as `NAMESPACE/NAME`.
+    pub lease: Option<String>,
 }
 
 impl OperatorState {
     pub fn new(released: Arc<Shared>) -> Arc<Self> {
+        Self::with_lease(released, None)
+    }
+
+    pub(crate) fn with_lease(released: Arc<Shared>, lease: Option<String>) -> Arc<Self> {
         Arc::new(Self {
             released,
+            lease,
             exceeded_quotas: Mutex::default(),
             rejected_certificates: Mutex::default(),
             backlogs: Mutex::default(),

@@ -5,8 +5,9 @@ use quorate_plan::{MissingRole, World, status::AddedStatus};
 use super::{cluster::KubernetesPlatform, restore};
 
 impl KubernetesPlatform {
-    /// Adds the progress of a restore, and the revisions that the survivors do not report themselves.
+    /// Adds the operator's Lease, the progress of a restore, and the revisions that the survivors do not report themselves.
     pub(super) async fn add_to_status(&self, world: &World, status: &mut AddedStatus) {
+        status.operator_lease.clone_from(&self.shared.lease);
         let published = self.objects.added().status.restore;
         status.restore = match self.parsed() {
             Ok(parsed) => restore::progress(&parsed, world.successor.as_ref(), published),

@@ -61,6 +61,9 @@ pub struct AddedStatus {
     /// Whether etcd refuses Quorate's requests because Quorate's user lacks the root role.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub role_missing: bool,
+    /// The operator's Lease, as NAMESPACE/NAME. The status is current only while that Lease is renewed. Kubernetes only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator_lease: Option<String>,
 }
 
 impl AddedStatus {
@@ -75,6 +78,7 @@ impl AddedStatus {
                 .as_ref()
                 .is_some_and(|last| matches!(last.outcome, Outcome::Differ(_))),
             role_missing: world.missing_role.is_some(),
+            operator_lease: None,
         }
     }
 

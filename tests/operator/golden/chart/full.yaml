@@ -317,6 +317,25 @@ rules:
   resources: [leases]
   verbs: [get, create, patch]
 ---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: etcd-operator-lease
+  namespace: quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: ["etcd-operator"]
+  verbs: [get]
+---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -338,6 +357,28 @@ subjects:
 - kind: ServiceAccount
   name: etcd
   namespace: quorate-system
+---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: etcd-operator-lease
+  namespace: quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+    example.com/team: storage
+  annotations:
+    example.com/contact: storage
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: etcd-operator-lease
+subjects:
+- apiGroup: rbac.authorization.k8s.io
+  kind: Group
+  name: "system:authenticated"
 ---
 # Source: quorate/templates/service.yaml
 apiVersion: v1

@@ -190,6 +190,22 @@ rules:
   resources: [events]
   verbs: [create, patch]
 ---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: quorate-lease
+  namespace: quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+rules:
+- apiGroups: [coordination.k8s.io]
+  resources: [leases]
+  resourceNames: ["quorate"]
+  verbs: [get]
+---
 # Source: quorate/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -246,6 +262,25 @@ subjects:
 - kind: ServiceAccount
   name: quorate
   namespace: quorate-system
+---
+# Source: quorate/templates/user-roles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: quorate-lease
+  namespace: quorate-system
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/instance: quorate
+    app.kubernetes.io/version: "0.1.0"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: quorate-lease
+subjects:
+- apiGroup: rbac.authorization.k8s.io
+  kind: Group
+  name: "system:authenticated"
 ---
 # Source: quorate/templates/service.yaml
 apiVersion: v1
