@@ -44,6 +44,8 @@ pub struct TestNamespace {
     started_at: Instant,
     /// Whether members get a small CPU request, so that the clusters of concurrent tests fit on one node.
     small_requests: bool,
+    /// The kubeconfig with which manifests are applied and the scenario runs, instead of that of the tests.
+    pub(crate) user: Option<tempfile::NamedTempFile>,
 }
 
 impl TestNamespace {
@@ -54,7 +56,7 @@ impl TestNamespace {
         kubectl.must(&["label", "namespace", kubectl.name(), label], "");
         let runtime = runtime();
         let client = runtime.block_on(Client::try_default()).expect("KUBECONFIG selects a cluster");
-        Self { kubectl, runtime, client, started_at: Instant::now(), small_requests: true }
+        Self { kubectl, runtime, client, started_at: Instant::now(), small_requests: true, user: None }
     }
 
     /// Like [`Self::new`], for clusters with the operator's default requests.
@@ -104,7 +106,7 @@ impl TestNamespace {
             request_little_cpu(&mut spec);
         }
         let manifest = json!({"apiVersion": "quorate.dev/v1alpha1", "kind": "EtcdCluster", "metadata": {"name": name}, "spec": spec});
-        self.kubectl.must(&["apply", "--filename", "-"], &manifest.to_string());
+        self.apply_as_user(&manifest.to_string());
     }
 
     /// Runs `quorate` for this namespace, asserts that it succeeds, and returns its stdout.

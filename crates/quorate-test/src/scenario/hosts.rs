@@ -1,6 +1,6 @@
-//! How the scenario operates a cluster on hosts.
+//! How the scenario operates a cluster on hosts: from a workstation, without root.
 
-use std::fs;
+use std::{fs, path::PathBuf, process::Command};
 
 use quorate_plan::status::MemberStatus;
 
@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{
     etcd::wait_until,
-    hosts::{Hosts, MEMBERS, etcds, number},
+    hosts::{Hosts, MEMBERS, etcds, number, succeeded},
+    tree,
 };
 
 pub const HOSTS: usize = 5;
@@ -22,6 +23,18 @@ impl Platform for Hosts {
 
     fn add_user(&mut self, fields: &[&str], manifest: &str) {
         up(self, fields, manifest);
+    }
+
+    fn program(&self) -> PathBuf {
+        let (home, workstation) = (self.temp_dir.path(), tree::path("scripts/workstation"));
+        let program = home.join("workstation-quorate");
+        if !program.exists() {
+            let script = format!("#!/bin/sh\nexec {workstation:?} {home:?} {:?} \"$@\"\n", self.quorate);
+            // A file that this process writes cannot be executed while another thread's child still has it open.
+            let write = r#"printf %s "$0" >"$1"; chmod +x "$1""#;
+            succeeded(Command::new("sh").args(["-ec", write, &script]).arg(&program).output().unwrap());
+        }
+        program
     }
 
     fn flags(&self, command: &str) -> Vec<String> {
@@ -79,7 +92,7 @@ impl Platform for Hosts {
 fn up(hosts: &Hosts, fields: &[&str], extra_documents: &str) {
     let manifest = hosts.manifest(&format!("size: 3, {}", fields.join(", ")), HOSTS);
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + extra_documents).unwrap();
-    let output = hosts.command(&["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
+    let output = super::command(hosts, &["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
     println!("$ quorate up\n{output:?}");
     assert!(output.status.success(), "`quorate up` failed");
 }

@@ -1,4 +1,4 @@
-//! How the scenario operates a cluster on Kubernetes.
+//! How the scenario operates a cluster on Kubernetes: as the administrator of its namespace.
 
 use quorate_plan::status::MemberStatus;
 
@@ -11,22 +11,24 @@ use crate::kubernetes::{
     namespace::{TestNamespace, secret},
 };
 
-const APPLY: [&str; 3] = ["apply", "--filename", "-"];
-
 impl Platform for TestNamespace {
     fn create(&mut self, fields: &[&str]) {
-        self.kubectl.must(&APPLY, PVC);
+        self.become_administrator();
+        self.apply_as_user(PVC);
         self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
         self.wait_ready("demo", 3);
+        let status = super::printed(&super::command(&*self, &["status"]));
+        assert!(!status.contains("the age of the status is unknown"), "{status}");
     }
 
     fn add_user(&mut self, _: &[&str], manifest: &str) {
-        self.kubectl.must(&APPLY, manifest);
+        self.apply_as_user(manifest);
     }
 
     fn flags(&self, command: &str) -> Vec<String> {
         let mut flags = vec![format!("--namespace={}", self.kubectl.name())];
         flags.extend(["backup", "restore"].contains(&command).then(|| "--claim=backups".to_owned()));
+        flags.extend(self.user_flag());
         flags
     }
 
