@@ -78,11 +78,11 @@ fn a_store_in_a_directory_is_used_only_where_it_is_shared() {
     );
 
     let clock = Clock::find();
-    clock.set(-5 * 3600);
+    clock.set(5 * 3600);
     for arguments in [&["backup", "--store", &own][..], &["usage"]] {
         let mut command = Command::new(&hosts.quorate);
         command.args(arguments).env("QUORATE_DIR", hosts.dir()).envs(clock.environment());
-        expect("a slow clock", command.output().unwrap(), 3, "minutes behind the hosts' clocks");
+        expect("a fast clock", command.output().unwrap(), 3, "minutes ahead of the hosts' clocks");
     }
     assert!(hosts.wait("a status", |status| status.backup.is_some()).is("BackedUp"));
 
