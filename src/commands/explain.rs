@@ -52,6 +52,10 @@ pub(super) async fn of(cluster: &impl Direct) -> Result<Explanation, CommandErro
     let ruling = plan::apply_rules(&world, now);
     let status = plan::status::describe(&world, &ruling.decision, None, None, now);
     let explanation = Explanation::new(name, &status, DecisionStatus::of(&ruling), members);
+    // Having nothing to do does not mean that the spec is applied, which only the status tells.
+    if ruling.decision == plan::Decision::Settled {
+        return Ok(explanation);
+    }
     Ok(Explanation { reason: ruling.decision.reason().to_owned(), ..explanation })
 }
 

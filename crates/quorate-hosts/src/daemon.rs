@@ -101,7 +101,10 @@ pub async fn run(
 async fn publish_stopped(mut engine: Engine<ProcessPlatform>) -> Result<(), ProcessError> {
     files::remove(&engine.platform().dir().down_request())?;
     files::remove(&engine.platform().dir().heartbeat())?;
-    let (world, generation) = engine.observe().await?;
+    let (mut world, generation) = engine.observe().await?;
+    for member in &mut world.incarnations {
+        member.blocker.get_or_insert(plan::Blocker::Stopped);
+    }
     let stopped = Decision::Wait {
         on: WaitingOn::Administrator,
         operation: None,

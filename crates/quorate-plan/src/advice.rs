@@ -113,7 +113,9 @@ fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
     match member.process {
         _ if needs_new_mount(view.world, member) => true,
         Process::Running { since: at } => elapsed(at, view.now) >= START_GRACE_PERIOD,
-        Process::Blocked { .. } if member.blocker == Some(Blocker::Manual) => false,
+        Process::Blocked { .. } if matches!(member.blocker, Some(Blocker::Manual | Blocker::Stopped)) => {
+            false
+        }
         Process::Blocked { at, .. } if member.blocker == Some(Blocker::Infrastructure) => {
             elapsed(at, view.now) >= INFRASTRUCTURE_GRACE_PERIOD
         }

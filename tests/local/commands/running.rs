@@ -237,6 +237,7 @@ fn without_up_the_last_status_is_marked_as_such(up: &mut Up) {
             &["`quorate up` is not running in", "the last status that it wrote"],
         );
         let text = String::from_utf8(output.stdout).unwrap();
+        assert!(!text.contains("quorum lost"), "{text}");
         assert!(!text.contains("is not running"), "the note must not be on standard output: {text}");
     }
     a_closed_pipe_is_not_an_error(up, "");

@@ -275,6 +275,8 @@ fn incarnation(
             (Process::Blocked { why: reason, at: member.created }, Data::known(false, false))
         }
     };
+    let is_stopped = response.as_ref().is_ok_and(|(report, _)| report.is_down)
+        || (state.is_drained(name) && matches!(process, Process::Blocked { .. }));
     let created = reported.and_then(|reported| reported.made.clone());
     let network = response.as_ref().ok().and_then(|(report, _)| report.network.as_ref());
     let drift = created.as_ref().and_then(|(_, address)| {
@@ -306,7 +308,7 @@ fn incarnation(
         admission: member.admission.clone(),
         supervised: true,
         supervisor_responded: response.is_ok(),
-        blocker: is_unusable.then_some(Blocker::Manual),
+        blocker: is_unusable.then_some(Blocker::Manual).or(is_stopped.then_some(Blocker::Stopped)),
         resources: resources.unwrap_or_default(),
         drift,
         clock_offset: ahead,

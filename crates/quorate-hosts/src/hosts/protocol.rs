@@ -190,6 +190,9 @@ pub(super) struct Report {
     /// Whether the agent knows [`Order::Try`], and respects the name constraints of a CA.
     #[serde(default)]
     pub runs_trials: bool,
+    /// Whether `quorate down` keeps the member stopped.
+    #[serde(default)]
+    pub is_down: bool,
     /// The random ID of the agent's process. Unlike the agent ID, a clone of the disk does not share it.
     #[serde(default)]
     pub instance: Option<String>,

@@ -190,6 +190,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     integrity: None,
                     certificate_faults: Default::default(),
                     runs_trials: false,
+                    is_down: false,
                     instance: None,
                 },
                 ahead,

@@ -36,8 +36,18 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
         Process::NotStarted => false,
     };
     let others = if differing(view) { ", the others are unchanged" } else { "" };
-    let remedy =
-        if space::is_full(member) { space::remedy(view.world, member) } else { "fix or revert the spec" };
+    // etcd opens its client port only once it has reached a leader.
+    let lacks_leader =
+        member.running() && member.report.as_ref().is_none_or(|report| report.leader.is_none());
+    let remedy = if space::is_full(member) {
+        space::remedy(view.world, member).to_owned()
+    } else if start::stall(member).is_some() {
+        "if the change caused that, revert the spec".to_owned()
+    } else if lacks_leader {
+        format!("{}, and otherwise fix or revert the spec", start::network_advice(view.world))
+    } else {
+        "fix or revert the spec".to_owned()
+    };
     abandons.then(|| {
         format!(
             "the rolling update stopped at {}: {}; {}{others}; {remedy}",
@@ -45,6 +55,16 @@ pub fn stopped(view: &View<'_>) -> Option<String> {
             unready_reason(member, "not becoming ready"),
             progress(view)
         )
+    })
+}
+
+/// Returns whether a voter is out of service only for a planned restart, which is not overdue.
+pub fn is_restarting(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+    entry.incarnation.is_some_and(|member| {
+        let is_recent = member.draining_since().is_some_and(|since| elapsed(since, view.now) < READY_TIMEOUT);
+        !entry.healthy(view.world)
+            && start::is_planned(view.world, member)
+            && (is_recent || member.blocker == Some(Blocker::Stopped))
     })
 }
 

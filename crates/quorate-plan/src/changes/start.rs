@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::template;
 use crate::{
     decision::{Decision, Operation, OperationKind},
     evidence::{V2_DATA, exit_cause, of_v2_data, shorten},
     presence::Presence,
     quorum::quorum,
     step::Step,
-    world::{Blocker, Incarnation, Process, World, waited},
+    world::{Blocker, Incarnation, PlatformKind, Process, World, waited},
 };
 
 /// How long to wait before retrying a member that could not be started. This is longer than the delay after a
@@ -50,7 +51,7 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         }
         _ => format!("starting {} with its existing data", first.name),
     };
-    let kind = if are_new { OperationKind::ScaleOut } else { OperationKind::Recover };
+    let kind = if are_new { OperationKind::ScaleOut } else { return_kind(world, first) };
     Some(Decision::Act {
         steps: due
             .iter()
@@ -60,6 +61,47 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
         reason,
         gives_up: None,
     })
+}
+
+/// Returns whether Quorate has taken a member down, and its return shows no sign of a failure. Such a member stays
+/// drained until it serves again.
+pub fn is_planned(world: &World, member: &Incarnation) -> bool {
+    let Some(drained) = member.draining_since() else { return false };
+    let is_normal = match member.process {
+        Process::NotStarted => true,
+        Process::Running { since } => since >= drained,
+        Process::Exited { failures, .. } => failures == 0,
+        Process::Blocked { .. } => matches!(
+            member.blocker,
+            Some(Blocker::Stopping | Blocker::Stopped | Blocker::Starting | Blocker::Infrastructure)
+        ),
+    };
+    is_normal
+        && stall(member).is_none()
+        && world.silence(member).is_none()
+        && member.data_loss_evidence().is_none()
+        && member.data.risk().is_none()
+}
+
+/// Returns the operation that a member's return to service belongs to. Once every member has the new template, a
+/// rolling update looks like any other restart.
+pub fn return_kind(world: &World, member: &Incarnation) -> OperationKind {
+    if !is_planned(world, member) {
+        return OperationKind::Recover;
+    }
+    template::kind(world, world.incarnations.iter().find(|other| template::next(world, other).is_some()))
+}
+
+/// Returns the advice for running members that find no leader.
+pub fn network_advice(world: &World) -> &'static str {
+    match world.platform {
+        PlatformKind::Kubernetes => {
+            "check that NetworkPolicies let the members reach each other's peer ports"
+        }
+        PlatformKind::Hosts | PlatformKind::Local => {
+            "check that firewalls let the members reach each other's peer ports"
+        }
+    }
 }
 
 /// Returns whether to run etcd's initial corruption check. The check waits 7 s for each unresponsive peer
@@ -124,6 +166,7 @@ fn blocked(member: &Incarnation, reason: &str) -> String {
     match member.blocker {
         Some(Blocker::Restoring) => format!("is {reason}"),
         Some(Blocker::Starting | Blocker::Infrastructure) => format!("is starting: {reason}"),
+        Some(Blocker::Stopped) => format!("is down: {reason}"),
         Some(Blocker::Stopping) => format!("is stopping: {reason}"),
         _ => format!("cannot start: {reason}"),
     }

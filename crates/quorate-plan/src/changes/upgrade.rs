@@ -167,6 +167,10 @@ impl Stage<'_, '_> {
         let forced = (from, to) == (Minor::V3_6, Minor::V3_7);
         let snapshots = if forced { self.raft_snapshots(from, to) } else { None };
         snapshots.or_else(|| match self.downgrade() {
+            Some(_) if forced => Some(self.act(
+                Step::CancelDowngrade,
+                format!("preparing for etcd {to}: restoring the cluster version, which was lowered to force raft snapshots"),
+            )),
             Some(lower) => Some(self.cancel(lower)),
             None => self.settled(from),
         })

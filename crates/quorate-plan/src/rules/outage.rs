@@ -108,6 +108,10 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
         ),
         Outage::NoLeader => {
             let details = [unreachable_voters(world, &voters), silent_machines(world, &voters)].concat();
+            let details = match details.is_empty() {
+                true => format!("; if this lasts, {}", start::network_advice(world)),
+                false => details,
+            };
             format!("{known}, but none can confirm the member list yet: {reason}{details}")
         }
     };

@@ -66,7 +66,11 @@ pub fn wait_for_unhealthy(view: &View<'_>) -> Option<Decision> {
     let detail = detail + &refused.unwrap_or_default();
     Some(Decision::wait(
         WaitingOn::Member,
-        Operation { kind: OperationKind::Recover, member: Some(member.name.clone()), since: None },
+        Operation {
+            kind: start::return_kind(view.world, member),
+            member: Some(member.name.clone()),
+            since: None,
+        },
         format!("waiting for {} to become healthy: {detail}{}", member.name, stalled.unwrap_or_default()),
     ))
 }

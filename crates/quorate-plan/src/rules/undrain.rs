@@ -1,7 +1,7 @@
 //! Routes clients back to a drained member that no longer has to go down.
 
 use crate::{
-    changes::surplus::surplus,
+    changes::{start, surplus::surplus},
     decision::{Decision, Operation, OperationKind},
     name::MemberName,
     step::Step,
@@ -50,8 +50,12 @@ pub fn decide(view: &View<'_>, decision: &Decision) -> Option<Decision> {
     if view.world.desired.paused || view.majority_data_lost() {
         return None;
     }
+    let kind = match view.world.findings.defragmented.get(&returned.name) {
+        Some((at, _)) if Some(*at) >= returned.draining_since() => OperationKind::Defragment,
+        _ => start::return_kind(view.world, returned),
+    };
     Some(Decision::act(
-        Operation::on_draining(OperationKind::Recover, Some(returned)),
+        Operation::on_draining(kind, Some(returned)),
         vec![Step::Undrain { name: returned.name.clone() }],
         format!("routing clients to {} again", returned.name),
     ))

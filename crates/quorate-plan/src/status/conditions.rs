@@ -6,46 +6,45 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{
     ClusterStatus,
-    ConditionType::{
-        Asleep, Available, CertificatesReady, Degraded, Paused, Progressing, QuorumLost, Ready, SpecApplied,
-    },
-    Reason, auth,
+    ConditionType::{Asleep, Available, CertificatesReady, Degraded, Paused, Progressing, QuorumLost, Ready},
+    Reason,
+    applied::{obstacles, spec_applied, unfinished},
+    auth,
     fact::Fact,
     format_time, join, maintenance,
     members::problem,
     resources,
 };
 use crate::{
-    Decision, Incarnation, Membership, OperationKind, Process, Side, WaitingOn, World,
+    Decision, Incarnation, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn,
     certificates::{BACKDATED, Source, awaited},
-    changes::{
-        in_place, learners, outgoing, roll, stall, template,
-        trust::{self, Obstacle},
-        upgrade,
-    },
+    changes::{learners, stall},
     divergence::{self, Outcome},
     elapsed,
     quorum::quorum,
     rules::{
-        adopt, authorities,
+        authorities,
         outage::{self, Outage},
-        peer_urls, resize,
+        resize,
     },
-    version::EtcdVersion,
     view::{ListedMember, View},
     world::CLOCKS_DIFFER,
 };
 
 /// How long an initial member may take to start before it counts as unhealthy.
 const NEW: Duration = Duration::from_secs(10);
+/// How long the first member of a restored cluster may take to serve before that counts as an outage.
+const TAKEOVER: Duration = Duration::from_secs(30);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
 
+/// `was_applied` is whether the previous status reported this generation of the spec as applied.
 pub(super) fn all(
     view: &View<'_>,
     confirmed: bool,
     decision: &Decision,
     status: &ClusterStatus,
+    was_applied: bool,
     now: Timestamp,
 ) -> Vec<Fact> {
     if view.world.sleeps() {
@@ -75,14 +74,31 @@ pub(super) fn all(
             .chain(join::joined(view))
             .collect();
     }
+    if view.world.is_stopped() {
+        let message =
+            "the members were stopped on request and keep their data; run `quorate up` to start them";
+        let stopped = [Ready, Available, Progressing, Degraded, QuorumLost]
+            .map(|kind| Fact::new(kind, false, Reason::Asleep, message));
+        let others = [spec_applied(view), certificates(view), paused(view)];
+        return stopped
+            .into_iter()
+            .chain(others)
+            .chain(auth::ready(view.world, now))
+            .chain(join::joined(view))
+            .collect();
+    }
     let lost = quorum_lost(view, confirmed);
     let applied = spec_applied(view);
     let degraded = degraded(view, &lost, decision, now);
     let available = available(view, confirmed, &lost);
+    let ready = ready(view, status, decision, [&available, &applied, &degraded]);
+    let applied = unfinished(view, decision)
+        .filter(|_| !was_applied && applied.status == Some(true))
+        .unwrap_or(applied);
     let always = [
-        ready(view, status, decision, [&available, &applied, &degraded]),
+        ready,
         available,
-        progressing(view, decision),
+        progressing(view, decision, &applied),
         degraded,
         applied,
         certificates(view),
@@ -205,7 +221,7 @@ fn available(view: &View<'_>, confirmed: bool, lost: &Fact) -> Fact {
     }
 }
 
-fn progressing(view: &View<'_>, decision: &Decision) -> Fact {
+fn progressing(view: &View<'_>, decision: &Decision, applied: &Fact) -> Fact {
     if let Some(reason) = stall::stopped(view) {
         let log = stall::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
         return Fact::new(Progressing, false, Reason::RolloutStopped, reason + &log);
@@ -213,6 +229,10 @@ fn progressing(view: &View<'_>, decision: &Decision) -> Fact {
     match decision.operation() {
         Some(operation) => Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason()),
         None => match decision {
+            Decision::Settled if applied.status == Some(false) => {
+                let message = format!("the spec is not fully applied: {}", applied.message);
+                Fact::new(Progressing, false, Reason::Settled, message)
+            }
             Decision::Settled => Fact::new(Progressing, false, Reason::Settled, decision.reason()),
             _ => Fact::new(Progressing, false, Reason::Waiting, decision.reason()),
         },
@@ -251,6 +271,9 @@ fn degraded(view: &View<'_>, lost: &Fact, decision: &Decision, now: Timestamp) -
         _ if !hosts.is_empty() => {
             hosts.retain(|host| !problems.iter().any(|member| member.contains(host)));
             Fact::new(Degraded, true, Reason::HostsUnhealthy, [hosts, problems].concat().join("; "))
+        }
+        _ if problems.len() == 1 && view.voters.iter().any(|entry| stall::is_restarting(view, entry)) => {
+            Fact::new(Degraded, true, Reason::Operation(OperationKind::Restart), problems.concat())
         }
         _ if !problems.is_empty() => Fact::new(Degraded, true, Reason::MembersUnhealthy, problems.join("; ")),
         Some(missing) => Fact::new(Degraded, true, Reason::RoleMissing, missing.to_string()),
@@ -309,68 +332,6 @@ fn is_new(member: &Incarnation, now: Timestamp) -> bool {
     !matches!(member.process, Process::Exited { .. }) && elapsed(member.created, now) < NEW
 }
 
-fn spec_applied(view: &View<'_>) -> Fact {
-    let world = view.world;
-    if !world.orphaned_volumes.is_empty() && !world.desired.adopt && world.record.cluster_id.is_none() {
-        return Fact::new(SpecApplied, false, Reason::VolumesLeft, adopt::refusal(world));
-    }
-    let not_applied: Vec<_> = upgrade::refusal(world)
-        .into_iter()
-        .chain(world.incarnations.iter().filter_map(version_mismatch))
-        .chain(outgoing::refusal(world))
-        .chain(world.desired.not_applied.iter().cloned())
-        .collect();
-    if !not_applied.is_empty() {
-        return Fact::new(SpecApplied, false, Reason::NotApplied, not_applied.join("; "));
-    }
-    let blocked = obstacles(world).find(|obstacle| !obstacle.passes);
-    if let Some(obstacle) = blocked {
-        return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
-    }
-    if let Some(reason) = stall::stopped(view) {
-        return Fact::new(SpecApplied, false, Reason::RolloutStopped, reason);
-    }
-    let differing =
-        |member: &Incarnation| Some(format!("{} ({})", member.name, template::difference(world, member)?));
-    let differing: Vec<_> = world.incarnations.iter().filter_map(differing).collect();
-    if !differing.is_empty() {
-        let message = format!("{}; still to be updated: {}", roll::progress(view), differing.join(", "));
-        return Fact::new(SpecApplied, false, Reason::RollingOut, message);
-    }
-    if let Some(message) = in_place::unfinished(world).or_else(|| peer_urls::unfinished(world)) {
-        return Fact::new(SpecApplied, false, Reason::RollingOut, message);
-    }
-    if let Some(message) = outgoing::pending(world) {
-        return Fact::new(SpecApplied, false, Reason::Replacing, message);
-    }
-    let keeps_auth = world.desired.auth.is_none() && world.auth.as_ref().is_some_and(|store| store.enabled);
-    let kept = keeps_auth.then(|| "spec.auth.mode is unset, so authentication stays enabled".to_owned());
-    let warnings = world.desired.warnings.iter().chain(&kept).map(|warning| format!("; {warning}"));
-    Fact::new(
-        SpecApplied,
-        true,
-        Reason::Applied,
-        format!("the spec is fully applied{}", warnings.collect::<String>()),
-    )
-}
-
-/// Describes a member whose image contains a different etcd minor version than its template. That is a
-/// problem because flags and upgrade preparation follow `spec.version`.
-fn version_mismatch(member: &Incarnation) -> Option<String> {
-    let runs: EtcdVersion = member.report.as_ref()?.version.parse().ok()?;
-    (runs.minor() != member.version.minor()).then(|| {
-        format!(
-            "{} runs etcd {runs} but is configured for {}: set spec.version and spec.image to the same \
-             version",
-            member.name, member.version
-        )
-    })
-}
-
-fn obstacles(world: &World) -> impl Iterator<Item = Obstacle> {
-    Side::ALL.into_iter().filter_map(|side| trust::obstacle(world, side))
-}
-
 /// Returns the `CertificatesReady` condition: whether all certificates are valid and trusted. A CA rotation
 /// is not a failure, and shows only in the reason and the message.
 fn certificates(view: &View<'_>) -> Fact {
@@ -424,8 +385,11 @@ fn certificates(view: &View<'_>) -> Fact {
         );
         return fact(Some(false), Reason::ClocksDiffer, message);
     }
-    if let Some(reason) = desired().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
-        return fact(Some(false), Reason::ServersOnly, reason);
+    if let Some(message) = desired().find_map(|side| world.certificates.get(side).shortcoming.clone()) {
+        // Only Kubernetes takes certificates from elsewhere, and only a machine reports its renewals here.
+        let reason =
+            if world.platform == PlatformKind::Kubernetes { Reason::ServersOnly } else { Reason::Failing };
+        return fact(Some(false), reason, message);
     }
     let rotations: Vec<_> = desired().filter_map(|side| authorities::rotation(view, side)).collect();
     if !rotations.is_empty() {
@@ -457,10 +421,8 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
         return Fact::new(QuorumLost, false, Reason::Forming, "the cluster has not formed yet");
     }
     let successor = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
-    if !confirmed
-        && let Some(member) =
-            successor.filter(|member| member.report.as_ref().is_some_and(|report| report.ready))
-    {
+    let successor = successor.filter(|member| member.report.as_ref().is_some_and(|report| report.ready));
+    if !confirmed && let Some(member) = successor.or_else(|| starting_after_restore(view)) {
         let message = format!("{} is taking over with the restored data", member.name);
         return Fact::new(QuorumLost, false, Reason::Forming, message);
     }
@@ -481,6 +443,15 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
         Outage::Unreachable => Fact::unknown(QuorumLost, Reason::Unreachable, message),
         Outage::NoLeader => Fact::unknown(QuorumLost, Reason::NoLeader, message),
     }
+}
+
+/// Returns the only member of a cluster that was just restored, unless its start has failed.
+fn starting_after_restore<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+    let [member] = view.world.incarnations.as_slice() else { return None };
+    let is_starting = matches!(member.process, Process::Running { .. } | Process::Exited { failures: 0, .. })
+        && member.data_loss_evidence().is_none()
+        && elapsed(member.created, view.now) < TAKEOVER;
+    (view.world.restored.is_some() && view.voters.len() <= 1 && is_starting).then_some(member)
 }
 
 fn paused(view: &View<'_>) -> Fact {

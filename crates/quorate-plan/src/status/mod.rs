@@ -3,6 +3,7 @@
 //! No decision depends on the status.
 
 mod added;
+mod applied;
 mod auth;
 pub mod backups;
 mod conditions;
@@ -299,7 +300,10 @@ pub fn describe(
         conditions: Vec::new(),
         selector: format!("quorate.dev/cluster={}", world.cluster),
     };
-    status.conditions = conditions::all(&view, confirmed, decision, &status, now)
+    let was_applied = previous.is_some_and(|previous| {
+        previous.observed_generation == generation && previous.holds(ConditionType::SpecApplied)
+    });
+    status.conditions = conditions::all(&view, confirmed, decision, &status, was_applied, now)
         .into_iter()
         .map(|fact| fact.into_condition(generation, previous, now))
         .collect();

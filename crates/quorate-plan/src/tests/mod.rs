@@ -16,6 +16,7 @@ mod moves;
 mod nodes;
 mod old_members;
 mod order;
+mod planned;
 mod platforms;
 mod preparing;
 mod properties;

@@ -275,7 +275,8 @@ fn the_status_reports_the_step_and_progress_of_a_rotation() {
     }
     assert_eq!(ready(clock(hour / 30)).reason, "AsExpected");
     let short = peers().with(|w| w.certificates.peer.shortcoming = Some("it is not for clients".into()));
-    let reported = ready(short.clone());
+    assert_eq!(ready(short.clone()).reason, "Failing", "a machine reports a failed renewal");
+    let reported = ready(short.clone().with(|w| w.platform = crate::PlatformKind::Kubernetes));
     assert_eq!(
         (&*reported.status, &*reported.reason, &*reported.message),
         ("False", "ServersOnly", "it is not for clients")

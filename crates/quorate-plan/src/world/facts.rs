@@ -61,6 +61,8 @@ pub enum Blocker {
     Starting,
     /// The member's Pod is terminating, and a new Pod follows.
     Stopping,
+    /// `quorate down` or `quorate host drain` keeps the member stopped. Its process may still be exiting.
+    Stopped,
     /// A backup is being loaded, and the message shows the progress.
     Restoring,
     /// The restore cannot succeed until the request or the backup store is changed, for this reason.

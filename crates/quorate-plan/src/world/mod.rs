@@ -145,6 +145,18 @@ impl World {
         reports.flat_map(|report| &report.alarms).any(|alarm| alarm == NOSPACE)
     }
 
+    /// Returns whether a command has stopped all members, and nothing is wrong with their data.
+    pub(super) fn is_stopped(&self) -> bool {
+        let is_stopped = |member: &Incarnation| {
+            member.blocker == Some(Blocker::Stopped)
+                && member.data_loss_evidence().is_none()
+                && member.data.risk().is_none()
+        };
+        self.record.cluster_id.is_some()
+            && !self.incarnations.is_empty()
+            && self.incarnations.iter().all(is_stopped)
+    }
+
     /// Returns whether the cluster is asleep, with all members stopped.
     pub(super) fn sleeps(&self) -> bool {
         self.desired.asleep

@@ -31,8 +31,10 @@ impl Watch {
                             status.members.iter().filter(|member| Some(&member.name) != restarted.as_ref()),
                         );
                         let is_expected = |condition: &&Condition| {
-                            condition.reason() == Some(Reason::MembersUnhealthy)
-                                && others.iter().all(|member| !condition.message.contains(&member.name))
+                            matches!(
+                                condition.reason(),
+                                Some(Reason::MembersUnhealthy | Reason::Operation(_))
+                            ) && others.iter().all(|member| !condition.message.contains(&member.name))
                         };
                         faults.extend(
                             status

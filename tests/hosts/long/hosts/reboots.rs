@@ -57,6 +57,8 @@ fn an_agent_leads_after_all_data_disks_are_rolled_back() {
     let on_all = |script: &str| [1, 2, 3].map(|host| hosts.sh(host, script));
     let stopped = |script: &str| {
         hosts.succeed(&["down", "--yes"]);
+        let status = hosts.succeed(&["status"]);
+        assert!(status.contains("stopped on request") && !status.contains("NotObserved"), "{status}");
         on_all(script);
         hosts.succeed(&["up", "--timeout", "120"]);
     };

@@ -44,6 +44,7 @@ impl Agent {
             integrity: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
             runs_trials: true,
+            is_down: matches!(quorate_util::files::exists(&self.dir.down_request()), Ok(true)),
             instance: Some(self.instance.clone()),
         };
         let Some(name) = self.member() else { return report };
