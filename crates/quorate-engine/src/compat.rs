@@ -64,7 +64,7 @@ pub struct Outcome {
 
 impl From<&Outcome> for crate::Outcome {
     fn from(Outcome { step, error }: &Outcome) -> Self {
-        Self { step: step.into(), error: error.clone() }
+        Self { step: step.into(), error: error.clone(), is_deferred: false }
     }
 }
 

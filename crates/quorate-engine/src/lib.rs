@@ -35,6 +35,7 @@ mod bootstrap;
 mod compare;
 pub mod compat;
 mod connection_limit;
+mod deferral;
 mod links;
 mod logins;
 mod maintenance;
@@ -72,8 +73,8 @@ use quorate_plan::{
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, links::Links, maintenance::Maintenance,
-    poll_interval::PollInterval, server_only::ServerOnlyGate, trials::Trials,
+    auth::AuthCache, connection_limit::Connections, deferral::Deferred, links::Links,
+    maintenance::Maintenance, poll_interval::PollInterval, server_only::ServerOnlyGate, trials::Trials,
 };
 
 /// The reconciler of one cluster.
@@ -102,6 +103,7 @@ pub struct Engine<P> {
     drain_published: Option<Timestamp>,
     poll_interval: PollInterval,
     last_error: LastError,
+    deferred: Deferred,
 }
 
 /// The result of an attempted step.
@@ -111,6 +113,8 @@ pub struct Outcome {
     pub step: Step,
     /// The error message, if the step failed.
     pub error: Option<String>,
+    /// Whether the error only asks for a later attempt, as etcd does in normal operation.
+    pub is_deferred: bool,
 }
 
 /// The result of a reconcile pass.
@@ -169,6 +173,7 @@ impl<P: Platform> Engine<P> {
             drain_published: None,
             poll_interval: PollInterval::default(),
             last_error: LastError::default(),
+            deferred: Deferred::default(),
         }
     }
 
@@ -364,13 +369,13 @@ impl<P: Platform> Engine<P> {
                 step_log::success(step, decision.reason());
                 self.metrics.step(step.kind(), "done");
                 self.last_error.settle();
-                outcomes.push(Outcome { step: step.clone(), error: None });
+                self.deferred.settle(step);
+                outcomes.push(Outcome { step: step.clone(), error: None, is_deferred: false });
                 continue;
             };
-            self.log_failure(step, &error);
             self.trials.record_failure(step, error.to_string());
             self.metrics.step(step.kind(), error.result());
-            outcomes.push(Outcome { step: step.clone(), error: Some(error.to_string()) });
+            outcomes.push(self.report_failure(step, &error));
             return (outcomes, error.pause());
         }
         if *decision == Decision::Settled {
@@ -393,10 +398,18 @@ impl<P: Platform> Engine<P> {
     }
 
     /// Logs a failed step. Consecutive failures with the same error produce only one warning.
-    fn log_failure(&mut self, step: &Step, error: &StepError) {
-        let message = error.to_string();
-        let repeated = !self.last_error.is_new(&message);
-        step_log::failure(step, &message, repeated);
+    fn report_failure(&mut self, step: &Step, error: &StepError) -> Outcome {
+        let mut message = error.to_string();
+        let deferred_for = self.deferred.record(step, error);
+        let is_deferred = deferred_for.is_some_and(|time| time < deferral::LIMIT);
+        if deferred_for.is_some() && !is_deferred {
+            message += &format!("; this has lasted more than {} s", deferral::LIMIT.as_secs());
+        }
+        match self.last_error.is_new(&message) {
+            true if is_deferred => step_log::deferral(step, &message),
+            is_new => step_log::failure(step, &message, !is_new),
+        }
+        Outcome { step: step.clone(), error: Some(message), is_deferred }
     }
 
     /// Counts a failed reconcile pass and returns a status that reports the failure. The previous status

@@ -13,7 +13,8 @@ use super::{Engine, Outcome, Platform};
 pub(super) fn add_drains(world: &mut World, outcomes: &[Outcome], now: Timestamp) -> bool {
     let mut has_drained = false;
     for member in &mut world.incarnations {
-        if outcomes.contains(&Outcome { step: Step::Drain { name: member.name.clone() }, error: None }) {
+        let drain = Step::Drain { name: member.name.clone() };
+        if outcomes.iter().any(|outcome| outcome.step == drain && outcome.error.is_none()) {
             (member.draining, has_drained) = (Some(Draining { since: now, spread: None }), true);
         }
     }

@@ -54,6 +54,12 @@ pub(super) fn failure(step: &Step, error: &str, repeated: bool) {
     }
 }
 
+/// Logs a step that etcd has deferred.
+pub(super) fn deferral(step: &Step, error: &str) {
+    let (_, action, subject) = describe(step);
+    log_step!(info, step, subject, error = error, "waiting to {action}");
+}
+
 /// The objects that a step acts on, in addition to [`Step::member`].
 #[derive(Default)]
 struct Subject<'s> {

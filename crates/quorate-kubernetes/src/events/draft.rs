@@ -98,7 +98,7 @@ impl Reported {
         events.extend(self.failure(outcomes));
         for kind in CONDITIONS {
             let before = previous.and_then(|status| status.get(kind));
-            let reported = status.get(kind).and_then(|now| self.condition(before, now, decision));
+            let reported = status.get(kind).and_then(|now| self.condition(before, now));
             // Quorum loss changes three conditions but is reported once.
             events.extend(
                 reported.filter(|condition| events.iter().all(|other| other.reason != condition.reason)),
@@ -149,8 +149,10 @@ impl Reported {
     }
 
     fn failure(&mut self, outcomes: &[Outcome]) -> Option<EventDraft> {
-        let Some((step, error)) =
-            outcomes.iter().find_map(|outcome| Some((&outcome.step, outcome.error.as_ref()?)))
+        let Some((step, error)) = outcomes
+            .iter()
+            .filter(|outcome| !outcome.is_deferred)
+            .find_map(|outcome| Some((&outcome.step, outcome.error.as_ref()?)))
         else {
             if !outcomes.is_empty() {
                 self.failure = None;
@@ -166,32 +168,34 @@ impl Reported {
         Some(EventDraft { kind: Kind::Warning, reason, note, action: step.kind().into() })
     }
 
-    fn condition(
-        &mut self,
-        before: Option<&Condition>,
-        now: &Condition,
-        decision: &Decision,
-    ) -> Option<EventDraft> {
+    fn condition(&mut self, before: Option<&Condition>, now: &Condition) -> Option<EventDraft> {
         if before.is_some_and(|old| old.status == now.status && old.reason == now.reason) {
             return None;
         }
         let previous = |status| before.is_some_and(|old| old.status() == Some(status));
         let was_unobserved = before.is_some_and(|old| old.reason() == Some(Reason::NotObserved));
-        let restarting = decision.operation().is_some_and(|item| item.kind == OperationKind::Restart);
         let kind = match (now.kind()?, now.status()) {
             (Asleep, _) => Kind::Normal,
             _ if now.reason() == Some(Reason::Asleep) => return None,
+            (Available, _) if now.reason() == Some(Reason::Forming) => return None,
+            _ if matches!(
+                now.reason(),
+                Some(Reason::RollingOut | Reason::Replacing | Reason::SpecPaused)
+            ) =>
+            {
+                Kind::Normal
+            }
             (AuthReady, Some(false)) if now.reason() == Some(Reason::NameTaken) => Kind::Warning,
             (QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted, Some(true)) => Kind::Warning,
             (QuorumLost, Some(false)) if previous(true) => Kind::Normal,
             (Available, Some(true)) if !was_unobserved => Kind::Normal,
             (Available, Some(false) | None) if self.settled => Kind::Warning,
             (Degraded, Some(true)) => {
-                if now.reason() == Some(Reason::MembersUnhealthy) && (restarting || !self.settled) {
+                if now.reason() == Some(Reason::MembersUnhealthy) && !self.settled {
                     return None;
                 }
-                // Every replacement passes through this state, and has its own Events.
-                if now.reason() == Some(Reason::MissingVoters) {
+                // Every replacement or restart passes through these states, and has its own Events.
+                if matches!(now.reason(), Some(Reason::MissingVoters | Reason::Operation(_))) {
                     return None;
                 }
                 self.degraded = true;

@@ -54,7 +54,7 @@ fn wait(kind: Option<OperationKind>, reason: &str) -> Decision {
 }
 
 fn done(steps: &[Step]) -> Vec<Outcome> {
-    steps.iter().map(|step| Outcome { step: step.clone(), error: None }).collect()
+    steps.iter().map(|step| Outcome { step: step.clone(), error: None, is_deferred: false }).collect()
 }
 
 fn reasons(events: &[EventDraft]) -> Vec<&str> {
@@ -121,7 +121,16 @@ fn a_condition_change_is_reported_once() {
         ["QuorumLost=Unknown/NotObserved", "Available=Unknown/NotObserved", "Degraded=True/NotObserved"];
     let paused = ["Paused=True/SpecPaused"];
     let (normal, warning) = (Kind::Normal, Kind::Warning);
-    let cases: [Change<'_>; 13] = [
+    let cases: [Change<'_>; 18] = [
+        (&SERVING, &["Degraded=True/Restart"], &[]),
+        (&["Degraded=True/Restart"], &["Degraded=True/MembersUnhealthy"], &[(warning, "MembersUnhealthy")]),
+        (&SERVING, &["Available=False/Forming"], &[]),
+        (&SERVING, &["SpecApplied=False/RollingOut"], &[(normal, "RollingOut")]),
+        (
+            &["SpecApplied=False/RollingOut"],
+            &["SpecApplied=False/RolloutStopped"],
+            &[(warning, "RolloutStopped")],
+        ),
         (&SERVING, &SERVING, &[]),
         (&SERVING, &one_down, &[(warning, "MembersUnhealthy")]),
         (&one_down, &one_down, &[]),
@@ -194,8 +203,12 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
     let mut reported = Reported::default();
     let mut pass = |error: Option<&str>| {
         let outcomes = [
-            Outcome { step: remove.clone(), error: None },
-            Outcome { step: discard.clone(), error: error.map(str::to_owned) },
+            Outcome { step: remove.clone(), error: None, is_deferred: false },
+            Outcome {
+                step: discard.clone(),
+                error: error.map(str::to_owned),
+                is_deferred: error == Some("later"),
+            },
         ];
         let decision = act(OperationKind::ScaleIn, "because", &[]);
         let outcomes = if error.is_some() { &outcomes[..] } else { &outcomes[1..] };
@@ -206,6 +219,7 @@ fn a_failed_step_is_reported_once_until_its_error_changes() {
             .collect::<Vec<_>>()
     };
     let act = "Normal ScaleIn: because (Remove demo-x)";
+    assert_eq!(pass(Some("later")), [act]);
     assert_eq!(pass(Some("no")), [act, "Warning DiscardFailed: Discard demo-x: no"]);
     assert_eq!(pass(Some("no")), [act]);
     assert_eq!(pass(Some("still no")), [act, "Warning DiscardFailed: Discard demo-x: still no"]);

@@ -170,6 +170,9 @@ fn no_cluster(user: &UserView) -> Unready {
     Some(("NoCluster", message))
 }
 
+/// The reason of a user that becomes ready again without help.
+const UPDATING: &str = "Updating";
+
 /// Returns the cluster's auth store once the user in etcd matches the spec.
 fn in_etcd(
     shared: &OperatorState,
@@ -186,7 +189,7 @@ fn in_etcd(
         UserState::Ready => Ok(store),
         // A restore, a new password or a manual change has undone what the status reports.
         UserState::Pending if user.is_observed() && user.status.conditions.iter().any(Condition::is_true) => {
-            Err(Some(("Updating", "the user in etcd differs from the spec, and is being updated".into())))
+            Err(Some((UPDATING, "the user in etcd differs from the spec, and is being updated".into())))
         }
         // The condition's stale observedGeneration already shows this, and an extra status update for each of
         // a thousand users would slow them down.
@@ -253,7 +256,7 @@ fn regarding(user: &EtcdUser) -> ObjectReference {
 fn event(before: &EtcdUserStatus, after: &EtcdUserStatus) -> Option<EventDraft> {
     let ready = after.conditions.first()?;
     before.conditions.first().is_none_or(|before| before.reason != ready.reason).then(|| EventDraft {
-        kind: if ready.status == "True" { Kind::Normal } else { Kind::Warning },
+        kind: if ready.is_true() || ready.reason == UPDATING { Kind::Normal } else { Kind::Warning },
         reason: ready.reason.clone(),
         note: ready.message.clone(),
         action: ready.kind.clone(),
