@@ -11,9 +11,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_etcd::MemberClient;
+use quorate_etcd::{Class, MemberClient};
 use quorate_plan::backups::Recording;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 use tracing::{info, warn};
 
 use super::{
@@ -25,6 +28,8 @@ use super::{
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before another member is chosen after a watch has ended.
 const HANDOVER_DELAY: Duration = Duration::from_millis(300);
+/// How long a recorder that has lost its member may look for another one before that is a failure.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the recorder may go without reporting progress. A healthy recorder reports every ten seconds,
 /// whereas an unresponsive store takes minutes to return an error.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -67,12 +72,21 @@ pub async fn supervise<E: Display>(
     };
     is_new(Recording::Starts);
     let flusher = recorder.flusher.clone();
+    let mut interrupted_at = None;
     while !flusher.is_closed() {
         let recorded = match member().await {
             Ok(member) => {
                 Ok(with_watchdog(recorder.record(&member, &on_event), &progress, report_failure).await)
             }
             Err(error) => Err(error.to_string()),
+        };
+        if healthy.load(Relaxed) {
+            interrupted_at = Some(Instant::now());
+        }
+        let lacks_member = match &recorded {
+            Ok(Err(RecordError::Etcd(failure))) => matches!(failure.class, Class::RetryAfter(_)),
+            Ok(Err(RecordError::History(_))) | Err(_) => true,
+            Ok(_) => false,
         };
         let (reason, delay) = match recorded {
             _ if flusher.is_closed() => break,
@@ -114,7 +128,13 @@ pub async fn supervise<E: Display>(
             Err(error) => (error, RETRY_INTERVAL),
         };
         healthy.store(false, Relaxed);
-        report_failure(reason);
+        // During a restart or a restore, the recorder counts as neither working nor failing.
+        interrupted_at = interrupted_at.filter(|at| lacks_member && at.elapsed() < HANDOVER_TIMEOUT);
+        if interrupted_at.is_none() {
+            report_failure(reason);
+        } else if is_new(Recording::Starts) {
+            info!("waiting for a member to record changes from");
+        }
         flusher.failed();
         tokio::select! {
             () = tokio::time::sleep(delay) => {}

@@ -101,7 +101,7 @@ fn damage_before_a_restart(up: &mut Up) {
     let output = assert_exit_code(&up.command(&["up"]), 1);
     assert_contains_all(
         &output,
-        &["record.yaml is missing, but the directory has members", "quorate down --wipe"],
+        &["record.yaml is missing, but the directory has members", "keep this directory"],
     );
     fs::write(&record, "serial: {").unwrap();
     assert_contains_all(

@@ -17,7 +17,7 @@ pub enum ProcessError {
     /// The directory has members but no cluster record.
     #[error(
         "{0} is missing, but the directory has members, so it is unknown whether the cluster has formed: \
-         restore the file from a copy, or delete the cluster and its data with `quorate down --wipe`"
+         restore the file from a copy, or keep this directory and restore a backup into another one"
     )]
     RecordMissing(String),
     /// The member's directory or `member.yaml` does not exist.

@@ -25,6 +25,7 @@ pub mod handover;
 pub mod heartbeat;
 mod launch;
 pub mod lock;
+pub(crate) mod log_tail;
 pub mod logins;
 pub mod manifest;
 mod members;

@@ -6,7 +6,6 @@ pub(super) mod crash;
 mod oom;
 
 use std::{
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -19,7 +18,12 @@ use quorate_member::damage::Inspection;
 use quorate_plan::{Contents, MemberName, Process, elapsed, evidence::Integrity};
 
 use self::oom::OomCounter;
-use super::{child::ProcessId, cluster_dir::MemberDir, state::MemberFile};
+use super::{
+    child::ProcessId,
+    cluster_dir::MemberDir,
+    log_tail::{last_run, tail},
+    state::MemberFile,
+};
 
 /// A process that ran this long before it exited is not in a crash loop.
 const STABLE_UPTIME: Duration = Duration::from_secs(30);
@@ -174,9 +178,9 @@ impl ProcessState {
 
 /// Returns the end of etcd's output. Panics and flag errors occur after the last log line, so they come last.
 fn last_output(member_dir: &MemberDir) -> String {
-    let mut text = last_run(&tail(&member_dir.log())).to_owned();
+    let mut text = last_run(&tail(&member_dir.log(), TAIL)).to_owned();
     // After a fatal signal, Go prints more stacks than the end of the file holds.
-    let errors = crash::Stderr::open(member_dir).crash().unwrap_or_else(|| tail(&member_dir.stderr()));
+    let errors = crash::Stderr::open(member_dir).crash().unwrap_or_else(|| tail(&member_dir.stderr(), TAIL));
     let errors = without_boilerplate(&errors);
     if !errors.is_empty() {
         text.push('\n');
@@ -185,31 +189,11 @@ fn last_output(member_dir: &MemberDir) -> String {
     text
 }
 
-/// Strips the log entries of earlier runs, whose cause may have been fixed since.
-fn last_run(log: &str) -> &str {
-    let earlier = log.rsplit_once(r#""msg":"Running: ""#).and_then(|(before, _)| before.rfind('\n'));
-    log.get(earlier.unwrap_or_default()..).unwrap_or(log)
-}
-
 /// Strips what Go prints after an error: the usage text after an invalid flag, and the stack trace after a
 /// panic.
 fn without_boilerplate(errors: &str) -> &str {
     let end = ["\nUsage:", "\ngoroutine "].iter().filter_map(|mark| errors.find(mark)).min();
     errors.get(..end.unwrap_or(errors.len())).unwrap_or(errors).trim()
-}
-
-#[expect(clippy::disallowed_methods, reason = "an unreadable log is no evidence")]
-fn tail(path: &Path) -> String {
-    use std::io::{Read, Seek, SeekFrom};
-    let read = || -> std::io::Result<String> {
-        let mut file = std::fs::File::open(path)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(length.saturating_sub(TAIL)))?;
-        let mut bytes = Vec::new();
-        file.take(TAIL).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    read().unwrap_or_default()
 }
 
 #[cfg(test)]

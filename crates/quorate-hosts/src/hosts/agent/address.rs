@@ -46,8 +46,8 @@ impl Agent {
         let (name, address) = (&host.spec.name, host.spec.host());
         Err(HostsError::Failed(format!(
             "this machine has the disk of {name}, but has not been reached at its address {address}, so it starts no \
-             member; if the address of {name} has changed, run `quorate host add {name}=ADDRESS`; if this machine is a \
-             clone, run `quorate host uninstall clone=ADDRESS --wipe`"
+             member; if the address of {name} has changed, run `quorate host add {name}=ADDRESS`, which also detects a \
+             clone"
         )))
     }
 }

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::{Agent, BackgroundTask, reachability};
+use super::{Agent, BackgroundTask, USUAL_WAIT, reachability};
 use crate::hosts::{
     backups::policy,
     client::Agents,
@@ -51,6 +51,7 @@ impl Agent {
         background_task: &impl BackgroundTask,
     ) -> Infallible {
         let credentials = OperatorCredentials::default();
+        let mut warn_at = None;
         loop {
             let mut failure = None;
             if !self.has_live_leader() && !self.has_yielded_within(YIELD_DURATION) {
@@ -64,8 +65,16 @@ impl Agent {
                 };
                 failure = led.err().map(|error| error.to_string());
             }
-            if let (None, Some(reason)) = (self.election_error.replace(failure.clone()), failure) {
-                warn!(error = %reason, "no leading agent is reachable, and this agent cannot take over");
+            match (self.election_error.replace(failure.clone()), failure) {
+                (None, Some(reason)) => {
+                    info!(%reason, "waiting for a leading agent");
+                    warn_at = Some(Instant::now() + USUAL_WAIT);
+                }
+                (_, Some(reason)) if warn_at.is_some_and(|at: Instant| at <= Instant::now()) => {
+                    warn!(error = %reason, "no leading agent is reachable, and this agent cannot take over");
+                    warn_at = None;
+                }
+                _ => {}
             }
             sleep(CAMPAIGN_INTERVAL).await;
         }
@@ -252,7 +261,8 @@ impl<'p> Driver<&'p HostsPlatform> for LeaderDriver<'_> {
             self.agent.yielded_at.set(Some(Instant::now()));
             return None;
         }
-        Some(RETRY_INTERVAL)
+        // A restore or another agent has taken over, which is no failure.
+        (!matches!(error, PassError::Platform(HostsError::NotLeading))).then_some(RETRY_INTERVAL)
     }
 
     fn end(

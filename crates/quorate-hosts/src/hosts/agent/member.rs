@@ -12,14 +12,14 @@ use quorate_util::files::{self, FileError};
 use rustix::{fs::Access, io::Errno};
 use tracing::{info, warn};
 
-use super::{Agent, AgentFile};
+use super::{Agent, AgentFile, USUAL_WAIT};
 use crate::{
     hosts::{
         error::{HostsError, Result},
         extras::drain_notice,
         stored_state::MemberEntry,
     },
-    process::{ProcessError, network::Site},
+    process::{ProcessError, log_tail, network::Site},
 };
 
 /// How often the member is checked when nothing signals a change.
@@ -84,7 +84,9 @@ impl Agent {
             info!(cluster = %state.cluster.name, "host was removed from the cluster; deleting its keys");
             return self.leave_cluster();
         };
-        self.check_address(state)?;
+        if let Err(unconfirmed) = self.check_address(state) {
+            return if self.started_at.elapsed() < USUAL_WAIT { saved } else { Err(unconfirmed) };
+        }
         if let Some(member) = desired {
             if self.member().is_none() {
                 self.create_member(member, &state.site(&host.spec))?;
@@ -152,7 +154,7 @@ impl Agent {
     fn keep_running(&self, member: &MemberEntry) -> Result<()> {
         let (name, now) = (&member.name, Timestamp::now());
         // The member report explains what is wrong with the directory.
-        let Ok((_, mut file)) = self.members.member(name) else { return Ok(()) };
+        let Ok((dir, mut file)) = self.members.member(name) else { return Ok(()) };
         if file.admission != member.admission {
             self.members.edit_member(name, |file| file.admission.clone_from(&member.admission))?;
         }
@@ -163,7 +165,14 @@ impl Agent {
             }
             Process::NotStarted | Process::Blocked { .. } => true,
             Process::Exited { at, failures, .. } => {
-                at > now || elapsed(at, now) >= Policy::default().restart_after(failures)
+                // A removed member exits before the cluster state drops it, and would only exit again.
+                let policy = Policy::default();
+                let delay = if log_tail::shows_removal(&dir.log()) {
+                    policy.back_off
+                } else {
+                    policy.restart_after(failures)
+                };
+                at > now || elapsed(at, now) >= delay
             }
         };
         let may_start = file.started || self.to_start.borrow().as_ref() == Some(name);

@@ -58,6 +58,9 @@ use crate::process::{
 const AUTHORITY_INTERVAL: Duration = Duration::from_secs(1);
 /// The leading agent contacts every host at least this often.
 const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(3);
+/// How long an agent may wait for the other agents or for etcd before it logs a warning. Every boot and every restore
+/// has such a wait.
+const USUAL_WAIT: Duration = Duration::from_secs(15);
 
 /// A task that runs alongside the reconciler and stops with it. It receives the generation of the spec while
 /// the cluster is available.
@@ -83,6 +86,7 @@ pub struct Agent {
     file: RefCell<AgentFile>,
     /// The random ID of this process.
     instance: String,
+    started_at: Instant,
     confirmed: address::Confirmed,
     /// The newest cluster state that this agent has seen.
     replica: RefCell<Option<Rc<Replica>>>,
@@ -155,6 +159,7 @@ impl Agent {
             _lock: lock,
             file: RefCell::new(file),
             instance: uuid::Uuid::new_v4().to_string(),
+            started_at: Instant::now(),
             confirmed: address::Confirmed::default(),
             replica: RefCell::new(replica.map(Rc::new)),
             saved: Cell::new(false),

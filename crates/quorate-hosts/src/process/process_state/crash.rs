@@ -6,7 +6,7 @@ use quorate_plan::MemberName;
 use quorate_util::files::{self, FileError};
 use tracing::{error, field::display, info, warn};
 
-use crate::process::cluster_dir::MemberDir;
+use crate::process::{cluster_dir::MemberDir, log_tail};
 
 /// How many bytes are read from the start of etcd's standard error. Go prints the cause before the stacks.
 const HEAD: usize = 64 * 1024;
@@ -16,13 +16,18 @@ const CAUSES: [&str; 3] = ["panic: ", "fatal error: ", "SIG"];
 /// The standard error of one run of etcd. It stays readable after the next start, which may precede the log entry.
 pub(in crate::process) struct Stderr {
     file: Option<File>,
+    log: PathBuf,
     crash_log: PathBuf,
 }
 
 impl Stderr {
     /// Opens the file of the latest run. An unreadable file counts as empty.
     pub fn open(member_dir: &MemberDir) -> Self {
-        Self { file: File::open(member_dir.stderr()).ok(), crash_log: member_dir.root().join("crash.log") }
+        Self {
+            file: File::open(member_dir.stderr()).ok(),
+            log: member_dir.log(),
+            crash_log: member_dir.root().join("crash.log"),
+        }
     }
 
     /// Keeps any stack trace of the latest run, and creates the file for the next run.
@@ -35,7 +40,9 @@ impl Stderr {
 
     /// Logs the exit of the process. Only the parent of a process learns its status, so an adopted process has none.
     pub fn log_exit(self, member: &MemberName, status: Option<ExitStatus>) {
-        // A removed member usually exits with 0.
+        if log_tail::shows_removal(&self.log) {
+            return info!(%member, "etcd exited after its removal from the cluster");
+        }
         if status.is_some_and(|status| status.success()) {
             return info!(%member, "etcd exited with status 0");
         }
