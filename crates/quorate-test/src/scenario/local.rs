@@ -59,6 +59,10 @@ impl Platform for Up {
         self.run();
     }
 
+    fn logs(&self) -> String {
+        self.log()
+    }
+
     fn diagnostics(&self) -> String {
         format!("output of `up`:\n{}", self.log())
     }

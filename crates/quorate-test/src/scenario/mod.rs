@@ -8,6 +8,7 @@ pub mod inactive_peers;
 pub mod isolation;
 pub mod kubernetes;
 pub mod local;
+mod noise;
 mod watch;
 
 use std::{
@@ -23,6 +24,7 @@ use quorate_plan::status::{ClusterStatus, MemberStatus};
 
 use self::{
     client::{Contents, Endpoint, Files, Keys, Login},
+    noise::Noise,
     watch::Watch,
 };
 use crate::{MILLIS, SECONDS, up::quorate_path, users::user};
@@ -79,11 +81,19 @@ pub trait Platform {
     /// Does and checks what the platform's user does after `quorate recover` has printed `output`.
     fn after_recovery(&mut self, survivor: &MemberStatus, output: &str);
 
+    /// Reboots the machine of a member as the manual describes, if the test has one to itself.
+    fn reboot(&self, _: &MemberStatus) {}
+
+    /// Returns all of Quorate's log lines about the cluster, and a line for each of its Events that starts with the type.
+    fn logs(&self) -> String {
+        String::new()
+    }
+
     /// Returns logs that help to explain a failure.
     fn diagnostics(&self) -> String;
 }
 
-const STEPS: [(&str, Step); 9] = [
+const STEPS: [(&str, Step); 10] = [
     ("create", |scenario| scenario.create()),
     ("add-user", |scenario| scenario.add_user()),
     ("scale-out", |scenario| scenario.scale(5)),
@@ -92,18 +102,21 @@ const STEPS: [(&str, Step); 9] = [
     ("restart", |scenario| scenario.restart()),
     ("back-up", |scenario| scenario.back_up()),
     ("restore", |scenario| scenario.restore()),
+    ("reboot", |scenario| scenario.reboot()),
     ("recover", |scenario| scenario.recover()),
 ];
 
-/// Runs the scenario.
+/// Runs the scenario. The cluster must be quiet until the last step destroys data.
 pub fn run(platform: &mut dyn Platform, setup: Setup) {
-    run_steps(platform, &STEPS, setup, &[], false);
+    run_steps(platform, &STEPS, setup, &[], false).assert_quiet();
 }
 
 /// Runs the scenario with TLS, authentication and more `fields` in the spec. While the cluster keeps its data, no condition may
 /// report a fault, and no member may restart without a request.
 pub fn run_strictly(platform: &mut dyn Platform, fields: &'static [&'static str]) {
-    run_steps(platform, &STEPS, Setup { tls: true, auth: true }, fields, true);
+    // A host would come back without the delays that the caller has injected.
+    let steps = Vec::from_iter(STEPS.into_iter().filter(|(name, _)| *name != "reboot"));
+    run_steps(platform, &steps, Setup { tls: true, auth: true }, fields, true).assert_quiet();
 }
 
 fn run_steps(
@@ -112,7 +125,8 @@ fn run_steps(
     setup: Setup,
     fields: &'static [&'static str],
     is_strict: bool,
-) {
+) -> Noise {
+    let mut noise = Noise::new(is_strict);
     let mut scenario = Scenario {
         platform,
         setup,
@@ -128,18 +142,22 @@ fn run_steps(
         println!("--- step {name}");
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             let keeps_data = !["create", "restore", "recover"].contains(&name);
-            let before = (is_strict && keeps_data).then(|| {
-                let (status, restarted) = (
-                    prepared(scenario.platform, &["status", "-o", "json"]),
-                    (name == "restart").then(|| scenario.leader().name),
-                );
-                (scenario.processes(), Watch::start(status, restarted))
-            });
+            let is_planned = name != "recover" && STEPS.iter().any(|(known, _)| *known == name);
+            let before = (is_strict && keeps_data)
+                .then(|| (scenario.processes(), (name == "restart").then(|| scenario.leader().name)));
+            let watch = Watch::start(
+                (is_planned && name != "create")
+                    .then(|| prepared(scenario.platform, &["status", "-o", "json"])),
+            );
             step(&mut scenario);
             scenario.write(name);
             scenario.check();
-            if let Some((before, watch)) = before {
-                watch.assert_no_fault();
+            let seen = watch.finish();
+            if is_planned {
+                noise.add(name, &seen, &scenario.platform.logs());
+            }
+            if let Some((before, requested)) = before {
+                seen.assert_no_fault(requested.as_deref());
                 let mut restarted = scenario.processes();
                 restarted.retain(|member, process| before.get(member).is_some_and(|known| known != process));
                 assert_eq!(restarted.len(), usize::from(name == "restart"), "restarted: {restarted:?}");
@@ -148,10 +166,12 @@ fn run_steps(
         if let Err(panic) = outcome {
             let status = printed(&scenario.command(&["status", "-o", "wide"]));
             eprintln!("{}\n{status}\nstep {name} failed with {setup:?}", scenario.platform.diagnostics());
+            eprintln!("reported so far:\n{}", noise.unexcused());
             resume_unwind(panic);
         }
         println!("--- step {name} took {:.1?}", start.elapsed());
     }
+    noise
 }
 
 type Step = fn(&mut Scenario<'_>);
@@ -208,6 +228,11 @@ impl Scenario<'_> {
         let before = self.platform.process(&leader);
         self.request(&["restart", &leader.name], 3);
         assert_ne!(self.platform.process(&leader), before, "{} was not restarted", leader.name);
+        self.expect_members(3, 3);
+    }
+
+    fn reboot(&mut self) {
+        self.platform.reboot(&self.leader());
         self.expect_members(3, 3);
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     process::Command,
     sync::mpsc::{self, RecvTimeoutError},
     thread::{self, JoinHandle},
@@ -12,53 +13,79 @@ use quorate_plan::status::{ClusterStatus, Condition, ConditionType, Reason};
 use super::printed;
 use crate::MILLIS;
 
+/// The percentage of time in which tasks wait for a resource, from which timeouts and elections are expected.
+const OVERLOADED: f64 = 30.0;
+
 pub(super) struct Watch {
     stop: mpsc::Sender<()>,
-    faults: JoinHandle<BTreeSet<String>>,
+    seen: JoinHandle<Seen>,
+}
+
+/// What a watch has seen.
+#[derive(Default)]
+pub(super) struct Seen {
+    pub statuses: Vec<ClusterStatus>,
+    /// The output of the commands that printed no status.
+    pub errors: BTreeSet<String>,
+    pub is_overloaded: bool,
 }
 
 impl Watch {
-    /// Repeats `status`, which prints JSON. The member `restarted` is really down for a while.
-    pub(super) fn start(mut status: Command, restarted: Option<String>) -> Self {
+    /// Repeats `status`, which prints JSON. Without that command, only the machine is watched.
+    pub(super) fn start(mut status: Option<Command>) -> Self {
         let (stop, stopped) = mpsc::channel();
-        let faults = thread::spawn(move || {
-            let mut faults = BTreeSet::new();
+        let seen = thread::spawn(move || {
+            let mut seen = Seen::default();
             loop {
-                let output = status.output().unwrap();
-                match serde_json::from_slice::<ClusterStatus>(&output.stdout) {
-                    Ok(status) => {
-                        let others = Vec::from_iter(
-                            status.members.iter().filter(|member| Some(&member.name) != restarted.as_ref()),
-                        );
-                        let is_expected = |condition: &&Condition| {
-                            matches!(
-                                condition.reason(),
-                                Some(Reason::MembersUnhealthy | Reason::Operation(_))
-                            ) && others.iter().all(|member| !condition.message.contains(&member.name))
-                        };
-                        faults.extend(
-                            status
-                                .conditions
-                                .iter()
-                                .filter(|condition| !is_expected(condition))
-                                .filter_map(fault),
-                        );
+                if let Some(status) = &mut status {
+                    let output = status.output().unwrap();
+                    match serde_json::from_slice(&output.stdout) {
+                        Ok(status) => seen.statuses.push(status),
+                        Err(_) => _ = seen.errors.insert(printed(&output)),
                     }
-                    Err(_) => _ = faults.insert(printed(&output)),
                 }
+                seen.is_overloaded |= is_overloaded();
                 if stopped.recv_timeout(MILLIS(500)) != Err(RecvTimeoutError::Timeout) {
-                    return faults;
+                    return seen;
                 }
             }
         });
-        Self { stop, faults }
+        Self { stop, seen }
     }
 
-    pub(super) fn assert_no_fault(self) {
+    pub(super) fn finish(self) -> Seen {
         drop(self.stop);
-        let faults = self.faults.join().unwrap();
+        self.seen.join().unwrap()
+    }
+}
+
+impl Seen {
+    /// Fails on any loss of health, even on an overloaded machine. The member `restarted` is really down for a while.
+    pub(super) fn assert_no_fault(&self, restarted: Option<&str>) {
+        let mut faults = self.errors.clone();
+        for status in &self.statuses {
+            let is_expected = |condition: &Condition| {
+                let mut others =
+                    status.members.iter().filter(|member| Some(member.name.as_str()) != restarted);
+                matches!(condition.reason(), Some(Reason::MembersUnhealthy | Reason::Operation(_)))
+                    && others.all(|member| !condition.message.contains(&member.name))
+            };
+            faults.extend(
+                status.conditions.iter().filter(|condition| !is_expected(condition)).filter_map(fault),
+            );
+        }
         assert!(faults.is_empty(), "the status reported faults: {faults:#?}");
     }
+}
+
+/// Asks the kernel, so that Quorate cannot excuse itself. Without pressure stall information, overload cannot be ruled out.
+fn is_overloaded() -> bool {
+    ["cpu", "io", "memory"].iter().any(|resource| {
+        let text = fs::read_to_string(format!("/proc/pressure/{resource}")).unwrap_or_default();
+        let share =
+            text.split_whitespace().find_map(|field| field.strip_prefix("avg10=")?.parse::<f64>().ok());
+        share.is_none_or(|share| share >= OVERLOADED)
+    })
 }
 
 fn fault(condition: &Condition) -> Option<String> {

@@ -1,0 +1,127 @@
+//! Checks that a healthy cluster is quiet: planned operations cause no Warning Event, no warning or error in a log,
+//! and no condition that reports a fault.
+
+use std::collections::BTreeSet;
+
+use quorate_plan::status::{Condition, ConditionType, Reason};
+
+use super::watch::Seen;
+
+/// What is correct to report: the step or "" for all steps, a part of the line, and the reason.
+const EXCEPTIONS: [(&str, &str, &str); 8] = [
+    ("", "QUORATE_TEST_TIMERS", "the tests set this variable"),
+    ("", "AtRisk", "it describes the test machine, which has one disk and few nodes"),
+    ("restart", "Degraded=True Restart:", "one voter is really down"),
+    ("reboot", "Degraded=True", "one host is really off"),
+    ("restore", "Degraded=", "the restored cluster begins with one member"),
+    ("restore", "Available=", "no member serves during the switch"),
+    ("restore", "QuorumLost=Unknown", "no member responds during the switch"),
+    ("restore", "has not written a status", "the switch replaces the cluster directory"),
+];
+
+/// What timeouts and elections cause. These reports are true on an overloaded machine, and are excused only there.
+const OVERLOAD: [&str; 20] = [
+    "timed out",
+    "no response",
+    "deadline",
+    "has lasted more than",
+    "did not exit after SIGTERM",
+    "no leader",
+    "leader changed",
+    "proposal dropped",
+    "no member is available",
+    "leading agent",
+    "NoLeader",
+    "Unreachable",
+    "NotObserved",
+    "MembersUnhealthy",
+    "HostsUnhealthy",
+    "silent hosts",
+    "TooFewVoters",
+    "RolloutStopped",
+    "CPUStarved",
+    "CPUThrottled",
+];
+
+/// All that was reported, each with the step in which it appeared.
+#[derive(Default)]
+pub(super) struct Noise {
+    found: BTreeSet<(String, String)>,
+    /// This holds for the whole run, because a report may follow its cause by a minute.
+    is_overloaded: bool,
+}
+
+impl Noise {
+    /// `is_slow` is whether the test itself delays the disks or the network.
+    pub(super) fn new(is_slow: bool) -> Self {
+        Self { is_overloaded: is_slow, ..Self::default() }
+    }
+
+    /// Adds the findings of a step. `logs` covers the earlier steps too.
+    pub(super) fn add(&mut self, step: &str, seen: &Seen, logs: &str) {
+        self.is_overloaded |= seen.is_overloaded;
+        let conditions = seen
+            .statuses
+            .iter()
+            .flat_map(|status| &status.conditions)
+            .filter(|condition| is_fault(condition));
+        let mut lines: Vec<_> = conditions
+            .map(|Condition { kind, status, reason, message, .. }| {
+                format!("{kind}={status} {reason}: {message}")
+            })
+            .collect();
+        lines.extend(seen.errors.iter().cloned());
+        for line in logs.lines() {
+            let is_warning =
+                line.starts_with("Warning ") || line.contains(" WARN ") || line.contains(" ERROR ");
+            if is_warning && self.found.iter().all(|(_, known)| known != line) {
+                lines.push(line.to_owned());
+            }
+        }
+        self.found.extend(lines.into_iter().map(|line| (step.to_owned(), line)));
+    }
+
+    /// Prints every finding that is excused, and returns the others.
+    pub(super) fn unexcused(&self) -> String {
+        let mut unexcused = String::new();
+        for (step, line) in &self.found {
+            let exception = EXCEPTIONS
+                .iter()
+                .find(|(only, text, _)| (only.is_empty() || *only == step.as_str()) && line.contains(text));
+            let is_overload = self.is_overloaded && OVERLOAD.iter().any(|text| line.contains(text));
+            match exception
+                .map(|(_, _, reason)| *reason)
+                .or(is_overload.then_some("the machine is overloaded"))
+            {
+                Some(reason) => println!("excused, because {reason}: [{step}] {line}"),
+                None => unexcused += &format!("[{step}] {line}\n"),
+            }
+        }
+        unexcused
+    }
+
+    pub(super) fn assert_quiet(&self) {
+        let noise = self.unexcused();
+        assert!(noise.is_empty(), "a healthy cluster reported faults:\n{noise}");
+    }
+}
+
+fn is_fault(condition: &Condition) -> bool {
+    use ConditionType::{
+        Asleep, AtRisk, Available, CpuPressure, Degraded, Evicted, MemoryPressure, Paused, Progressing,
+        QuorumLost, Ready,
+    };
+    match condition.kind() {
+        // These show progress, or repeat another condition.
+        Some(Ready | Progressing | Paused | Asleep) => false,
+        Some(Available) => !condition.is_true(),
+        Some(Degraded | QuorumLost | AtRisk | MemoryPressure | CpuPressure | Evicted) => {
+            !condition.is_false()
+        }
+        _ => {
+            let is_progress =
+                matches!(condition.reason(), Some(Reason::RollingOut | Reason::Replacing | Reason::Changing));
+            condition.is_false() && !is_progress
+        }
+    }
+}
