@@ -24,6 +24,7 @@ data:
       {"SpecApplied", "False", "RolloutStopped", "Degraded"},
       {"SpecApplied", "False", "VolumesLeft", "Degraded"},
       {"Degraded", "True", "MissingVoters", "Progressing"},
+      {"Degraded", "True", "Restart", "Progressing"},
       {"Degraded", "True", nil, "Degraded"},
       {"Ready", "True", nil, "Healthy"},
       {"Ready", "False", nil, "Progressing"},

@@ -105,6 +105,11 @@ pub(super) fn formed_record(dir: &ClusterDir) -> Option<RecordFile> {
     record.filter(|record| record.record.cluster_id.is_some())
 }
 
+/// Returns whether the directory certainly has nothing that `quorate up` could start.
+pub(super) fn is_unused(dir: &ClusterDir) -> bool {
+    [dir.manifest(), dir.record()].iter().all(|path| matches!(files::exists(path), Ok(false)))
+}
+
 /// Reads the manifest in the cluster directory.
 pub(super) fn read_own_manifest(dir: &ClusterDir) -> Result<(String, Manifest), CommandError> {
     let inside = dir.manifest();

@@ -205,7 +205,13 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
         let admin = Admin::open(directory)?;
         return restore::run(HostsRestorer::open(&admin, &args.place.etcd).await?, args).await;
     }
-    let desired = cluster_dir::read_manifest(&ClusterDir::new(&dir.dir), args.file.as_deref())?;
+    let local = ClusterDir::new(&dir.dir);
+    if args.file.is_none() && cluster_dir::is_unused(&local) {
+        let missing = CommandError::no_cluster(&local);
+        let message = format!("{missing}; for a new cluster, specify a manifest with -f");
+        return Err(CommandError::new(missing.code, message));
+    }
+    let desired = cluster_dir::read_manifest(&local, args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
     match matches!(dir.location(), Hosts(_)) || manifest::hosts(&desired.0, file)?.is_some() {
         true => hosts::restore_new(dir, args, file, &desired).await,

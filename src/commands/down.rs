@@ -33,7 +33,10 @@ pub(super) const DURING_MIGRATION: &str = "a migration is in progress: these mem
 pub(super) async fn run(dir: &Dir, wipe: bool, yes: bool) -> Result<(), CommandError> {
     let cluster_dir = ClusterDir::new(&dir.dir);
     if !files::exists(&cluster_dir.record())? && !files::exists(&cluster_dir.members())? {
-        return Err(CommandError::no_cluster(&cluster_dir));
+        // This command has no -n.
+        let root = cluster_dir.root().display();
+        let message = format!("no cluster found in {root}; specify the cluster directory with --dir");
+        return Err(CommandError::new(exit::ExitCode::NotFound, message));
     }
     if wipe && is_migrating(&cluster_dir)? {
         confirm(&format!("all members and their data will be DELETED\n{DURING_MIGRATION}"), yes)?;

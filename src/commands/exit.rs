@@ -81,7 +81,9 @@ impl CommandError {
 
     pub(super) fn no_cluster(dir: &ClusterDir) -> Self {
         let root = dir.root().display();
-        let message = format!("no cluster found in {root}; specify the cluster directory with --dir");
+        let message = format!(
+            "no cluster found in {root}; specify the cluster directory with --dir, or a Kubernetes namespace with -n"
+        );
         Self::new(ExitCode::NotFound, message)
     }
 

@@ -111,7 +111,7 @@ pub(crate) enum Command {
     /// stays in the foreground until you press Ctrl-C or run `quorate down`.
     ///
     /// If the manifest contains an EtcdHosts document, the command installs an agent on each host over SSH,
-    /// applies the manifest, and returns when the cluster is available. It prints what the manifest changes.
+    /// applies the manifest, and returns when the manifest is in effect. It prints what the manifest changes.
     /// On a terminal, it asks before a risky change, such as a smaller size, a downgrade or a deleted user.
     #[command(after_help = examples::UP)]
     Up(UpArgs),

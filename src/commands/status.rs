@@ -73,6 +73,9 @@ pub(super) fn read(dir: &ClusterDir) -> Result<ClusterStatus, CommandError> {
                 ),
             });
         }
+        if super::cluster_dir::is_unused(dir) {
+            return CommandError::no_cluster(dir);
+        }
         CommandError::new(
             ExitCode::NotFound,
             format!(

@@ -253,7 +253,7 @@ impl<P: Platform> Engine<P> {
         let previous = self.status();
         let mut released = plan::status::describe(&world, &shown, generation, previous, now);
         plan::status::add_failures(&mut released, &self.platform.optional_failures(), previous, now);
-        let mut status = Status { released, added: AddedStatus::of(&world, &ruling) };
+        let mut status = Status { released, added: AddedStatus::of(&world, &ruling, now) };
         self.route(&world, &status).await?;
         if let Some(store) = &world.auth {
             self.platform.distribute_credentials(store, &world);

@@ -11,7 +11,7 @@ use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
     Admission, Change, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind,
-    Record, Side, Sides, Snapshot, Step, Successor, Transport, World,
+    Record, Side, Sides, Snapshot, Step, Successor, Transport, TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::Backups,
@@ -137,7 +137,7 @@ pub trait Platform {
         &self,
         _member: &Incarnation,
         _change: &Change,
-    ) -> impl Future<Output = Result<(), Self::Error>> {
+    ) -> impl Future<Output = Result<(), TrialError>> {
         async { Ok(()) }
     }
     /// Stops a member's process and keeps its data.

@@ -84,7 +84,7 @@ pub use world::{
     Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Contents, Data, Deferral, Desired,
     Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace, InPlaceChange, Incarnation,
     Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report, Resources,
-    Shortage, Snapshot, SnapshotState, Space, Stall, Successor, Trial, Trials, World, elapsed,
+    Shortage, Snapshot, SnapshotState, Space, Stall, Successor, Trial, TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -112,6 +112,9 @@ pub(in crate::commands) fn check_running(dir: &ClusterDir) -> Result<(), Command
     if Lock::is_held(dir) {
         return Ok(());
     }
+    if crate::commands::cluster_dir::is_unused(dir) {
+        return Err(CommandError::no_cluster(dir));
+    }
     let root = quorate_util::subprocess::quoted(dir.root().display());
     let message = format!("`quorate up` is not running in {root}; start it with `quorate up --dir {root}`");
     Err(CommandError::new(ExitCode::NotFound, message))

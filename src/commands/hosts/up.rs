@@ -24,7 +24,7 @@ use quorate_plan::status::{ClusterStatus, ConditionType};
 use super::{create::Creation, refused, setup::inspect, update::update};
 use crate::commands::{
     Dir, UpArgs,
-    backup::restore::RestoreArgs,
+    backup::restore::{RestoreArgs, UNCHANGED},
     client::{
         hosts::until_reached,
         outcome::{Baseline, Goal, refused_users},
@@ -85,6 +85,9 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
         exit::note(&joined.message);
     } else {
         admin.distribute_credentials(&survey.replica, &status)?;
+        let unconfirmed =
+            Box::pin(admin::credentials::write_on_hosts(admin, survey.replica.clone(), &status)).await;
+        unconfirmed.iter().for_each(|warning| exit::warn(warning));
         // These checks come last, so that the other users get their credentials.
         if let Some((_, Manifest { spec, .. })) = &desired {
             if let Some(cause) =
@@ -215,7 +218,8 @@ pub async fn restore_new(
     let (from, purpose) = args.request(&manifest.name, manifest.spec.backup.as_ref(), bootstrap.as_ref())?;
     let logins = Logins::of_manifest(text, &manifest.name).map_err(refused)?;
     let added = manifest::added_fields(text, file)?;
-    let creation =
-        Creation { inspected: &inspected, manifest, added, logins, etcd: &args.place.etcd, dry_run: false };
-    Box::pin(creation.run(Some(&from), purpose, Deadline::after(args.timeout))).await
+    let (etcd, dry_run) = (&args.place.etcd, args.prefix.dry_run);
+    let creation = Creation { inspected: &inspected, manifest, added, logins, etcd, dry_run };
+    Box::pin(creation.run(Some(&from), purpose, Deadline::after(args.timeout))).await?;
+    if dry_run { exit::print(UNCHANGED) } else { Ok(()) }
 }

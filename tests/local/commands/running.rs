@@ -63,6 +63,8 @@ fn the_status_matches_the_crd(up: &Up) {
             "join",
             "losses",
             "operation",
+            "operatorLease",
+            "rejections",
             "restore",
             "roleMissing"
         ],

@@ -21,6 +21,7 @@ use super::{
     extras::drain_notice,
     host_dir::AGENT,
     protocol::Report,
+    share::Share,
     stored_state::{HostEntry, MemberEntry, Replica, StoredState},
 };
 use crate::process::{
@@ -50,6 +51,7 @@ pub(super) fn observed(
     let stored_state = &replica.register;
     let BackupsFile { newest, failure, .. } = stored_state.backups.clone();
     let failure = unusable_schedule(&stored_state.cluster.spec).or(failure);
+    let failure = failure.or_else(|| Share::of(stored_state, reports)?.problem());
     let mut desired = desired(stored_state, reports)?;
     let certificates = Sides::each(|side| replica.authorities(side).observed());
     desired.ca_changes = Sides::each(|side| stored_state.ca_change(side, certificates.get(side)));
@@ -183,13 +185,6 @@ pub(super) fn desired(state: &StoredState, reports: &[ReportResult]) -> Result<D
     // `up` implements spec.asleep by stopping the members. Without members, no agent could lead and wake them
     // up.
     desired.asleep = false;
-    let url = spec.backup.and_then(|backup| backup.store.url);
-    if let Some(url) = url.filter(|url| url.starts_with("file:")) {
-        desired.warnings.push(format!(
-            "backups are written to {url} on the host of the leading agent, which can change: mount the same \
-             directory on all hosts"
-        ));
-    }
     Ok(desired)
 }
 
@@ -216,7 +211,8 @@ fn problem(
         Ok((report, _)) => report,
         Err(error @ CallError::Unreachable { .. }) => {
             let silent = format!(
-                "host {name} is silent ({error}); if it is permanently lost, run `quorate host forget {name}`"
+                "host {name} is silent ({error}); check that it is switched on; if its address has changed, run \
+                 `quorate host add {name}=ADDRESS`; if it is permanently lost, run `quorate host forget {name}`"
             );
             return Some([silent].into_iter().chain(drained).collect::<Vec<_>>().join("; "));
         }

@@ -19,7 +19,8 @@ use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
+    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, TrialError,
+    World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Recording, StoreCheck},
@@ -376,7 +377,7 @@ impl Platform for &HostsPlatform {
         self.order(name, Order::Start(name.clone())).await
     }
 
-    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<()> {
+    async fn prepare(&self, member: &Incarnation, change: &Change) -> std::result::Result<(), TrialError> {
         let is_manual = |entry: &MemberEntry| entry.name == member.name && entry.by_hand.is_some();
         let trial = match change.clone() {
             Change::Restart(_) if self.replica().register.members.iter().any(is_manual) => return Ok(()),
@@ -387,7 +388,7 @@ impl Platform for &HostsPlatform {
             ),
         };
         let tried = self.order(&member.name, Order::Try(Box::new(trial))).await;
-        tried.map_err(|error| HostsError::Failed(format!("{}: {error}", member.node)))
+        tried.map_err(|error| error.of_trial_on(&member.node))
     }
 
     async fn stop(&self, name: &MemberName) -> Result<()> {

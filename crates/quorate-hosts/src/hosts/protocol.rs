@@ -78,6 +78,8 @@ pub(super) enum Order {
     Follow,
     /// Apply the cluster state, and fail if it cannot be written to disk.
     Keep,
+    /// Like [`Self::Keep`], and respond once the users' files are written. An agent up to 2b27563 does not know this order.
+    WriteCredentials,
     /// Start the member for the first time.
     Start(MemberName),
     /// Stop the member. The agent then starts it again.
@@ -130,7 +132,9 @@ impl Request {
             | Self::Log(_)
             | Self::Listen(_)
             | Self::Dial(_)
-            | Self::Order(.., Order::Keep | Order::Try(_)) => PATIENCE + Duration::from_secs(5),
+            | Self::Order(.., Order::Keep | Order::WriteCredentials | Order::Try(_)) => {
+                PATIENCE + Duration::from_secs(5)
+            }
             // etcd has ten seconds to shut down.
             Self::Order(..)
             | Self::Wish(_)
@@ -196,6 +200,9 @@ pub(super) struct Report {
     /// The random ID of the agent's process. Unlike the agent ID, a clone of the disk does not share it.
     #[serde(default)]
     pub instance: Option<String>,
+    /// The path of a backup store in a directory, and the ID that the host reads there.
+    #[serde(default)]
+    pub store_id: Option<(String, String)>,
 }
 
 /// The [`Contents`] that agents up to 7304d5e do not distinguish from intact data.

@@ -192,6 +192,7 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     runs_trials: false,
                     is_down: false,
                     instance: None,
+                    store_id: None,
                 },
                 ahead,
             )),

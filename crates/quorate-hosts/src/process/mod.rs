@@ -72,7 +72,7 @@ use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
     Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, PlatformKind, Policy, Record,
-    Side, Step, Transport, World,
+    Side, Step, Transport, TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
@@ -294,10 +294,10 @@ impl Platform for ProcessPlatform {
         self.members.start(name, check)
     }
 
-    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), ProcessError> {
+    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
         if let Change::Replace(_) = change {
             // The successor is entered in the cluster record.
-            preparation::check_permission(self.dir.root())?;
+            preparation::check_permission(self.dir.root()).map_err(preparation::rejected)?;
         }
         self.members.prepare(&member.name, change, None).await
     }

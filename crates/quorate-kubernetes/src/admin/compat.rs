@@ -21,7 +21,7 @@ pub fn added_status(cluster: &Cluster) -> AddedStatus {
     let progressing = status.reason(ConditionType::Progressing);
     // After a downgrade, the older operator leaves the added fields as they were, but updates everything else.
     if progressing == Some(Reason::Settled) {
-        return AddedStatus { decision: None, losses: None, ..status.added };
+        return AddedStatus { decision: None, losses: None, rejections: Vec::new(), ..status.added };
     }
     let annotated: Option<AnnotatedDecision> =
         cluster.annotations().get(labels::DECISION).and_then(|text| serde_json::from_str(text).ok());

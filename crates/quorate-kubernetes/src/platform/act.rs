@@ -10,7 +10,8 @@ use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, World,
+    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, TrialError,
+    World,
     auth::AuthStore,
     backlog::Backlog,
     join::Join,
@@ -127,8 +128,8 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
-    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), KubernetesError> {
-        Box::pin(self.try_change(member, change)).await
+    async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
+        Box::pin(self.try_change(member, change)).await.map_err(super::prepare::classify)
     }
 
     /// Deletes the Pod. The member controller creates a new one from the same EtcdMember.

@@ -122,7 +122,16 @@ pub(crate) fn unusable_encryption(policy: &BackupPolicy) -> Option<String> {
 
 /// Returns a warning for each setting that is applied but can cause an outage later.
 pub fn warnings(spec: &EtcdClusterSpec) -> Vec<String> {
-    limits::too_low(spec)
+    [
+        limits::too_low(spec),
+        template::without_image("spec.podTemplate", spec.pod_template.as_ref(), labels::CONTAINER),
+        template::without_image(
+            "spec.backup.podTemplate",
+            spec.backup.as_ref().and_then(|policy| policy.pod_template.as_ref()),
+            labels::BACKUP_CONTAINER,
+        ),
+    ]
+    .concat()
 }
 
 /// Returns the DNS domain of a cluster's members, which is the name of its headless Service.

@@ -191,6 +191,10 @@ impl SharedState {
 
     /// Returns the response to `GET /state`.
     pub(super) fn report(&self) -> GuardReport {
+        // etcd's image has no `rm`, so nobody else can free the space. A member that is down may need the snapshot.
+        if self.current.lock().phase == Phase::Running {
+            self.snapshots.expire();
+        }
         let marked = matches!(self.markers.owner(), Owner::Marked(mark) if mark == self.mark());
         let data = self.markers.inspect();
         #[expect(clippy::disallowed_methods, reason = "the description is only displayed")]

@@ -5,10 +5,14 @@
 
 use std::ops::Deref;
 
+use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ClusterStatus;
+use super::{
+    ClusterStatus,
+    rejections::{self, Rejection},
+};
 use crate::{
     Decision, MemberName, Membership, Ruling, WaitingOn, World,
     divergence::Outcome,
@@ -61,6 +65,9 @@ pub struct AddedStatus {
     /// Whether etcd refuses Quorate's requests because Quorate's user lacks the root role.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub role_missing: bool,
+    /// The changes that cannot proceed until you correct the spec or remove the cause.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rejections: Vec<Rejection>,
     /// The operator's Lease, as NAMESPACE/NAME. The status is current only while that Lease is renewed. Kubernetes only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator_lease: Option<String>,
@@ -68,11 +75,12 @@ pub struct AddedStatus {
 
 impl AddedStatus {
     /// Returns the fields that follow from an observation and its ruling. The platform reports `restore`.
-    pub fn of(world: &World, ruling: &Ruling) -> Self {
+    pub fn of(world: &World, ruling: &Ruling, now: Timestamp) -> Self {
         Self {
             decision: DecisionStatus::of(ruling),
             losses: LossesStatus::of(world),
             restore: None,
+            rejections: rejections::all(world, &ruling.decision, now),
             data_diverged: world
                 .divergence
                 .as_ref()
@@ -86,7 +94,7 @@ impl AddedStatus {
     pub fn unobserved(self) -> Self {
         let decision =
             DecisionStatus { waiting_on: Some(WaitingOn::Retry.to_string()), ..DecisionStatus::default() };
-        Self { decision: Some(decision), losses: None, ..self }
+        Self { decision: Some(decision), losses: None, rejections: Vec::new(), ..self }
     }
 }
 

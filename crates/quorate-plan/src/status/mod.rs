@@ -14,6 +14,7 @@ mod members;
 mod optional;
 mod placement;
 pub mod rate_limit;
+pub mod rejections;
 mod resources;
 mod typed;
 mod unobserved;

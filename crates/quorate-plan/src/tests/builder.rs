@@ -140,7 +140,11 @@ impl World {
     pub fn refused(mut self, serial: u64, cause: &str) -> Self {
         let member = self.incarnations.iter().find(|member| member.name == name(serial)).unwrap();
         let change = obstacles::restart(&self, member);
-        self.trials.finished.push(Trial { member: name(serial), change, result: Err(cause.into()) });
+        self.trials.finished.push(Trial {
+            member: name(serial),
+            change,
+            result: Err(crate::TrialError::Rejected(cause.into())),
+        });
         self
     }
 

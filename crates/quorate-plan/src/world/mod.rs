@@ -34,7 +34,7 @@ pub use self::{
     report::{Listed, Membership, OldMember, Report},
     resources::{Eviction, Resources, Shortage, Space, Stall},
     time::{CLOCKS_DIFFER, elapsed},
-    trials::{Change, Trial, Trials},
+    trials::{Change, Trial, TrialError, Trials},
 };
 use super::{
     auth::AuthStore,

@@ -1,6 +1,8 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
-use quorate_plan::{Change, Contents, Incarnation, Process, Ruling, Step, Trial, Trials, World, apply_rules};
+use quorate_plan::{
+    Change, Contents, Incarnation, Process, Ruling, Step, Trial, TrialError, Trials, World, apply_rules,
+};
 
 use crate::model::{Model, SimMember, at};
 
@@ -143,6 +145,10 @@ impl Model {
         };
         let error =
             self.fault_of(uid).and_then(Fault::start_error).filter(|_| !self.has_flaw(Flaw::BlindTrials));
-        Some(Trial { member: name, change: *change, result: error.map_or(Ok(()), |error| Err(error.into())) })
+        Some(Trial {
+            member: name,
+            change: *change,
+            result: error.map_or(Ok(()), |error| Err(TrialError::Rejected(error.into()))),
+        })
     }
 }

@@ -44,7 +44,11 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     let desired = &mut world.desired;
     all.extend([&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit].into_iter().flatten());
     all.extend(&mut world.restored);
-    all.extend(world.trials.finished.iter_mut().filter_map(|trial| trial.result.as_mut().err()));
+    all.extend(
+        world.trials.finished.iter_mut().filter_map(|trial| trial.result.as_mut().err()).map(
+            |(quorate_plan::TrialError::Rejected(cause) | quorate_plan::TrialError::Unknown(cause))| cause,
+        ),
+    );
     all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));
     let successor = world.successor.iter_mut().filter_map(|successor| successor.member.as_mut());
     for member in world.incarnations.iter_mut().chain(successor) {

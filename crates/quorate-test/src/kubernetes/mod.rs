@@ -1,5 +1,6 @@
 //! Clusters, clients and nodes on a real Kubernetes.
 
+mod administrator;
 pub mod clients;
 pub mod disruption;
 pub mod machines;

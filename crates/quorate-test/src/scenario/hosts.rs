@@ -82,6 +82,23 @@ impl Platform for Hosts {
         self.wait_on(number(&survivor.node), &retained);
     }
 
+    fn reboot(&self, member: &MemberStatus) {
+        let run = |arguments: &[&str]| {
+            let output = super::command(self, arguments);
+            if output.status.success() { Ok(()) } else { Err(super::printed(&output)) }
+        };
+        // A drain is refused while a member misses a response.
+        super::eventually("the drain", || run(&["host", "drain", &member.node]));
+        self.switch("off", &[number(&member.node)]);
+        self.switch("on", &[number(&member.node)]);
+        super::eventually("the end of the drain", || run(&["host", "undrain", &member.node, "--wait"]));
+    }
+
+    fn logs(&self) -> String {
+        let log = |host| self.sh(host, &format!("sed 's/^/host{host} /' /var/log/quorate.log"));
+        Vec::from_iter((1..=HOSTS).map(log)).join("\n")
+    }
+
     fn diagnostics(&self) -> String {
         // The hosts print the logs of their agents when they are dropped.
         format!("{:?}", self.command(&["host", "list"]))

@@ -80,6 +80,17 @@ impl Platform for TestNamespace {
         );
     }
 
+    /// The Events of Pods and PVCs come from Kubernetes, which warns about the readiness probe at every start.
+    fn logs(&self) -> String {
+        let own = "--field-selector=involvedObject.apiVersion=quorate.dev/v1alpha1";
+        let format =
+            r#"--output=jsonpath={range .items[*]}{.type} {.action} {.reason}: {.message}{"\n"}{end}"#;
+        let events = self.kubectl.must(&["get", "events", own, format], "");
+        let log = self.kubectl.run(&["logs", "--namespace=quorate-system", "deployment/quorate"], "").out;
+        let lines = log.lines().filter(|line| line.contains(self.kubectl.name()));
+        Vec::from_iter(lines.chain(events.lines())).join("\n")
+    }
+
     fn diagnostics(&self) -> String {
         let operator = ["logs", "--namespace=quorate-system", "deployment/quorate"];
         let log = self.kubectl.run(&operator, "").out;

@@ -245,6 +245,8 @@ impl Scenario<'_> {
     /// The restore must undo the write that follows the backup.
     fn restore(&mut self) {
         assert_ne!(self.keys, self.backed_up);
+        assert!(self.succeed(&["restore", "--dry-run"]).contains("lost      every write after revision"));
+        self.check();
         self.succeed(&["restore", "--yes"]);
         self.keys = self.backed_up.clone();
         self.expect_new_cluster();

@@ -231,7 +231,8 @@ impl<S: Subject> Run<S> {
 
 /// Returns the quoted command lines in a report, except those with a placeholder such as `FILE`.
 fn advice(report: &str) -> BTreeSet<&str> {
-    let is_placeholder = |word: &str| word.chars().all(|letter| letter.is_ascii_uppercase());
+    let is_placeholder =
+        |word: &str| word.ends_with("=ADDRESS") || word.chars().all(|letter| letter.is_ascii_uppercase());
     let quoted = report.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
     quoted
         .filter(|text| text.starts_with("quorate ") || text.starts_with("kubectl "))

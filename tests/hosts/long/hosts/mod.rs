@@ -6,6 +6,7 @@ mod changes;
 mod data;
 mod disks;
 mod engine;
+mod exit_codes;
 mod keys;
 mod manifests;
 mod network;

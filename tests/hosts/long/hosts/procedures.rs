@@ -9,7 +9,7 @@ use quorate_test::{
 fn start(count: usize) -> (Hosts, Terminal) {
     let (hosts, terminal) = (Hosts::prepare(count), Terminal::open(&[]));
     let spec = format!(
-        "size: 3, auth: {{mode: Enabled}}, tls: {{rotationWindow: 5s}}, backup: {{store: {{url: /var/lib/quorate/store}}, \
+        "size: 3, auth: {{mode: Enabled}}, tls: {{rotationWindow: 5s}}, backup: {{store: {{url: /var/share/store}}, \
          schedule: 0 0 29 2 *, continuous: true, encryption: {{recipients: [{}], includeCredentials: true}}}}",
         Key::generate(&terminal.path("key.txt"), &[]).recipient
     );

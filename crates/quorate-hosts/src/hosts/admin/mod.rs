@@ -3,6 +3,7 @@
 
 mod check;
 mod configure;
+pub mod credentials;
 mod diagnostics;
 mod exposure;
 mod install;
@@ -332,8 +333,10 @@ fn is_same_agent(one: &HostSpec, other: &HostSpec) -> bool {
 /// them or takes backups.
 pub(super) fn unmanaged(mut status: ClusterStatus, reason: &str) -> ClusterStatus {
     let message = format!("{reason}, so repairs and backups may have stopped; check the agents' logs");
-    for condition in
-        status.conditions.iter_mut().filter(|condition| condition.reason() != Some(Reason::Abandoned))
+    for condition in status
+        .conditions
+        .iter_mut()
+        .filter(|condition| !matches!(condition.reason(), Some(Reason::Abandoned | Reason::Asleep)))
     {
         let value = match (condition.kind(), condition.is_true()) {
             (Some(ConditionType::Ready), true) => "False",

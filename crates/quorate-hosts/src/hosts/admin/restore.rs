@@ -183,7 +183,8 @@ impl Admin {
     ) -> Result<(Replica, Restored)> {
         if replica.register.has_manual_members() {
             let reason = "cannot restore because manually started members would keep running next to the new \
-                       members: stop them, run `quorate down --wipe`, and restore with -f";
+                       members: check the backup with `quorate backup verify`, and only then stop them, \
+                       run `quorate down --wipe`, and restore with -f";
             return Err(HostsError::Refused(reason.into()));
         }
         let clients = self.client_access(&replica).await?.with_index(raft_index);

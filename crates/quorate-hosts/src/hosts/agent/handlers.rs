@@ -89,6 +89,12 @@ impl Agent {
         match order {
             Order::Follow => Ok(()),
             Order::Keep => self.save(),
+            Order::WriteCredentials => {
+                self.save()?;
+                self.distribute_credentials().await;
+                self.share_credentials();
+                Ok(())
+            }
             Order::Start(name) => {
                 self.to_start.replace(Some(name));
                 self.reconcile_member().await

@@ -48,7 +48,7 @@ impl Agent {
 
     /// Updates the users' credential directories. Runs on another thread, because this thread has to renew
     /// the leader lease.
-    async fn distribute_credentials(&self) {
+    pub(super) async fn distribute_credentials(&self) {
         let _working = self.working.lock().await;
         if let Some(work) = self
             .replica()

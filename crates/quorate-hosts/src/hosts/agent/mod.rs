@@ -51,7 +51,7 @@ use crate::process::{
     binaries::Binaries,
     lock::{Lock, LockError},
     tls::{mirror_authorities, store_password},
-    work_dir::WorkDir,
+    work_dir,
 };
 
 /// How often the agent CA and the listen addresses are reread. `up` installs the first CA, and `quorate host rekey` replaces it.
@@ -114,6 +114,8 @@ pub struct Agent {
     foreign_lease: Cell<Option<(i64, Instant)>>,
     listeners: ports::Listeners,
     failures: Failures,
+    /// The path of a backup store in a directory, and the ID that was last read there.
+    store_id: RefCell<Option<(String, String)>>,
     /// The agent's metrics. Those of the reconciler are empty while another agent leads.
     pub metrics: Arc<Mutex<Arc<Metrics>>>,
 }
@@ -139,7 +141,7 @@ impl Agent {
             other => other.into(),
         })?;
         // The previous agent may have been killed while it verified a backup.
-        WorkDir::clear_if_abandoned(dir.scratch());
+        work_dir::clear_scratch(dir.scratch());
         let (file, replica) = match (files::read_yaml(&dir.agent())?, dir.read_replica()) {
             (Some(file), Ok(replica)) => (file, replica),
             // The leading agent sends the cluster state again.
@@ -176,6 +178,7 @@ impl Agent {
             foreign_lease: Cell::default(),
             listeners: ports::Listeners::default(),
             failures: Failures::default(),
+            store_id: RefCell::default(),
             metrics: Arc::new(Mutex::new(Arc::new(Metrics::of_agent(false)))),
         })
     }
@@ -204,6 +207,7 @@ impl Agent {
         tokio::select! {
             never = Box::pin(member) => Ok(never),
             never = Box::pin(self.serve_and_campaign(&sockets, background_task)) => Ok(never),
+            never = Box::pin(self.read_store_id()) => Ok(never),
             never = Box::pin(self.run_hooks()) => Ok(never),
         }
     }

@@ -46,6 +46,7 @@ impl Agent {
             runs_trials: true,
             is_down: matches!(quorate_util::files::exists(&self.dir.down_request()), Ok(true)),
             instance: Some(self.instance.clone()),
+            store_id: self.store_id.borrow().clone(),
         };
         let Some(name) = self.member() else { return report };
         let observed = self.members.member(&name).and_then(|(dir, mut file)| {

@@ -27,7 +27,7 @@ impl Isolated for Hosts {
             .into_iter()
             .chain([("QUORATE_HTTP", "0.0.0.0:9180")])
             .for_each(|variable| set(self, variable));
-        "{url: /var/lib/quorate/store}".into()
+        "{url: /var/share/store}".into()
     }
 
     fn store_password(&mut self, password: &str) -> String {
