@@ -82,7 +82,7 @@ impl Platform for Hosts {
         self.wait_on(number(&survivor.node), &retained);
     }
 
-    fn reboot(&self, member: &MemberStatus) {
+    fn reboot_machine(&self, member: &MemberStatus) {
         let run = |arguments: &[&str]| {
             let output = super::command(self, arguments);
             if output.status.success() { Ok(()) } else { Err(super::printed(&output)) }

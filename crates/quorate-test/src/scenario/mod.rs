@@ -82,7 +82,7 @@ pub trait Platform {
     fn after_recovery(&mut self, survivor: &MemberStatus, output: &str);
 
     /// Reboots the machine of a member as the manual describes, if the test has one to itself.
-    fn reboot(&self, _: &MemberStatus) {}
+    fn reboot_machine(&self, _: &MemberStatus) {}
 
     /// Returns all of Quorate's log lines about the cluster, and a line for each of its Events that starts with the type.
     fn logs(&self) -> String {
@@ -232,7 +232,7 @@ impl Scenario<'_> {
     }
 
     fn reboot(&mut self) {
-        self.platform.reboot(&self.leader());
+        self.platform.reboot_machine(&self.leader());
         self.expect_members(3, 3);
     }
 
