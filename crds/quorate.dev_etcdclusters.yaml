@@ -140,8 +140,8 @@ spec:
                     - message: list at least one age public key
                       rule: size(self.recipients) > 0
                     - message: >-
-                        a recipient must be an age public key, as `age-keygen -y FILE` prints it; never
-                        put the private key into a manifest
+                        a recipient must be an age public key, as `age-keygen -y FILE` prints it;
+                        create a key with `age-keygen -o FILE`, and never put the private key into a manifest
                       rule: "self.recipients.all(key, key.matches('^age1(pq1)?[02-9ac-hj-np-z]+$') && size(key) == (key.startsWith('age1pq1') ? 1959 : 62))"
                     - message: post-quantum keys (age1pq1) cannot be combined with other keys
                       rule: >-
@@ -1866,6 +1866,12 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              operatorLease:
+                description: >-
+                  The operator's Lease, as NAMESPACE/NAME. The status is current only while that
+                  Lease is renewed. Kubernetes only.
+                nullable: true
+                type: string
               ready:
                 default: ""
                 description: >-
@@ -1877,6 +1883,25 @@ spec:
                 description: The number of ready members.
                 format: int64
                 type: integer
+              rejections:
+                description: The changes that cannot proceed until you correct the spec or remove the cause.
+                items:
+                  description: A change that cannot proceed.
+                  properties:
+                    kind:
+                      default: ""
+                      description: "The kind of change: `Version`, `Update` or `Restart`."
+                      type: string
+                    member:
+                      description: The member to restart. Absent for the other kinds.
+                      nullable: true
+                      type: string
+                    message:
+                      default: ""
+                      description: Why the change cannot proceed.
+                      type: string
+                  type: object
+                type: array
               restore:
                 description: >-
                   The progress of the last `quorate restore` or `quorate recover`. Kubernetes
