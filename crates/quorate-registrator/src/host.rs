@@ -91,6 +91,11 @@ pub(super) fn is_local(host: &Host) -> bool {
     host.ip4.iter().chain(&host.ip6).all(|ip| is_local_ip(ip))
 }
 
+/// Returns whether the host's address is assigned to this machine, and is not one that every machine has.
+pub(super) fn holds_address(host: &Host) -> bool {
+    host.address().and_then(family::ip).is_some_and(|ip| usable(&ip) && is_assigned(&ip))
+}
+
 /// Returns whether a value holds the IP address of another machine. Always returns `false` with `-internal`
 /// or `-useIpFromLabel`, because a container's address does not identify its host.
 pub(super) fn points_elsewhere(value: &str, rules: &Rules) -> bool {

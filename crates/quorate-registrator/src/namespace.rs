@@ -2,13 +2,30 @@
 
 use std::fs;
 
-/// Returns the ID of the container that this process runs in. Docker and Podman mount `/etc/hostname` from a
-/// directory that is named after the container.
+use crate::layout::key::digest;
+
+/// Returns the ID of the container that this process runs in.
 pub(super) fn container_id() -> Option<String> {
+    container_directory().map(|(_, id)| id)
+}
+
+/// Returns a digest of the kernel's boot ID and of the directory in which the engine keeps its containers. All
+/// containers of one engine get the same result until the machine reboots.
+pub(super) fn engine_run() -> Option<u64> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().filter(|id| !id.is_empty())?;
+    container_directory().map(|(parent, _)| digest(&format!("{boot}{parent}")))
+}
+
+/// Docker and Podman mount `/etc/hostname` from a directory that is named after the container. Returns the
+/// device and path of that directory's parent, and the container's ID.
+fn container_directory() -> Option<(String, String)> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-    let (source, _) = mounts.lines().find_map(|mount| mount.split_once(" /etc/hostname "))?;
+    let (mount, _) = mounts.lines().find_map(|mount| mount.split_once(" /etc/hostname "))?;
+    // The first two columns are mount IDs, which differ between containers.
+    let source = mount.splitn(3, ' ').nth(2)?;
     let is_id = |name: &&str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    source.rsplit('/').find(is_id).map(str::to_owned)
+    let id = source.rsplit('/').find(is_id)?;
+    Some((source.rsplit_once(id)?.0.to_owned(), id.to_owned()))
 }
 
 /// Returns whether the default route leads into a user-mode network stack, such as slirp4netns. Other hosts

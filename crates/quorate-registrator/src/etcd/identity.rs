@@ -3,6 +3,7 @@
 //! Two registrators use the same engine if they see the same *run*: a running container with the same ID and
 //! start time. The engine's own ID is no evidence, because Podman invents one for each call, cloned machines
 //! share one, and socket proxies hide it. Cloned machines share container IDs too, but not start times.
+//! For a registrator in a container, the engine's directory during one boot counts as a run too.
 //!
 //! The value is `NAME ADDRESS ENGINE DETAILS`, where `DETAILS` is JSON without spaces. Earlier releases write
 //! a random ID as the last word, and ignore that word when they read a marker.
@@ -27,6 +28,9 @@ pub(super) struct Identity {
     /// The host's name and address, and the kind of container engine.
     #[serde(skip)]
     pub(super) place: String,
+    /// Whether this process is starting on the machine to which the address of its place is assigned.
+    #[serde(skip)]
+    pub(super) starts_at_address: bool,
     /// A random ID of the process.
     pub(super) instance: String,
     /// The container that the process runs in, if that container is on the engine that it watches.
@@ -63,13 +67,16 @@ impl Identity {
         self.runs.iter().any(|run| runs.contains(run))
     }
 
-    /// Returns whether this marker's writer uses the engine of `own`, which has the same host name and sees
-    /// `runs`. A marker without runs, or whose writer has exited, is also judged by its place, of which it may
-    /// hold just the name.
+    /// Returns whether this marker's writer used the engine of `own`, which sees `runs`. That is the case if they
+    /// share a run, or if the writer has vacated the place that `own` now has.
     pub(super) fn is_on_engine_of(&self, own: &Self, runs: &[u64]) -> bool {
-        let is_same_place =
-            own.place.starts_with(&self.place) && (own.address().is_some() || runs.is_empty());
-        self.shares_run(runs) || (is_same_place && (self.runs.is_empty() || self.has_exited))
+        // The oldest markers hold only the name.
+        let is_same_place = self.name() == own.name()
+            && own.place.starts_with(&self.place)
+            && (own.address().is_some() || runs.is_empty());
+        // A clone has the same container and may have the same -ip, but that address is not assigned to it.
+        let is_rebooted = own.starts_at_address && own.container.is_some() && self.container == own.container;
+        self.shares_run(runs) || (is_same_place && (self.runs.is_empty() || self.has_exited || is_rebooted))
     }
 
     /// Returns whether the marker is from a release that kept no ledger.
@@ -107,6 +114,28 @@ mod tests {
             let own = Identity { place: place.into(), ..Identity::default() };
             assert_eq!(Identity::parse(marker).is_on_engine_of(&own, &[1, 2]), is_same, "{marker}, {place}");
             assert_eq!(Identity::parse(&own.encode()), own);
+        }
+    }
+
+    #[test]
+    fn a_predecessor_is_told_from_other_machines() {
+        // Run 1 is the engine's, 2 the registrator's and 3 an application's.
+        let marker = Identity::parse(r#"h 10.0.0.1 Docker {"container":"a","runs":[1,2,3]}"#);
+        for (case, place, starts_at_address, container, runs, is_same) in [
+            ("the same container", "h 10.0.0.1 Docker", false, Some("a"), [1, 9], true),
+            ("a recreated container", "h 10.0.0.1 Docker", false, Some("b"), [1, 9], true),
+            ("a sidecar's recreated project", "h 10.0.0.1 Docker", true, Some("b"), [1, 9], true),
+            ("a service instead of a container", "h 10.0.0.1 Docker", true, None, [3, 9], true),
+            ("a rebooted host", "h 10.0.0.1 Docker", true, Some("a"), [8, 9], true),
+            ("a renamed host", "g 10.0.0.2 Docker", true, Some("b"), [1, 9], true),
+            ("a clone", "h 10.0.0.2 Docker", true, Some("a"), [8, 9], false),
+            ("a clone with a copied -ip", "h 10.0.0.1 Docker", false, Some("a"), [8, 9], false),
+            ("another host with the name", "h 10.0.0.2 Docker", true, Some("b"), [8, 9], false),
+            ("another engine on the host", "h 10.0.0.1 Docker", true, Some("b"), [8, 9], false),
+        ] {
+            let container = container.map(str::to_owned);
+            let own = Identity { place: place.into(), starts_at_address, container, ..Identity::default() };
+            assert_eq!(marker.is_on_engine_of(&own, &runs), is_same, "{case}");
         }
     }
 

@@ -92,6 +92,8 @@ impl Marker {
             None => self.acquire(store, lease).await.map(|()| Finding::Nothing),
             Some(_) => self.restore(store, lease).await,
         };
+        // From now on, only a clone can write a marker with this process's container ID.
+        self.own.starts_at_address &= self.revision.is_none();
         self.tolerate(result).map(drop)
     }
 

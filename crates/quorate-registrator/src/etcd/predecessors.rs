@@ -65,7 +65,7 @@ impl Predecessors {
             if key != marker_key(id) || key == marker.key {
                 return;
             }
-            if other.shares_run(&marker.runs) {
+            if other.is_on_engine_of(&marker.own, &marker.runs) {
                 self.candidates.push((id, Probe::Unsent));
             } else if other.address().is_some() && other.address() == marker.own.address() {
                 tracing::warn!(
@@ -98,8 +98,8 @@ impl Predecessors {
             let (key, now) = (marker_key(*id), Instant::now());
             let found = store.get_one(&key).await?.map(|state| (Identity::parse(&state.value), state));
             // The keys under the name of a waiting registrator may belong to another engine.
-            let Some((other, state)) =
-                found.filter(|(other, _)| other.shares_run(&marker.runs) && !other.is_waiting)
+            let Some((other, state)) = found
+                .filter(|(other, _)| other.is_on_engine_of(&marker.own, &marker.runs) && !other.is_waiting)
             else {
                 *probe = Probe::Closed;
                 continue;

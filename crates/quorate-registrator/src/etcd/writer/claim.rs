@@ -132,7 +132,8 @@ impl Writer {
 
     /// Takes the latest runs. Returns whether the marker must be updated.
     pub(super) fn sample_runs(&mut self) -> bool {
-        self.marker.runs.clone_from(&self.runs.borrow_and_update());
+        self.marker.runs =
+            self.engine_run.iter().chain(self.runs.borrow_and_update().iter()).copied().collect();
         self.marker.own.sample(&self.marker.runs)
     }
 

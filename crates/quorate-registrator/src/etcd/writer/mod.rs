@@ -35,8 +35,10 @@ use crate::{
     cli::{LEASE_TTL, Options, Settings},
     diff::{Change, Entries, Mirror, OnConflict},
     docker::Engine,
+    host::holds_address,
     layout::{Prefix, key::digest},
     metrics::Metrics,
+    namespace,
     rules::{Host, Rules},
 };
 use claim::Claim;
@@ -74,6 +76,8 @@ pub struct Writer {
     is_ledger_read: bool,
     updates: DesiredKeysReceiver,
     runs: watch::Receiver<Vec<u64>>,
+    /// The run of the engine itself, which only a registrator in a container can see.
+    engine_run: Option<u64>,
     predecessors: Option<Predecessors>,
     /// Whether the lease and the host name are held.
     ready: bool,
@@ -138,6 +142,7 @@ impl Writer {
             is_ledger_read: false,
             updates: watch::channel(None).1,
             runs: watch::channel(Vec::new()).1,
+            engine_run: None,
             predecessors: None,
             ready: false,
             mirror: Mirror::new(),
@@ -171,6 +176,7 @@ impl Writer {
         let scope = Scope::new(settings, options.compose_project.as_deref());
         let mut writer = Self {
             runs,
+            engine_run: namespace::engine_run().filter(|_| container.is_some()),
             cleanup: options.cleanup,
             is_sidecar: options.compose_project.is_some(),
             ..Self::in_scope(settings, &scope, &host.name, metrics)
@@ -178,6 +184,7 @@ impl Writer {
         writer.predecessors = Some(Predecessors::new(engine, scope));
         let address = settings.rules.forced_ip().or(host.address()).unwrap_or(NO_ADDRESS);
         writer.set_place(format!("{} {address} {kind}", host.name));
+        writer.marker.own.starts_at_address = holds_address(&host);
         writer.marker.own.container = container;
         writer.store.discovers = options.discover_endpoints;
         writer
