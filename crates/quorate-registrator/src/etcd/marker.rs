@@ -51,6 +51,8 @@ pub(super) struct Marker {
     duplicate_seen_at: Option<Instant>,
     /// When this process last detected a registrator of another engine, and how long that stays relevant.
     rival: Option<(Instant, Duration)>,
+    /// Whether a registrator of another engine has defended the host name against this process.
+    is_refused: bool,
     /// The number of disruptions at the last check.
     disruptions: u64,
 }
@@ -78,6 +80,7 @@ impl Marker {
             revision: None,
             duplicate_seen_at: None,
             rival: None,
+            is_refused: false,
             disruptions: 0,
         }
     }
@@ -116,6 +119,12 @@ impl Marker {
                 }
                 wait = wait.or(own.response_time);
             }
+            // The holder may be silent because it is being upgraded. Its marker lasts as long as its lease.
+            if let Some(holder) =
+                other.as_ref().filter(|other| self.is_refused && !other.shares_run(&self.runs))
+            {
+                return Err(self.refusal(store, holder));
+            }
             // A waiting registrator has overwritten the holder's marker, so its own runs prove nothing.
             match (other.filter(|other| other.is_waiting || self.is_foreign(other)), wait) {
                 (Some(other), None) => {
@@ -137,12 +146,8 @@ impl Marker {
                     };
                 }
                 (Some(other), Some(_)) if !other.is_waiting => {
-                    let message = format!(
-                        "another registrator with different containers uses the same host name (other: {:?}, \
-                         this: {:?}); give each a unique name with -host-name",
-                        other.place, self.own.place
-                    );
-                    return Err(CallError::other("register this host", &store.endpoint(), message));
+                    self.is_refused = true;
+                    return Err(self.refusal(store, &other));
                 }
                 (Some(_), Some(left)) if !left.is_zero() => {
                     sleep(POLL_INTERVAL).await;
@@ -160,6 +165,15 @@ impl Marker {
                 }
             }
         }
+    }
+
+    fn refusal(&self, store: &Store, holder: &Identity) -> CallError {
+        let message = format!(
+            "another registrator with different containers uses the same host name (other: {:?}, this: {:?}); \
+             give each a unique name with -host-name",
+            holder.place, self.own.place
+        );
+        CallError::other("register this host", &store.endpoint(), message)
     }
 
     /// Writes this process's marker if it is outdated or another process has written the key.
