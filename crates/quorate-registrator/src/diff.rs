@@ -118,7 +118,11 @@ pub(crate) fn plan(
         match seen.get(key) {
             None => puts.push(put(0)),
             Some(current) if current.owner == Owner::Mine && current.value == *value => {}
-            Some(current) if current.owner == Owner::Foreign && on_conflict == OnConflict::Keep => {
+            // Taking a key that already has the right value would only make its owner take it back.
+            Some(current)
+                if current.owner == Owner::Foreign
+                    && (on_conflict == OnConflict::Keep || current.value == *value) =>
+            {
                 conflicts.push(key.clone());
             }
             Some(current) => puts.push(put(current.revision)),

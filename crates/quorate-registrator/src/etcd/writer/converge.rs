@@ -197,6 +197,13 @@ impl Writer {
         let now: BTreeSet<Arc<str>> = found.conflicts.iter().cloned().collect();
         for key in now.difference(&self.conflicts) {
             let service = desired.get(key).map(|target| target.service.as_ref()).unwrap_or_default();
+            if self.mirror.get(key).map(|seen| &seen.value) == desired.get(key).map(|target| &target.value) {
+                tracing::warn!(
+                    "conflict: another registrator also registers {service} and now owns {key}; give each \
+                     registrator its own prefix, or stop one of them"
+                );
+                continue;
+            }
             tracing::warn!(
                 "conflict: {service} is not registered because another writer owns {key}; delete the key if \
                  it is stale, set a different SERVICE_ID, or use -on-conflict=take to overwrite the key"

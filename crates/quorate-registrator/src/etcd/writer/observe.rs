@@ -224,7 +224,19 @@ impl Writer {
             };
             let target = desired.get(&key).map(|target| &*target.value);
             let is_written = is_known || is_sent;
-            let owner = self.ownership.of(&value, lease, is_written, target);
+            // A key is adopted only once, or two registrators would take it from each other forever.
+            let is_taken = lease != 0
+                && self.mirror.get(&key).is_some_and(|last| match last.owner {
+                    Owner::Mine => revision > last.revision,
+                    Owner::Left => false,
+                    Owner::Foreign => true,
+                });
+            let owner = match is_taken {
+                // A duplicate with another TTL uses this host's other lease.
+                true if leases(self.ownership.id).contains(&lease) => Owner::Mine,
+                true => Owner::Foreign,
+                false => self.ownership.of(&value, lease, is_written, target),
+            };
             if target.is_none() && (owner == Owner::Foreign || (!is_written && self.may_have_rival())) {
                 self.mirror.remove(&key);
             } else {
