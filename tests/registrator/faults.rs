@@ -152,8 +152,7 @@ async fn no_key_disappears_when_the_registrator_is_killed_and_restarted() {
     stage.registrator().kill();
     stage.engine.die(&id_of("c7"), 0);
     tokio::time::sleep(Duration::from_secs(2)).await;
-    // The existing lease is renewed often enough for its own TTL, regardless of the new flags.
-    stage.start(&["-ttl=300", "-ttl-refresh=100"]).await;
+    stage.start(&["-ttl=8", "-ttl-refresh=1"]).await;
     eventually("the stopped container's key is removed", async || stage.keys().await.len() == 50).await;
     // Wait longer than the TTL of the first process's lease, which is still in use.
     tokio::time::sleep(Duration::from_secs(9)).await;

@@ -37,9 +37,8 @@ impl Scope {
 impl Store {
     /// Grants the lease unless it exists, and returns the TTL that it was granted with. Does not renew it.
     pub(super) async fn ensure_lease(&mut self, id: i64, ttl: i64) -> Result<i64, CallError> {
-        match self.read_lease(id, LeaseTimeToLiveOptions::new()).await {
-            Err(error) if error.kind == Kind::LeaseGone => {}
-            lease => return Ok(lease?.granted_ttl()),
+        if let Some(granted) = self.granted_ttl(id).await? {
+            return Ok(granted);
         }
         let options = LeaseGrantOptions::new().with_id(id);
         let granted = self
@@ -53,6 +52,24 @@ impl Store {
             Err(error) if error.kind == Kind::LeaseExists => Ok(ttl),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns the TTL that the lease was granted with, or `None` if the lease does not exist.
+    pub(super) async fn granted_ttl(&mut self, id: i64) -> Result<Option<i64>, CallError> {
+        match self.read_lease(id, LeaseTimeToLiveOptions::new()).await {
+            Err(error) if error.kind == Kind::LeaseGone => Ok(None),
+            lease => Ok(Some(lease?.granted_ttl())),
+        }
+    }
+
+    /// Grants the lease again with `ttl`, unless it holds keys. Returns whether it did.
+    pub(super) async fn recreate_lease(&mut self, id: i64, ttl: i64) -> Result<bool, CallError> {
+        match self.lease_keys(id).await {
+            Ok(keys) if keys.is_empty() => self.revoke(id).await?,
+            Err(error) if error.kind == Kind::LeaseGone => {}
+            keys => return keys.map(|_| false),
+        }
+        self.ensure_lease(id, ttl).await.map(|_| true)
     }
 
     /// Renews the lease, which was granted with `ttl`.

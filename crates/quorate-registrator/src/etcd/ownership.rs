@@ -19,7 +19,7 @@ pub(super) struct Ownership {
 }
 
 /// Returns the IDs that a host's lease can have. etcd denies the use of a lease that holds an inaccessible
-/// key, so a host that loses a permission moves to its other lease.
+/// key, so a host that loses a permission moves to its other lease. So does a host whose TTL changes.
 pub(super) fn leases(id: i64) -> [i64; 2] {
     [id, id % i64::MAX + 1]
 }

@@ -29,9 +29,15 @@ impl Writer {
     /// Waits for the initial container sync, and keeps a predecessor's lease alive in the meantime.
     pub(crate) async fn wait_for_keys(&mut self, updates: &DesiredKeysReceiver) {
         self.start_renewal(STARTUP_INTERVAL);
+        let [_, second] = leases(self.ownership.id);
+        let _second = self.ttl.map(|_| self.keep_during_startup(second));
         self.updates = updates.clone();
         // The sender is dropped only when the registrator exits.
         let _ = self.updates.wait_for(Option::is_some).await;
+    }
+
+    fn keep_during_startup(&self, lease: i64) -> Renewal {
+        Renewal::start(&self.store, lease, self.marker.time, STARTUP_INTERVAL)
     }
 
     fn start_renewal(&mut self, interval: Duration) {
@@ -46,6 +52,7 @@ impl Writer {
     /// Returns an error if there is no lease. At startup, also returns an error if the host name cannot be
     /// claimed or no output can be read.
     pub(crate) async fn prepare(&mut self) -> Result<(), CallError> {
+        let _previous = Box::pin(self.choose_lease()).await?.map(|lease| self.keep_during_startup(lease));
         self.acquire_lease().await?;
         self.sample_runs();
         self.marker.denied = false;
@@ -60,6 +67,9 @@ impl Writer {
             && let Some(error) = self.failures.of(Work::Task(Task::Scan))
         {
             return Err(error.clone());
+        }
+        if self.claim != Claim::Held {
+            Box::pin(self.adopt_dropped_outputs(self.ownership.id)).await?;
         }
         self.perform(Task::ReadLedger).await;
         let keys = self.mirror.len();
@@ -83,6 +93,30 @@ impl Writer {
             _ => {}
         }
         result
+    }
+
+    /// Chooses the lease with the configured TTL at startup, because etcd cannot change a TTL. Returns the host's
+    /// other lease if that one may still hold keys.
+    async fn choose_lease(&mut self) -> Result<Option<i64>, CallError> {
+        let (Some(ttl), Claim::Pending) = (self.ttl, self.claim) else { return Ok(None) };
+        let (all, mut existing) = (leases(self.ownership.id), Vec::new());
+        for lease in all {
+            existing.extend(self.store.granted_ttl(lease).await?.map(|granted| (lease, granted)));
+        }
+        let Some(&(fallback, _)) = existing.first() else { return Ok(None) };
+        let mut chosen = existing.iter().find(|(_, granted)| *granted == ttl).map(|(lease, _)| *lease);
+        for lease in all {
+            if chosen.is_none() {
+                match self.store.recreate_lease(lease, ttl).await {
+                    Ok(true) => chosen = Some(lease),
+                    Err(error) if error.kind.needs_connection() => return Err(error),
+                    // A full database grants no lease, but keys must still be removed.
+                    _ => {}
+                }
+            }
+        }
+        self.ownership.lease = chosen.unwrap_or(fallback);
+        Ok(existing.into_iter().map(|(lease, _)| lease).find(|lease| *lease != self.ownership.lease))
     }
 
     async fn acquire_lease(&mut self) -> Result<(), CallError> {
@@ -118,7 +152,10 @@ impl Writer {
         let Some(ttl) = self.ttl else { return Ok(()) };
         let [first, second] = leases(self.ownership.id);
         let other = if self.ownership.lease == first { second } else { first };
-        self.store.ensure_lease(other, ttl).await?;
+        // An earlier start may have left that lease behind with another TTL.
+        if self.store.ensure_lease(other, ttl).await? != ttl {
+            self.store.recreate_lease(other, ttl).await?;
+        }
         self.store.keep_alive(other, self.marker.time).await?;
         self.ownership.lease = other;
         self.start_renewal(self.refresh);

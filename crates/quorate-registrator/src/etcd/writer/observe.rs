@@ -9,7 +9,7 @@ use crate::{
     etcd::{
         error::{CallError, Kind},
         ledger::Ledger,
-        marker::marker_key,
+        marker::{PREFIX, marker_key},
         ownership::leases,
         read::{KeyState, KeyStates},
         write::MAX_WRITE_DELAY,
@@ -123,7 +123,7 @@ impl Writer {
 
     pub(super) async fn read_ledger(&mut self) -> Result<(), CallError> {
         if !self.is_ledger_read && !self.marker.denied && !self.may_have_rival() {
-            let found = self.ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
+            let found = self.ledger.load(&mut self.store).await?;
             self.adopt(found);
             self.is_ledger_read = true;
         }
@@ -167,11 +167,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Adopts the keys that the predecessor with this ID wrote under this host's prefixes, and returns the
-    /// predecessor's ledger.
+    /// Adopts the keys that the predecessor with this ID wrote, and returns the predecessor's ledger.
     async fn inherit(&mut self, id: i64) -> Result<Ledger, CallError> {
         let mut ledger = Ledger::new(id);
-        let mut found = ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
+        let mut found = ledger.load(&mut self.store).await?;
         for prefix in self.prefixes() {
             let visit = |key: &str, state: KeyState| {
                 if leases(id).contains(&state.lease) {
@@ -183,7 +182,25 @@ impl Writer {
             }
         }
         self.adopt(found);
+        self.adopt_dropped_outputs(id).await?;
         Ok(ledger)
+    }
+
+    /// Adopts the keys on the leases of the host with this ID that no output covers, so that they are removed.
+    pub(super) async fn adopt_dropped_outputs(&mut self, id: i64) -> Result<(), CallError> {
+        for lease in leases(id) {
+            let mut keys = match self.store.lease_keys(lease).await {
+                Ok(keys) => keys,
+                Err(error) if error.kind.needs_connection() => return Err(error),
+                // The lease is gone, or etcd refuses to list it.
+                Err(_) => continue,
+            };
+            keys.retain(|key| !self.ownership.covers(key) && !key.starts_with(PREFIX));
+            let mut found = self.store.get(Vec::from_iter(keys)).await?;
+            found.retain(|(_, state)| state.as_ref().is_some_and(|state| state.lease == lease));
+            self.adopt(found);
+        }
+        Ok(())
     }
 
     /// Adds keys to the mirror that are known to belong to this host.
