@@ -252,6 +252,7 @@ async fn keys_follow_pause_health_name_and_network_changes() {
     }
     stage.start(&["-health", "-pause=remove", "-internal"]).await;
     stage.expect(&["wired", "web"]).await;
+    stage.registrator().wait_for_log("has not passed its first health check yet", 1).await;
     let pause = |paused: bool| move |one: &mut serde_json::Value| one["State"]["Paused"] = json!(paused);
     stage.engine.change(&id_of("web"), pause(true));
     stage.engine.emit("pause", &id_of("web"), &[]);
@@ -400,6 +401,7 @@ async fn startup_retries_etcd_as_configured() {
     let status = impatient.wait();
     assert_eq!(status.code(), Some(1), "{}", impatient.log());
     assert!(impatient.log().contains("Connecting to backend (1/1)"), "{}", impatient.log());
+    assert!(impatient.log().trim_end().ends_with("set -retry-attempts=-1"), "{}", impatient.log());
     let patient = stage.spawn(&["-retry-attempts=-1", "-retry-interval=50"], &[]);
     eventually("several retries", async || patient.log().matches("Connecting to backend").count() > 3).await;
     stage.etcd.members[0].restart();

@@ -10,7 +10,7 @@ use crate::lifecycle::{Fixture, PREFIX};
 
 /// No lease expires during a test, and the marker is checked every second.
 pub const LONG_LEASE: [&str; 2] = ["-lease-ttl=3600", "-resync=1"];
-const WAITING: &str = "waiting to see whether another registrator";
+pub const WAITING: &str = "waiting to see whether this host name is still in use";
 
 /// Starts the engine of a cloned machine: a container has the same ID there, but another start time.
 pub fn cloned_engine(stage: &Fixture, container: &str) -> Engine {

@@ -14,7 +14,10 @@ use super::{
     cli::{Options, Settings},
     container::is_short_id,
     docker::{Engine, EngineError},
-    etcd::writer::{DesiredKeysReceiver, Source, Writer},
+    etcd::{
+        CallError, Kind,
+        writer::{DesiredKeysReceiver, Source, Writer},
+    },
     host,
     listen::listen,
     metrics::Metrics,
@@ -38,7 +41,7 @@ pub enum RunError {
     Engine(#[from] EngineError),
     /// An etcd call failed at startup.
     #[error(transparent)]
-    Etcd(#[from] super::etcd::CallError),
+    Etcd(#[from] CallError),
     /// The address of `-listen` cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     #[expect(missing_docs, reason = "the field names are self-explanatory")]
@@ -73,7 +76,7 @@ pub async fn run(
         () = &mut stop => return Ok(()),
     };
     let engine = source.engine.clone();
-    let containers = TrackedContainers::new(frame).with_options(options.clone());
+    let containers = TrackedContainers::new(frame).with_options(options.clone(), source.container.clone());
     if settings.dry_run {
         return dry_run(&engine, containers).await;
     }
@@ -130,7 +133,7 @@ impl Attempts<'_> {
         // Retrying cannot help, because only a restart of the container mounts the new socket.
         let is_permanent = matches!(error, RunError::Engine(EngineError::OldSocket(_)));
         if is_permanent || self.settings.retry_attempts.is_some_and(|most| self.retries >= most) {
-            return Err(error);
+            return Err(with_retry_advice(error));
         }
         tracing::warn!("{error}");
         self.retries += 1;
@@ -138,6 +141,16 @@ impl Attempts<'_> {
         self.announce();
         Ok(())
     }
+}
+
+/// Names the flag that would have outlasted an outage of Docker or etcd.
+fn with_retry_advice(mut error: RunError) -> RunError {
+    if let RunError::Etcd(CallError { kind: Kind::Away, message, .. })
+    | RunError::Engine(EngineError::Failed { why: message, .. }) = &mut error
+    {
+        message.push_str("; to keep trying at startup, set -retry-attempts=-1");
+    }
+    error
 }
 
 /// Claims the host name in etcd. The containers are synced first, because they identify a predecessor.
@@ -170,8 +183,13 @@ async fn begin(settings: &Settings, attempts: &mut Attempts<'_>) -> Result<(Sour
             Err(error) => attempts.retry(error).await?,
         }
     };
-    if is_short_id(&name) {
+    if is_short_id(&name) && settings.lease_ttl.is_none() {
         tracing::warn!(
+            "the host name {name:?} looks like a container ID and the keys have no lease, so they stay forever \
+             if the container is recreated after a reboot; run with --net=host, or set -host-name"
+        );
+    } else if is_short_id(&name) {
+        tracing::info!(
             "the host name {name:?} looks like a container ID, so the keys will change when the container is \
              recreated; run with --net=host, or set -host-name"
         );

@@ -83,7 +83,10 @@ pub(crate) fn services(
         // An exited container serves nothing, whatever ports its image declares.
         state if !state.running => Some("container is not running"),
         state if rules.unless_paused && state.paused => Some("container is paused"),
-        state if rules.healthy_only && !matches!(state.health, None | Some(Health::Healthy)) => {
+        state if rules.healthy_only && state.health == Some(Health::Starting) => {
+            Some("container has not passed its first health check yet")
+        }
+        state if rules.healthy_only && state.health == Some(Health::Unhealthy) => {
             Some("container is not healthy")
         }
         _ if container.is_pod_infra() => Some("infra container of a pod"),

@@ -39,6 +39,8 @@ pub struct Frame {
 pub struct TrackedContainers {
     frame: Frame,
     options: Options,
+    /// The ID of the container that the registrator runs in.
+    own: Option<String>,
     tracked: BTreeMap<String, Tracked>,
     /// The containers that received their stop signal, each with the time by which it should have exited.
     stopping: BTreeMap<String, u64>,
@@ -82,9 +84,9 @@ impl TrackedContainers {
         Self { frame, ..Self::default() }
     }
 
-    /// Applies `-published-only` and `-compose-project`.
-    pub(super) fn with_options(self, options: Options) -> Self {
-        Self { options, ..self }
+    /// Applies `-published-only` and `-compose-project`, and sets the registrator's own container.
+    pub(super) fn with_options(self, options: Options, own: Option<String>) -> Self {
+        Self { options, own, ..self }
     }
 
     /// Records the current state of a container.
@@ -128,6 +130,10 @@ impl TrackedContainers {
         };
         let found = found.inspect_err(|error| update.refused.push(error.to_string())).unwrap_or_default();
         update.ignored = found.ignored;
+        // A registrator is not expected to have ports.
+        if self.own.as_ref() == Some(&container.id) || container.image_name() == "quorate-registrator" {
+            update.ignored.retain(|ignored| ignored.warn);
+        }
         let mut entries = Vec::new();
         for service in &found.services {
             let label: Arc<str> = format!("{} {}", container.short_id(), printable(&service.id)).into();

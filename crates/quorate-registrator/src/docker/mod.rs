@@ -70,7 +70,8 @@ struct NetworkKind {
 pub enum EngineError {
     /// None of the default sockets exists.
     #[error(
-        "cannot find a Docker socket (tried {0}); mount the socket at one of these paths, or set DOCKER_HOST"
+        "cannot find a Docker socket (tried {0}); mount the socket at one of these paths, or set DOCKER_HOST; \
+         -retry-attempts=-1 waits for the socket"
     )]
     NoSocket(String),
     /// The socket is bind-mounted into this container and was deleted on the host.

@@ -70,7 +70,9 @@ impl Kind {
                 "; keys can be removed but not written until you compact and defragment etcd and disarm the \
                  NOSPACE alarm"
             }
-            Kind::Denied => "; grant the etcd user readwrite permission on every output prefix",
+            Kind::Denied => {
+                "; if this persists, grant the etcd user readwrite permission on every output prefix"
+            }
             Kind::Login => "; if this persists, check the user name and password",
             _ => "",
         }

@@ -42,6 +42,8 @@ pub(super) struct Marker {
     pub(super) time: Duration,
     /// Whether etcd denied permission to access the marker.
     pub(super) denied: bool,
+    /// Whether such a denial is expected, as it is for a sidecar's user.
+    pub(super) is_optional: bool,
     /// Whether the previous holder of the host name wrote keys with neither a lease nor a ledger.
     pub(super) follows_unrecorded: bool,
     /// The revision at which this process last wrote the marker as the holder of the host name. Until then,
@@ -76,6 +78,7 @@ impl Marker {
             runs: Vec::new(),
             time,
             denied: false,
+            is_optional: false,
             follows_unrecorded: false,
             revision: None,
             duplicate_seen_at: None,
@@ -129,11 +132,11 @@ impl Marker {
             match (other.filter(|other| other.is_waiting || self.is_foreign(other)), wait) {
                 (Some(other), None) => {
                     let time = self.response_time(&other);
-                    tracing::warn!(
+                    tracing::info!(
                         other = other.place,
                         seconds = time.as_secs(),
-                        "waiting to see whether another registrator still uses this host name, because no \
-                         running container shows that it used this container engine"
+                        "waiting to see whether this host name is still in use, because its marker may be from \
+                         before a reboot or from another machine"
                     );
                     let own = Identity { is_waiting: true, response_time: Some(time), ..self.own.clone() };
                     let written = store.swap(&self.key, expects, Some(&own.encode()), lease).await;
@@ -244,10 +247,13 @@ impl Marker {
         match result {
             // The etcd user may be limited to the output prefixes.
             Err(error) if error.kind == Kind::Denied => {
-                tracing::warn!(
-                    "cannot detect duplicate registrators or recognize a predecessor; grant the etcd user \
-                     readwrite permission on the prefix {PREFIX}"
-                );
+                let effect = "cannot detect duplicate registrators or recognize a predecessor";
+                match self.is_optional {
+                    true => tracing::info!("{effect}, because the etcd user has no access to {PREFIX}"),
+                    false => tracing::warn!(
+                        "{effect}; grant the etcd user readwrite permission on the prefix {PREFIX}"
+                    ),
+                }
                 (self.denied, self.rival) = (true, None);
                 Ok(self.revision.take().map_or(Finding::Nothing, |_| Finding::AccessLost))
             }

@@ -13,7 +13,10 @@ use super::{
     marker::{MAX_RESPONSE_TIME, Marker, PREFIX, marker_key},
     store::Store,
 };
-use crate::{container::is_short_id, docker::Engine};
+use crate::{
+    container::{is_short_id, printable},
+    docker::Engine,
+};
 
 /// A registrator that has exited.
 pub(super) struct Predecessor {
@@ -68,11 +71,17 @@ impl Predecessors {
             if other.is_on_engine_of(&marker.own, &marker.runs) {
                 self.candidates.push((id, Probe::Unsent));
             } else if other.address().is_some() && other.address() == marker.own.address() {
-                tracing::warn!(
-                    other = other.place,
-                    "leaving the keys of another registrator with this address in place, because no running \
-                     container shows that it used this container engine"
-                );
+                let message = "leaving the keys of another registrator with this address in place, because \
+                               nothing shows that it used this container engine";
+                match state.lease {
+                    0 => tracing::warn!(
+                        other = other.place,
+                        "{message}; they never expire, so if they are this host's, set -host-name={} to take \
+                         them over",
+                        printable(other.name())
+                    ),
+                    _ => tracing::info!(other = other.place, "{message}"),
+                }
             }
         });
         scan.await?;

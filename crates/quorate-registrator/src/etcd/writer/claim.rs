@@ -157,6 +157,9 @@ impl Writer {
             self.store.recreate_lease(other, ttl).await?;
         }
         self.store.keep_alive(other, self.marker.time).await?;
+        tracing::info!(
+            "moving to a new lease, because the old one holds a key that the etcd user may not access"
+        );
         self.ownership.lease = other;
         self.start_renewal(self.refresh);
         let owned = self.mirror.values_mut().filter(|seen| seen.owner == Owner::Mine);

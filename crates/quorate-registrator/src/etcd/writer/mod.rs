@@ -186,6 +186,7 @@ impl Writer {
         writer.set_place(format!("{} {address} {kind}", host.name));
         writer.marker.own.starts_at_address = holds_address(&host);
         writer.marker.own.container = container;
+        writer.marker.is_optional = writer.is_sidecar;
         writer.store.discovers = options.discover_endpoints;
         writer
     }

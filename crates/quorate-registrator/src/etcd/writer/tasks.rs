@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::etcd::error::CallError;
+use crate::etcd::error::{CallError, Kind};
 
 /// Work that runs between the passes over the keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,7 +56,9 @@ impl Failures {
             Err(error) => {
                 let is_same_outage =
                     |known: &CallError| error.kind.needs_connection() && known.message == error.message;
-                if !self.0.values().any(|known| *known == error || is_same_outage(known)) {
+                // The next check moves to the other lease, so no permission is missing.
+                let is_handled = work == Work::Renewal && error.kind == Kind::Denied;
+                if !is_handled && !self.0.values().any(|known| *known == error || is_same_outage(known)) {
                     tracing::warn!("{error}");
                 }
                 self.0.insert(work, error);
