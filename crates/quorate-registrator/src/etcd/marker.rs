@@ -242,6 +242,11 @@ impl Marker {
         );
     }
 
+    /// Lets the next check write the marker with a new lease. A denial of that write is no reason to move again.
+    pub(super) fn follow_lease(&mut self) {
+        (self.denied, self.revision) = (false, None);
+    }
+
     /// Drops the errors that must not stop the service keys from being synced.
     fn tolerate(&mut self, result: Result<Finding, CallError>) -> Result<Finding, CallError> {
         match result {

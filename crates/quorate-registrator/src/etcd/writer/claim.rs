@@ -166,7 +166,7 @@ impl Writer {
         owned.for_each(|seen| seen.owner = Owner::Left);
         // These denials may have been caused by the lease.
         self.rejected.clear();
-        self.marker.denied = false;
+        self.marker.follow_lease();
         Ok(())
     }
 
