@@ -5,6 +5,7 @@ mod isolation;
 mod lossy;
 mod ownership;
 mod proxy;
+mod restarts;
 mod runbooks;
 mod seeded;
 mod shipped;

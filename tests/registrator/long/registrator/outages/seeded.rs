@@ -15,12 +15,14 @@ use quorate_test::{
     users::user,
 };
 use rustix::process::Signal;
+use serde_json::Value;
 
 use super::{
     docker::{
         ADDRESS, Docker, Web, keys_of, on_private_host, output, registrator_binary, responder, until_ok,
     },
-    stage::LISTEN,
+    proxy::BOOKKEEPING,
+    stage::{LISTEN, equal, wait_for_log},
 };
 use crate::lifecycle::PREFIX;
 
@@ -37,6 +39,11 @@ enum Action {
     KillRegistrator {
         new_name: bool,
     },
+    /// Kills the registrator's container and starts the same container again.
+    RestartInPlace,
+    ChangeFlags,
+    /// Runs a sidecar that wants the same keys for a while.
+    SecondRegistrator,
     StopDocker {
         signal: Signal,
         live_restore: bool,
@@ -51,6 +58,7 @@ enum Action {
 fn actions() -> Vec<Action> {
     use Action::*;
     let mut all = vec![StartWithFirstEndpointDown, ReplaceOnlyEndpoint, RotateCa, Restore];
+    all.extend([RestartInPlace, ChangeFlags, SecondRegistrator]);
     for flag in [false, true] {
         all.extend([RunContainer, RenameContainer, RestartRegistrator, KillRegistrator { new_name: flag }]);
         all.extend(["stop", "kill", "restart"].map(Container));
@@ -77,7 +85,7 @@ fn the_keys_match_the_containers_after_every_disruption() {
         let (mut rng, mut remaining) = (Rng::with_seed(seed), actions());
         let order: Vec<_> =
             (1..=remaining.len()).rev().map(|left| remaining.remove(rng.usize(..left))).collect();
-        let mut host = Host { service: None, docker, up, rng, name: "host1".into(), serial: 0 };
+        let mut host = Host { service: None, docker, up, rng, name: "host1".into(), ttl: TTL, serial: 0 };
         host.start_registrator(false, &host.endpoints());
         for action in order {
             while host.docker.web_containers().len() < 3 {
@@ -90,6 +98,7 @@ fn the_keys_match_the_containers_after_every_disruption() {
             host.converge();
             eprintln!("  converged after {:?}", start.elapsed());
         }
+        host.wait_until_writes_end();
     });
 }
 
@@ -100,6 +109,7 @@ struct Host {
     up: Up,
     rng: Rng,
     name: String,
+    ttl: u64,
     serial: u32,
 }
 
@@ -110,21 +120,35 @@ impl Host {
         match action {
             Action::RunContainer => {
                 let policy = ["no", "unless-stopped"][self.rng.usize(..2)];
-                self.docker.run_web(&unused_name, &format!("-p 80 --restart={policy}"));
+                self.docker.run_web(
+                    &unused_name,
+                    &format!("-p 80 --restart={policy} -l com.docker.compose.project=shop"),
+                );
             }
             Action::RenameContainer => self.on_container("rename", &unused_name),
             Action::Container(command) => self.on_container(command, ""),
             Action::RestartRegistrator => self.restart_registrator(in_container, &self.endpoints()),
             Action::KillRegistrator { new_name } => {
-                if self.service.take().is_none() {
-                    self.docker.destroy("registrator");
-                }
+                self.kill_registrator();
                 self.change_containers();
                 if new_name {
                     self.name = unused_name;
                 }
                 self.start_registrator(in_container, &self.endpoints());
             }
+            Action::RestartInPlace => {
+                self.restart_registrator(true, &self.endpoints());
+                self.docker.run("restart -t 0 registrator");
+            }
+            Action::ChangeFlags => {
+                for ttl in [0, 2 * TTL, TTL] {
+                    self.kill_registrator();
+                    self.ttl = ttl;
+                    self.start_registrator(in_container, &self.endpoints());
+                    until_ok(|| self.check_leases());
+                }
+            }
+            Action::SecondRegistrator => self.run_sidecar(),
             Action::StopDocker { signal, live_restore, in_container } => {
                 self.restart_registrator(in_container, &self.endpoints());
                 self.interrupt_docker(signal, live_restore);
@@ -150,6 +174,58 @@ impl Host {
             }
             Action::Restore => self.restore(in_container),
         }
+    }
+
+    fn kill_registrator(&mut self) {
+        if self.service.take().is_none() {
+            self.docker.destroy("registrator");
+        }
+    }
+
+    fn run_sidecar(&mut self) {
+        let (name, endpoints) = (&self.name, self.endpoints().join(","));
+        let arguments = format!(
+            "-host-name={name} -lease-ttl={TTL} -compose-project=shop -retry-attempts=-1 etcds://{endpoints}{PREFIX}"
+        );
+        let [ca, cert, key] = self.tls_files();
+        let mut sidecar = RegistratorProcess::start(
+            &registrator_binary(),
+            self.docker.dir.path(),
+            "unix:///run/docker.sock",
+            &Vec::from_iter(arguments.split(' ')),
+            &[("ETCD_CA_CERT_FILE", &*ca), ("ETCD_CERT_FILE", &*cert), ("ETCD_KEY_FILE", &*key)],
+        );
+        wait_for_log(&sidecar, "refreshed: ");
+        self.change_containers();
+        self.converge();
+        self.wait_until_writes_end();
+        assert!(sidecar.terminate().success());
+    }
+
+    /// Returns the keys under a prefix, with their revisions and leases.
+    fn stored(&self, prefix: &str) -> Result<Vec<Value>, String> {
+        let found: Value =
+            serde_json::from_str(&self.etcdctl(&["get", "--prefix", prefix, "-w", "json"])?).unwrap();
+        Ok(found["kvs"].as_array().cloned().unwrap_or_default())
+    }
+
+    fn check_leases(&self) -> Result<(), String> {
+        self.stored(PREFIX)?.iter().try_for_each(|key| match key["lease"].as_i64() {
+            None | Some(0) => equal(0, self.ttl),
+            Some(id) => {
+                let text = self.etcdctl(&["lease", "timetolive", &format!("{id:x}")])?;
+                text.contains(&format!("TTL({}s)", self.ttl)).then_some(()).ok_or(text)
+            }
+        })
+    }
+
+    /// Waits until nothing is written during three checks of each registrator.
+    fn wait_until_writes_end(&self) {
+        until_ok(|| {
+            let before = [self.stored(PREFIX)?, self.stored(BOOKKEEPING)?];
+            std::thread::sleep(SECONDS(TTL));
+            equal([self.stored(PREFIX)?, self.stored(BOOKKEEPING)?], before)
+        });
     }
 
     fn on_container(&mut self, command: &str, argument: &str) {
@@ -202,9 +278,9 @@ impl Host {
 
     /// Starts the registrator, under a supervisor that repeats a failed start, and waits until it is ready.
     fn start_registrator(&mut self, in_container: bool, endpoints: &[String]) {
-        let (name, endpoints) = (&self.name, endpoints.join(","));
+        let (name, ttl, endpoints) = (&self.name, self.ttl, endpoints.join(","));
         let arguments = format!(
-            "-ip={ADDRESS} -host-name={name} -lease-ttl={TTL} -listen={LISTEN} etcds://{endpoints}{PREFIX}"
+            "-ip={ADDRESS} -host-name={name} -lease-ttl={ttl} -listen={LISTEN} etcds://{endpoints}{PREFIX}"
         );
         let [ca, cert, key] = self.tls_files();
         let variables = [("ETCD_CA_CERT_FILE", &*ca), ("ETCD_CERT_FILE", &cert), ("ETCD_KEY_FILE", &key)];
