@@ -21,13 +21,13 @@ pub(super) const ABOUT: &str = "Register the published ports of this host's cont
 pub(super) const EXAMPLES: &str = "\
 Examples:
   # Register published ports under /registrator, at this host's address
-  quorate-registrator -ip=10.0.0.5 etcd://10.0.0.1:2379/registrator
+  quorate-registrator -ip=10.0.0.5 -retry-attempts=-1 etcd://10.0.0.1:2379/registrator
 
   # Preview the keys without writing to etcd
   quorate-registrator -dry-run etcd://10.0.0.1:2379/registrator
 
   # Also write CoreDNS records, and serve metrics on port 8479
-  quorate-registrator -output skydns=/skydns/local/cluster -listen :8479 etcd://10.0.0.1:2379/registrator
+  quorate-registrator -output skydns=/skydns/local/cluster -listen :8479 -retry-attempts=-1 etcd://10.0.0.1:2379/registrator
 
   # Connect to two etcd members with a client certificate
   export ETCD_CA_CERT_FILE=ca.crt ETCD_CERT_FILE=tls.crt ETCD_KEY_FILE=tls.key
