@@ -15,7 +15,6 @@ pub mod missing_role;
 pub mod moves;
 pub mod outage;
 pub mod peer_urls;
-mod phase;
 pub mod recreate;
 pub mod repair;
 pub mod replace_data;
@@ -31,7 +30,7 @@ use jiff::Timestamp;
 use self::rule::Decide::{
     AfterFormed, Always, BeforeFormed, Last, Urgent, WithQuorum, WithoutQuorum, Yielding,
 };
-pub use self::{phase::Phase, rule::Rule};
+pub use self::rule::{Phase, Rule};
 use super::{
     advice,
     changes::upgrade,

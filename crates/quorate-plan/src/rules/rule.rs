@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 
 use self::Decide::{AfterFormed, Always, BeforeFormed, Last, Urgent, WithQuorum, WithoutQuorum, Yielding};
-use super::phase::Phase;
 use crate::{decision::Decision, view::View, world::World};
 
 /// A planner rule, which returns a decision if it applies.
@@ -65,6 +64,41 @@ impl Rule {
             BeforeFormed(_) | AfterFormed(_) | WithoutQuorum(_) => None,
             WithQuorum(decide) | Yielding(decide, _) | Urgent(decide) => decide(view?),
             Last(decide) => decide(view?, before),
+        }
+    }
+}
+
+/// A group of consecutive rules with a common purpose. Phases are ordered as they are evaluated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Phase {
+    /// Pauses, creates, hibernates or restores the cluster as a whole.
+    Lifecycle,
+    /// Starts stopped members, and waits while a majority is down or has lost its data.
+    Start,
+    /// Continues work in progress, and makes the changes that cannot wait for a repair.
+    Continue,
+    /// Replaces, removes or updates unhealthy voters, and otherwise waits for them.
+    Repair,
+    /// Adds missing voters, and replaces or retires voters that are still serving.
+    Membership,
+    /// Applies the remaining spec changes, and maintains the database.
+    Update,
+    /// Reviews the decision of the earlier phases, and may override it.
+    Review,
+}
+
+impl Phase {
+    /// Returns the name of the phase.
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Lifecycle => "Lifecycle",
+            Phase::Start => "Start",
+            Phase::Continue => "Continue",
+            Phase::Repair => "Repair",
+            Phase::Membership => "Membership",
+            Phase::Update => "Update",
+            Phase::Review => "Review",
         }
     }
 }
