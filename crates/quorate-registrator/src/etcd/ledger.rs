@@ -45,12 +45,18 @@ impl Ledger {
         self.stored.is_empty()
     }
 
-    /// Reads the records. Returns the keys that still have their recorded value.
-    pub(super) async fn load(&mut self, store: &mut Store) -> Result<KeyStates, CallError> {
+    /// Reads the records. Returns the keys that `in_scope` accepts and that still have their recorded value.
+    pub(super) async fn load(
+        &mut self,
+        store: &mut Store,
+        in_scope: impl Fn(&str) -> bool,
+    ) -> Result<KeyStates, CallError> {
         let mut digests: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
         let scan = store.scan_prefix(&self.prefix, |record, state| {
-            let digest = record.rsplit('/').next().and_then(|hex| u64::from_str_radix(hex, 16).ok());
-            digests.entry(state.value).or_default().extend(digest);
+            if in_scope(&state.value) {
+                let digest = record.rsplit('/').next().and_then(|hex| u64::from_str_radix(hex, 16).ok());
+                digests.entry(state.value).or_default().extend(digest);
+            }
         });
         scan.await?;
         let mut found = store.get(digests.keys().cloned().collect()).await?;

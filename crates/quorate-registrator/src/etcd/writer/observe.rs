@@ -123,7 +123,7 @@ impl Writer {
 
     pub(super) async fn read_ledger(&mut self) -> Result<(), CallError> {
         if !self.is_ledger_read && !self.marker.denied && !self.may_have_rival() {
-            let found = self.ledger.load(&mut self.store).await?;
+            let found = self.ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
             self.adopt(found);
             self.is_ledger_read = true;
         }
@@ -170,7 +170,7 @@ impl Writer {
     /// Adopts the keys that the predecessor with this ID wrote, and returns the predecessor's ledger.
     async fn inherit(&mut self, id: i64) -> Result<Ledger, CallError> {
         let mut ledger = Ledger::new(id);
-        let mut found = ledger.load(&mut self.store).await?;
+        let mut found = ledger.load(&mut self.store, |key| self.ownership.covers(key)).await?;
         for prefix in self.prefixes() {
             let visit = |key: &str, state: KeyState| {
                 if leases(id).contains(&state.lease) {

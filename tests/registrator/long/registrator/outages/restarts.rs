@@ -145,7 +145,8 @@ fn a_restart_applies_other_flags_without_a_gap() {
         let stage = Stage::new(docker, &[]);
         stage.docker.run_web("web", "-p 80");
         let (mut leases, mut first) = (stage.registry.client.lease_client(), None);
-        for (round, ttl) in [600, 900, 300, 300, 0, 0, 600].into_iter().enumerate() {
+        // Only a lease proves that a key outside the outputs is the registrator's.
+        for (round, ttl) in [(0, 600), (1, 900), (2, 300), (3, 300), (4, 0), (4, 0), (4, 600)] {
             let _registrator = stage.start(ETCD, &format!("-lease-ttl={ttl} -output=json=/json/{round}"));
             let expected = vec![format!("/json/{round}/web/host1:web:80"), key("web")];
             until_ok(|| equal(&Vec::from_iter(stage.read("/").into_keys()), &expected));
