@@ -136,7 +136,7 @@ fn the_notes_list_the_next_steps() {
         "manages EtcdClusters in all namespaces",
         "--namespace etcd rollout status deployment/demo-quorate",
         "helm test demo --namespace etcd",
-        "kubectl get etcdcluster --watch",
+        "kubectl wait etcdcluster/demo",
     ] {
         assert!(output.contains(fragment), "{fragment}: {output}");
     }
