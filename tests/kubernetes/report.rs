@@ -95,6 +95,11 @@ fn a_report_has_no_secrets_and_survives_failures() {
 
     // A member crashes, and the status quotes its last line.
     apply(&namespace, &format!("{ALWAYS_SLOW}, {INVALID}"));
+    // Only together with another change of the Pod does the flag get past its trial.
+    namespace.kubectl.must(
+        &["patch", "etcd/demo", "--type=merge", r#"--patch={"spec":{"imagePullPolicy":"IfNotPresent"}}"#],
+        "",
+    );
     let crashed = || {
         let mut members = namespace.status("demo").members.into_iter();
         members

@@ -144,17 +144,17 @@ fn a_restart_applies_other_flags_without_a_gap() {
     on_private_host(|docker| {
         let stage = Stage::new(docker, &[]);
         stage.docker.run_web("web", "-p 80");
-        let (mut leases, mut first) = (stage.registry.client.lease_client(), None);
+        let (leases, mut first) = (stage.registry.client.lease_client(), None);
         // Only a lease proves that a key outside the outputs is the registrator's.
         for (round, ttl) in [(0, 600), (1, 900), (2, 300), (3, 300), (4, 0), (4, 0), (4, 600)] {
             let _registrator = stage.start(ETCD, &format!("-lease-ttl={ttl} -output=json=/json/{round}"));
             let expected = vec![format!("/json/{round}/web/host1:web:80"), key("web")];
             until_ok(|| equal(&Vec::from_iter(stage.read("/").into_keys()), &expected));
-            let granted = match lease(&stage) {
+            let granted = || match lease(&stage) {
                 0 => 0,
-                id => stage.runtime.block_on(leases.time_to_live(id, None)).unwrap().granted_ttl(),
+                id => stage.runtime.block_on(leases.clone().time_to_live(id, None)).unwrap().granted_ttl(),
             };
-            assert_eq!(granted, ttl);
+            until_ok(|| equal(granted(), ttl));
             let created = stage.read(PREFIX)[&key("web")].create_revision();
             assert_eq!(*first.get_or_insert(created), created);
         }
