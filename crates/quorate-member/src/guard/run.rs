@@ -375,42 +375,45 @@ impl Guard {
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                            () = signals.received() => break,
-                            status = child.wait() => {
-                                let status = status?;
-                                // A removed member usually exits with 0.
-            if status.success() { tracing::info!(status = status.to_string(), "etcd exited"); } else { tracing::warn!(status = status.to_string(), "etcd exited"); }
-                                return Ok(Some(status));
-                            }
-                            () = &mut client_port_stalled, if joins => {
-                                joins = false;
-                                tracing::info!("restarting etcd: it has caught up, but its client port does not respond");
-                                etcd::stop(child, &self.state.markers.data()).await;
-                                // The data has just become unusable. Exit, and let the restarted guard handle that.
-                                if self.state.markers.inspect() != DataReport::Present {
-                                    return Ok(None);
-                                }
-                                let again = Ready { first: false, initial_check: false, ..*ready };
-                                *child = self.spawn(&self.flags(&again, &self.addresses), &monitor)?;
-                            }
-                            _ = samples.tick() => {
-                                if let Some(pid) = child.id() {
-                                    let report = monitor.sample(pid, &command::metrics(&self.addresses)).await;
-                                    let stall = self.stall(pid, started.elapsed()).await;
-                                    *self.state.resources.lock() = ResourceReport { stall, ..report };
-                                }
-                            }
-                            () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
-                                let now = data_present(&self.state.markers.data());
-                                *seen |= now;
-                                if *seen && present && !now {
-                                    tracing::error!(
-                                        "the data directory was emptied while etcd was running; replace the member"
-                                    );
-                                }
-                                present = now || !*seen;
-                            }
-                        }
+                () = signals.received() => break,
+                status = child.wait() => {
+                    let status = status?;
+                    // A removed member usually exits with 0.
+                    match status.success() {
+                        true => tracing::info!(status = status.to_string(), "etcd exited"),
+                        false => tracing::warn!(status = status.to_string(), "etcd exited"),
+                    }
+                    return Ok(Some(status));
+                }
+                () = &mut client_port_stalled, if joins => {
+                    joins = false;
+                    tracing::info!("restarting etcd: it has caught up, but its client port does not respond");
+                    etcd::stop(child, &self.state.markers.data()).await;
+                    // The data has just become unusable. Exit, and let the restarted guard handle that.
+                    if self.state.markers.inspect() != DataReport::Present {
+                        return Ok(None);
+                    }
+                    let again = Ready { first: false, initial_check: false, ..*ready };
+                    *child = self.spawn(&self.flags(&again, &self.addresses), &monitor)?;
+                }
+                _ = samples.tick() => {
+                    if let Some(pid) = child.id() {
+                        let report = monitor.sample(pid, &command::metrics(&self.addresses)).await;
+                        let stall = self.stall(pid, started.elapsed()).await;
+                        *self.state.resources.lock() = ResourceReport { stall, ..report };
+                    }
+                }
+                () = tokio::time::sleep(if *seen { POLL_INTERVAL } else { FIRST_START_POLL_INTERVAL }) => {
+                    let now = data_present(&self.state.markers.data());
+                    *seen |= now;
+                    if *seen && present && !now {
+                        tracing::error!(
+                            "the data directory was emptied while etcd was running; replace the member"
+                        );
+                    }
+                    present = now || !*seen;
+                }
+            }
         }
         self.state.set_phase(Phase::Stopping, None);
         leadership::transfer(&self.http(), &self.addresses).await;
