@@ -1,4 +1,5 @@
-//! Checks that no decision depends on the text of a message. etcd's log lines are evidence, and stay as they are.
+//! Checks that no decision depends on the text of a message. etcd's log lines and the kernel's errors for a
+//! failed mount are evidence, and stay as they are.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -77,5 +78,6 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     if let Membership::Unknown { why: reason, .. } = &mut world.membership {
         all.push(reason);
     }
+    all.retain(|message| !["input/output error", "read-only file system"].contains(&message.as_str()));
     all
 }
