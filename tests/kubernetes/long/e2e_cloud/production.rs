@@ -117,6 +117,9 @@ fn back_up(Reader { home, terminal, .. }: &Reader) {
         pods.contains("production-recorder-")
     });
     home.quorate(&["backup", "production"]);
+    // The cluster is not ready while its spec has reserved labels.
+    let revert = r#"--patch=[{"op": "remove", "path": "/spec/backup/podTemplate/metadata"}]"#;
+    home.kubectl.must(&["patch", "etcdcluster/production", "--type=json", revert], "");
 }
 
 fn drain_and_lose_a_node(Reader { home, terminal, .. }: &Reader) {
