@@ -70,7 +70,7 @@ fn a_stale_or_truncated_database_is_named_and_replaced() {
         });
         damage(machine, &member, "cp stale $m/data/member/snap/db");
         wait_for_replacement(up, &member);
-        assert_contains_all(&up.log(), &["older than its raft snapshot", "failed to recover v3 backend"]);
+        assert_contains_all(&up.log(), &["older than its raft snapshot", "found damaged data"]);
 
         let member = up.follower();
         damage(machine, &member, "truncate -s 8192 $m/data/member/snap/db");
