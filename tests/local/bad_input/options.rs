@@ -56,6 +56,15 @@ fn wrong_options_stop_no_member(minor: Minor) {
     }
     load.finish().assert_uninterrupted("failed trials");
 
+    // A member that is lost in the meantime is replaced with the options of the others.
+    let lost = up.follower();
+    up.delete_data(&lost);
+    up.wait("the member is replaced", Duration::from_secs(180), |status| {
+        status.ready_members == 3
+            && status.members.iter().all(|member| member.name != lost && member.role != "learner")
+    });
+    wait_for(&up, "SpecApplied", "False", &["without taking a member down"]);
+
     // A member that exits in the meantime returns with its own options.
     let follower = up.follower();
     let killed = up.member_pid(&follower);

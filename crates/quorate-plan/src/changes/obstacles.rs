@@ -3,6 +3,7 @@
 use super::{reservation, roll, template};
 use crate::{
     decision::Decision,
+    options,
     step::Step,
     view::{ListedMember, View},
     world::{Change, Contents, Incarnation, TrialError, World},
@@ -28,6 +29,17 @@ pub fn untried(view: &View<'_>, entry: &ListedMember<'_>) -> Option<Decision> {
 pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step> {
     let is_missing = world.trials.result(&member.name, &change).is_none();
     is_missing.then(|| Step::Try { name: member.name.clone(), change: Box::new(change) })
+}
+
+/// Returns the healthy voter whose trial decides whether a new or stopped member gets the desired options. On Kubernetes,
+/// options can be tried only beside a member that serves. Returns `None` once a healthy voter runs with them.
+pub fn stand_in<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
+    let world = view.world;
+    let healthy = || view.healthy().filter_map(|entry| entry.incarnation);
+    if healthy().any(|member| options::difference(&member.options, &world.desired.options).is_none()) {
+        return None;
+    }
+    healthy().filter(|member| template::next(world, member).is_some()).min_by_key(|member| member.created)
 }
 
 /// Describes the failed trial of a member's next start.

@@ -16,10 +16,15 @@ const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a step for each member that is needed but not reserved yet.
 pub fn missing(view: &View<'_>) -> Vec<Step> {
+    missing_like(view, None)
+}
+
+/// Like [`missing`], but with the options of `model`, if given, instead of the desired options.
+pub fn missing_like(view: &View<'_>, model: Option<&Incarnation>) -> Vec<Step> {
     let reserve = |(serial, name)| Step::Reserve {
         name,
         serial,
-        recipe: Box::new(member_template(view.world, None)),
+        recipe: Box::new(template_like(view.world, None, model)),
         admission: None,
         predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
     };
@@ -125,12 +130,20 @@ pub fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
 /// If the desired options are for another version or would keep etcd from starting, it copies the options of
 /// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
 pub fn member_template(world: &World, reserved: Option<&Incarnation>) -> MemberTemplate {
+    template_like(world, reserved, None)
+}
+
+fn template_like(
+    world: &World,
+    reserved: Option<&Incarnation>,
+    model: Option<&Incarnation>,
+) -> MemberTemplate {
     let others =
         || world.incarnations.iter().filter(|member| reserved.is_none_or(|own| own.name != member.name));
     let oldest = others().min_by_key(|member| (member.version, member.created));
     let version = oldest.map_or(world.desired.version, |member| member.version);
     let fit = version == world.desired.version && world.desired.unfit.is_empty();
-    let (options, server_only) = match oldest.filter(|_| !fit) {
+    let (options, server_only) = match oldest.filter(|_| !fit).or(model) {
         Some(member) => (&member.options, member.server_only),
         None => (&world.desired.options, world.desired.server_only),
     };

@@ -42,17 +42,24 @@ pub fn stopped(view: &View<'_>) -> Option<Decision> {
         let template = template::next(view.world, member).filter(|_| fit && free)?;
         let blocked = upgrade::needs_preparation(view.world, member, template.version);
         let template = if blocked { within_minor(template, member)? } else { template };
-        let is_refused = can_return(member) && obstacles::failed_restart(view.world, member).is_some();
+        let is_refused =
+            to_try(view, member).any(|tried| obstacles::failed_restart(view.world, tried).is_some());
         (!is_refused).then_some((entry, member, template))
     })?;
-    if can_return(member)
-        && let Some(trial) = obstacles::trial(view.world, member, obstacles::restart(view.world, member))
-    {
+    let request = |tried| obstacles::trial(view.world, tried, obstacles::restart(view.world, tried));
+    if let Some(trial) = to_try(view, member).find_map(request) {
         return Some(Decision::trials(roll::operation(view, entry), vec![trial]));
     }
     let cause = start::cause(member).unwrap_or_else(|| "it has not started yet".into());
     let reason = format!("{}: {cause}", roll::recreate_reason(view, member));
     Some(Decision::act(roll::operation(view, entry), vec![step(member, template)], reason))
+}
+
+/// Returns the members whose trials must pass before a stopped member is recreated. A member that crash loops or has
+/// drifted does not wait for another member's trial: the spec may be its fix, and that trial may fail for another reason.
+fn to_try<'a>(view: &View<'a>, member: &'a Incarnation) -> impl Iterator<Item = &'a Incarnation> {
+    let can_wait = member.crash_loop_log().is_none() && member.drift.is_none();
+    can_return(member).then_some(member).into_iter().chain(obstacles::stand_in(view).filter(|_| can_wait))
 }
 
 /// Returns whether a stopped member is expected to serve again with its current template.

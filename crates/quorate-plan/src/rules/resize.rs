@@ -147,7 +147,10 @@ fn grow(view: &View<'_>) -> Option<Decision> {
     }
     let operation =
         |name: MemberName, since| Operation { kind: OperationKind::ScaleOut, member: Some(name), since };
-    let unreserved = reservation::missing(view);
+    // Options that do not pass their trial are left to the rolling update, so that they hold up no repair.
+    let stand_in = obstacles::stand_in(view);
+    let model = stand_in.filter(|voter| obstacles::failed_restart(world, voter).is_some());
+    let unreserved = reservation::missing_like(view, model);
     if let Some(member) = reservation::usable(view).first() {
         let (name, operation) = (&member.name, operation(member.name.clone(), Some(member.created)));
         let Some(cause) = reservation::delay(world, member) else {
@@ -165,6 +168,11 @@ fn grow(view: &View<'_>) -> Option<Decision> {
         return Some(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {cause}")));
     }
     let operation = operation(MemberName(unreserved.first()?.member().to_owned()), None);
+    if let Some(trial) =
+        stand_in.and_then(|voter| obstacles::trial(world, voter, obstacles::restart(world, voter)))
+    {
+        return Some(Decision::trials(operation, vec![trial]));
+    }
     Some(Decision::act(operation, unreserved, reason))
 }
 
