@@ -27,6 +27,7 @@ use crate::{
         outage::{self, Outage},
         resize,
     },
+    step::Step,
     view::{ListedMember, View},
     world::CLOCKS_DIFFER,
 };
@@ -38,13 +39,15 @@ const TAKEOVER: Duration = Duration::from_secs(30);
 /// The alarm that etcd raises when it detects that a member's data differs from that of its peers.
 const CORRUPT: &str = "CORRUPT";
 
-/// `was_applied` is whether the previous status reported this generation of the spec as applied.
+/// `was_applied` is whether the previous status reported this generation of the spec as applied, and
+/// `was_stopped` whether it reported a stop on request.
 pub(super) fn all(
     view: &View<'_>,
     confirmed: bool,
     decision: &Decision,
     status: &ClusterStatus,
     was_applied: bool,
+    was_stopped: bool,
     now: Timestamp,
 ) -> Vec<Fact> {
     if view.world.sleeps() {
@@ -87,7 +90,11 @@ pub(super) fn all(
             .chain(join::joined(view))
             .collect();
     }
-    let lost = quorum_lost(view, confirmed);
+    let mut lost = quorum_lost(view, confirmed);
+    // This holds for one pass, so the first observation after the start reports any failure.
+    if was_stopped && lost.reason == Reason::MajorityDown && starts_all(view, decision) {
+        lost = Fact::new(QuorumLost, false, Reason::Forming, "the stopped members are being started");
+    }
     let applied = spec_applied(view);
     let degraded = degraded(view, &lost, decision, now);
     let available = available(view, confirmed, &lost);
@@ -443,6 +450,15 @@ fn quorum_lost(view: &View<'_>, confirmed: bool) -> Fact {
         Outage::Unreachable => Fact::unknown(QuorumLost, Reason::Unreachable, message),
         Outage::NoLeader => Fact::unknown(QuorumLost, Reason::NoLeader, message),
     }
+}
+
+/// Returns whether a decision starts every member, and none of them has failed.
+fn starts_all(view: &View<'_>, decision: &Decision) -> bool {
+    let Decision::Act { steps, .. } = decision else { return false };
+    view.world.incarnations.iter().all(|member| {
+        matches!(member.process, Process::Exited { failures: 0, .. })
+            && steps.iter().any(|step| matches!(step, Step::Start { name, .. } if *name == member.name))
+    })
 }
 
 /// Returns the only member of a cluster that was just restored, unless its start has failed.

@@ -304,7 +304,9 @@ pub fn describe(
     let was_applied = previous.is_some_and(|previous| {
         previous.observed_generation == generation && previous.holds(ConditionType::SpecApplied)
     });
-    status.conditions = conditions::all(&view, confirmed, decision, &status, was_applied, now)
+    let was_stopped =
+        previous.is_some_and(|previous| previous.reason(ConditionType::QuorumLost) == Some(Reason::Asleep));
+    status.conditions = conditions::all(&view, confirmed, decision, &status, was_applied, was_stopped, now)
         .into_iter()
         .map(|fact| fact.into_condition(generation, previous, now))
         .collect();

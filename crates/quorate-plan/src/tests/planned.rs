@@ -84,3 +84,19 @@ fn an_update_that_stops_without_a_leader_names_the_network() {
     assert!(world.condition("SpecApplied").message.contains("NetworkPolicies"));
     assert!(!world.dead(2).condition("SpecApplied").message.contains("NetworkPolicies"));
 }
+
+#[test]
+fn the_start_of_a_stopped_cluster_loses_no_quorum_unless_it_fails() {
+    let stopped =
+        (1..=3).fold(cluster(3, 3).no_quorum(), |world, n| world.change(n, blocked(Some(Blocker::Stopped))));
+    let exited =
+        |failures| (1..=3).fold(cluster(3, 3).no_quorum(), |world, n| world.exited(n, failures, 60, ""));
+    let after = |world: World, previous: &crate::status::ClusterStatus| {
+        describe(&world, &world.decide(), Some(1), Some(previous), second(NOW))
+    };
+    let starting = after(exited(0), &stopped.status());
+    assert!(starting.conditions.iter().all(|condition| condition.reason != "MajorityDown"), "{starting:?}");
+    assert!(after(exited(0), &starting).is("QuorumLost"), "the start had no effect");
+    assert!(after(exited(1), &stopped.status()).is("QuorumLost"), "the members crashed");
+    assert!(after(exited(0), &cluster(3, 3).status()).is("QuorumLost"), "no stop was requested");
+}
