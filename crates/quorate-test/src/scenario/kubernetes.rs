@@ -88,7 +88,9 @@ impl Platform for TestNamespace {
         let events = self.kubectl.must(&["get", "events", own, format], "");
         let log = self.kubectl.run(&["logs", "--namespace=quorate-system", "deployment/quorate"], "").out;
         let lines = log.lines().filter(|line| line.contains(self.kubectl.name()));
-        Vec::from_iter(lines.chain(events.lines())).join("\n")
+        let guards =
+            String::from_iter(self.status("demo").members.iter().map(|member| guard_log(self, &member.name)));
+        Vec::from_iter(lines.chain(events.lines()).chain(guards.lines())).join("\n")
     }
 
     fn diagnostics(&self) -> String {
@@ -97,4 +99,14 @@ impl Platform for TestNamespace {
         let lines: Vec<_> = log.lines().filter(|line| line.contains(self.kubectl.name())).collect();
         format!("{}\n{}", lines.join("\n"), self.describe("demo", &self.status("demo")))
     }
+}
+
+/// Returns the guard's lines in the log of a member. etcd writes JSON to the same log.
+fn guard_log(namespace: &TestNamespace, member: &str) -> String {
+    let log = namespace.kubectl.run(&["logs", member, "--container=etcd", "--request-timeout=30s"], "");
+    if !log.ok {
+        println!("cannot read the log of {member}: {}", log.err);
+    }
+    let own = log.out.lines().filter(|line| !line.starts_with('{'));
+    own.flat_map(|line| [member, " ", line, "\n"]).collect()
 }

@@ -8,9 +8,10 @@ use quorate_plan::status::{Condition, ConditionType, Reason};
 use super::watch::Seen;
 
 /// What is correct to report: the step or "" for all steps, a part of the line, and the reason.
-const EXCEPTIONS: [(&str, &str, &str); 8] = [
+const EXCEPTIONS: [(&str, &str, &str); 9] = [
     ("", "QUORATE_TEST_TIMERS", "the tests set this variable"),
     ("", "AtRisk", "it describes the test machine, which has one disk and few nodes"),
+    ("", "waiting for DNS names", "Kubernetes may really need that long to publish the name of a Pod"),
     ("restart", "Degraded=True Restart:", "one voter is really down"),
     ("reboot", "Degraded=True", "one host is really off"),
     ("restore", "Degraded=", "the restored cluster begins with one member"),
