@@ -42,3 +42,21 @@ fn a_backup_in_s3_is_restored_in_another_namespace() {
     other.wait_ready("demo", 3);
     assert_eq!(etcdctl(&other, &["get", "kept", "--print-value-only"]), "yes");
 }
+
+/// The message comes from reading the Secret, and not from a Pod that has failed to start.
+#[test]
+fn the_status_names_a_missing_secret_of_the_store() {
+    let namespace = TestNamespace::with_cluster("quorate-no-secret", 3);
+    let store = "{url: s3://backups/etcd, secretName: missing}";
+    namespace.apply(
+        "demo",
+        &format!("size: 3\nbackup: {{store: {store}, schedule: '0 0 29 2 *', continuous: true}}"),
+    );
+    namespace.wait("demo", "the Secret is named", |status| {
+        ["BackedUp", "Recording"].iter().all(|kind| {
+            status.condition(kind).is_some_and(|found| {
+                found.is_false() && found.message.contains("Secret missing of the backup store not found")
+            })
+        })
+    });
+}
