@@ -9,5 +9,5 @@ use quorate_test::{
 
 #[test]
 fn plain_text_with_passwords() {
-    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: false, auth: true });
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: false, auth: true });
 }

@@ -55,6 +55,7 @@ pub mod tree;
 pub mod up;
 pub mod users;
 pub mod voters;
+mod workstation;
 
 use std::time::Duration;
 

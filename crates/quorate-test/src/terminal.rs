@@ -68,9 +68,20 @@ pub struct Terminal {
 impl Terminal {
     /// Opens a terminal with quorate, etcd's programs and `more` in `PATH`.
     pub fn open(more: &[(&str, &Path)]) -> Self {
-        let (dir, etcd) = (tempfile::tempdir().unwrap(), binary(Minor::V3_6).path);
+        Self::open_in(tempfile::tempdir().unwrap(), &quorate_path(), more)
+    }
+
+    /// Opens a terminal in which quorate runs without root, as the user of the directory `home`.
+    pub fn on_workstation(home: &Path) -> Self {
+        let dir = tempfile::tempdir_in(home).unwrap();
+        let quorate = crate::workstation::wrap(&quorate_path(), home, dir.path());
+        Self::open_in(dir, &quorate, &[])
+    }
+
+    fn open_in(dir: TempDir, quorate: &Path, more: &[(&str, &Path)]) -> Self {
+        let etcd = binary(Minor::V3_6).path;
         let programs = link_binaries(dir.path(), more);
-        link_binaries(dir.path(), &[("quorate", &quorate_path())]);
+        link_binaries(dir.path(), &[("quorate", quorate)]);
         for name in ["etcd", "etcdctl", "etcdutl"] {
             link_binaries(dir.path(), &[(name, &etcd.with_file_name(name))]);
         }

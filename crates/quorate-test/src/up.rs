@@ -13,7 +13,7 @@ use quorate_plan::status::{ClusterStatus, MemberStatus};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{etcd::Binary, ports::PortRange};
+use crate::{etcd::Binary, ports::PortRange, slow::Fault, workstation};
 
 /// TLS has its own tests. The other tests disable it, so that their clients need no certificates.
 const TLS_DISABLED: &str = "tls: {peer: {mode: Disabled}, client: {mode: Disabled}}";
@@ -30,6 +30,8 @@ pub struct Up {
     pub environment: Vec<(String, String)>,
     /// Stays reserved until every process has been killed.
     _ports: PortRange,
+    /// Keeps the user namespace of [`Self::without_root`].
+    _login: Option<Fault>,
     temp_dir: TempDir,
     child: Option<Child>,
 }
@@ -52,12 +54,22 @@ impl Up {
             port: ports.first,
             environment: Vec::new(),
             _ports: ports,
+            _login: None,
             temp_dir: tempfile::tempdir().unwrap(),
             child: None,
         };
         fs::create_dir_all(up.dir()).unwrap();
         up.write_manifest(&format!("{{size: {size}, version: {}}}", binary.version));
         up
+    }
+
+    /// Makes `up` and the commands of the scenario run as an ordinary user, even if the test runs as root.
+    pub fn without_root(mut self) -> Self {
+        if rustix::process::geteuid().is_root() {
+            let (quorate, login) = workstation::wrap_shared(&self.quorate, self.temp_dir.path());
+            (self.quorate, self._login) = (quorate, Some(login));
+        }
+        self
     }
 
     /// Replaces the manifest. `spec` is flow-style YAML. TLS is disabled unless `spec` has a `tls` field.

@@ -46,11 +46,12 @@ const GUIDE_TESTS: [&str; 6] = [
 ];
 
 /// The registrator's tests select a block by its page and a text, instead of by its section.
-const DOCKER_BLOCKS: [(&str, &str); 5] = [
+const DOCKER_BLOCKS: [(&str, &str); 6] = [
     ("clients/service-discovery#", "docker run -d --name=registrator"),
     ("clients/service-discovery#", "--scale"),
     ("guides/registrator#", "docker run -d --name=registrator"),
     ("guides/registrator#", "-dry-run"),
+    ("guides/registrator#", "unclaimed:"),
     ("guides/registrator-sidecar#", "docker compose up --wait"),
 ];
 

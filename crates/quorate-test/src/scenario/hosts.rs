@@ -1,6 +1,6 @@
 //! How the scenario operates a cluster on hosts: from a workstation, without root.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, path::PathBuf};
 
 use quorate_plan::status::MemberStatus;
 
@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     etcd::wait_until,
-    hosts::{Hosts, MEMBERS, etcds, number, succeeded},
-    tree,
+    hosts::{Hosts, MEMBERS, etcds, number},
+    workstation,
 };
 
 pub const HOSTS: usize = 5;
@@ -26,15 +26,7 @@ impl Platform for Hosts {
     }
 
     fn program(&self) -> PathBuf {
-        let (home, workstation) = (self.temp_dir.path(), tree::path("scripts/workstation"));
-        let program = home.join("workstation-quorate");
-        if !program.exists() {
-            let script = format!("#!/bin/sh\nexec {workstation:?} {home:?} {:?} \"$@\"\n", self.quorate);
-            // A file that this process writes cannot be executed while another thread's child still has it open.
-            let write = r#"printf %s "$0" >"$1"; chmod +x "$1""#;
-            succeeded(Command::new("sh").args(["-ec", write, &script]).arg(&program).output().unwrap());
-        }
-        program
+        workstation::wrap(&self.quorate, self.temp_dir.path(), self.temp_dir.path())
     }
 
     fn flags(&self, command: &str) -> Vec<String> {

@@ -50,7 +50,8 @@ impl Platform for Up {
     }
 
     fn lose(&mut self, members: &[&MemberStatus]) {
-        self.succeed(&["down"]);
+        let output = super::command(&*self, &["down"]);
+        assert!(output.status.success(), "{}", super::printed(&output));
         assert_eq!(self.join(), Some(0));
         members.iter().for_each(|member| self.delete_data(&member.name));
     }

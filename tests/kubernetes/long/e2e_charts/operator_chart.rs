@@ -70,8 +70,57 @@ fn follow_the_notes_and_the_guides(release: &Release) {
 
     terminal.new_shell();
     terminal.run("guides/teams#all-namespace-administrators");
+    let _crds =
+        ["ServiceMonitor", "PodMonitor", "PrometheusRule"].map(|kind| MonitoringCrd::create(&home, kind));
+    terminal.run("guides/monitoring#with-the-prometheus-operator");
+    let created =
+        terminal.sh("kubectl get servicemonitors,podmonitors,prometheusrules -n quorate-system -o name");
+    assert!(
+        ["servicemonitor.", "podmonitor.", "prometheusrule."].iter().all(|kind| created.contains(kind)),
+        "{created}"
+    );
     terminal.step(UNINSTALL, "helm uninstall");
     terminal.step(UPGRADE, "kubectl apply");
     terminal.step(UNINSTALL, "kubectl delete -f");
     home.must(&["get", "etcdcluster/demo"], "");
+
+    terminal.step(UPGRADE, "kubectl apply");
+    home.must(&["delete", "etcdcluster/demo", "--cascade=foreground", TIMEOUT_FLAG], "");
+    // Deleting the CRDs must not take any other cluster along.
+    let left = || home.must(&["get", "etcdclusters,etcdmembers", "--all-namespaces", "--output=name"], "");
+    crate::adoption::until("no cluster is left", left, |names| names.trim().is_empty());
+    terminal.step(UNINSTALL, "kubectl delete -f");
+    terminal.step(UNINSTALL, "kubectl delete crd");
+    assert!(!home.must(&["get", "crds", "--output=name"], "").contains("quorate.dev"));
+}
+
+/// Stands for a CRD of the Prometheus Operator until it is dropped.
+struct MonitoringCrd<'a>(&'a Namespace, String);
+
+impl<'a> MonitoringCrd<'a> {
+    fn create(kubectl: &'a Namespace, kind: &str) -> Self {
+        let plural = format!("{}s", kind.to_lowercase());
+        let name = format!("{plural}.monitoring.coreos.com");
+        let schema = serde_json::json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
+        let crd = serde_json::json!({
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": name},
+            "spec": {
+                "group": "monitoring.coreos.com",
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
+            },
+        });
+        kubectl.must(&["create", "--filename", "-"], &crd.to_string());
+        kubectl.eventually(&["get", &name]);
+        Self(kubectl, name)
+    }
+}
+
+impl Drop for MonitoringCrd<'_> {
+    fn drop(&mut self) {
+        self.0.run(&["delete", "crd", &self.1, TIMEOUT_FLAG], "");
+    }
 }

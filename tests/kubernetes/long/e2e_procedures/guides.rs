@@ -3,10 +3,15 @@
 use std::fs;
 
 use etcd_client::Client;
+use quorate_plan::version::Minor;
 use quorate_test::{
+    clients::credentials,
+    etcd::binary,
+    guide::Guide,
     kubectl::TIMEOUT_FLAG,
     kubernetes::{namespace::secret, reader::Reader},
     load::connect_with,
+    up::Up,
 };
 
 use crate::adoption::until;
@@ -22,6 +27,14 @@ fn a_namespace_administrator_follows_the_guides_for_a_month() {
     reader.page("backup", backup);
     reader
         .page("apisix", |reader| reader.sees("clients/apisix#keep-logins-valid-across-restarts", "created"));
+    reader.page("cilium", cilium);
+    reader.page("gitops", |reader| {
+        reader
+            .terminal
+            .set("argocd", reader.home.kubectl.name())
+            .sh("kubectl create configmap argocd-cm -n argocd");
+        reader.sees("guides/gitops#argo-cd", "patched");
+    });
     reader.page("configure", configure);
     reader.page("undo", undo);
     reader.page("restore in place", restore_in_place);
@@ -84,6 +97,22 @@ fn backup(reader: &Reader) {
     reader.terminal.set("TIME", "latest").step(KEEP, "backup release");
 }
 
+/// Local mode stands for the hosts, because its cluster directory has the same files for users.
+fn cilium(Reader { home, terminal, .. }: &Reader) {
+    let mut up = Up::prepare(&binary(Minor::V3_6), 3);
+    up.apply("", &Guide::read("cilium").users());
+    up.run();
+    up.wait_ready(3);
+    let files = ["etcd-client-ca.crt", "etcd-client.crt", "etcd-client.key"];
+    let dir = credentials(&up, "cilium");
+    until("the user has its files", || files.iter().all(|name| dir.join(name).exists()), |found| *found);
+    let code = terminal
+        .set("kube-system", home.kubectl.name())
+        .code("clients/cilium#connect-cilium", "kubectl create");
+    terminal.sh(&format!("(cd '{}'\n{code})", up.dir().display()));
+    assert_eq!(secret(home, "cilium-etcd-secrets").unwrap().len(), files.len());
+}
+
 fn configure(reader: &Reader) {
     const CHANGE: &str = "guides/configure#change-an-etcd-option";
     let before = reader.home.pod_uids();
@@ -93,9 +122,13 @@ fn configure(reader: &Reader) {
 }
 
 fn undo(reader: &Reader) {
+    const UNDO: &str = "guides/undo#restore-a-prefix";
     let good = put(reader, "good");
     put(reader, "mistake");
-    reader.terminal.set("GOOD_REVISION", &good.to_string()).run("guides/undo#restore-a-prefix");
+    // tests/hosts/long/hosts/procedures.rs runs the watch.
+    reader.terminal.set("GOOD_REVISION", &good.to_string()).code(UNDO, "etcdctl watch");
+    reader.terminal.step(UNDO, "$ quorate diff");
+    reader.terminal.step(UNDO, "$ quorate restore");
     assert_eq!(get(reader), "good");
 }
 

@@ -9,15 +9,15 @@ use quorate_test::{
 
 #[test]
 fn plain_text_without_authentication() {
-    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: false, auth: false });
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: false, auth: false });
 }
 
 #[test]
 fn tls_with_authentication() {
-    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: true, auth: true });
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: true, auth: true });
 }
 
 #[test]
 fn tls_without_authentication() {
-    run(&mut Up::prepare(&binary(Minor::V3_6), 3), Setup { tls: true, auth: false });
+    run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: true, auth: false });
 }

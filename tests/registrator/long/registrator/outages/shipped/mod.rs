@@ -127,6 +127,20 @@ fn the_socket_proxy_fails_no_request_and_survives_a_restart_of_docker() {
 }
 
 #[test]
+fn the_guide_lists_a_key_that_the_fork_left_behind() {
+    on_private_host(|docker| {
+        let (stage, shell, _exporter) = plain_host(docker);
+        let key = "/registrator/web/4f66ad9a0b2e:gone:80";
+        stage.put(key, &format!("{ADDRESS}:1"));
+        let start = page("docs/getting-started/registrator.md").block(DOCKER_RUN).replace("\\\n", "");
+        shell.run(start.lines().next().unwrap());
+        let list = page("docs/guides/registrator.md").block("unclaimed:");
+        let listed = until_ok(|| output(&mut shell.command(&list)));
+        assert!(listed.contains(key), "{listed}");
+    });
+}
+
+#[test]
 fn the_dns_example_fails_no_request() {
     on_private_host(|docker| {
         let (_stage, mut shell, _exporter) = plain_host(docker);
