@@ -19,49 +19,54 @@ use super::{
 
 /// Creates and locks the cluster directory, and returns the cluster record with the manifest's spec. `etcd` has the
 /// binaries from `--etcd`.
-#[expect(clippy::disallowed_methods, reason = "the step that needs etcd reports an unusable binary")]
 pub(super) async fn open(
     dir: &ClusterDir,
-    (text, manifest): &(String, Manifest),
+    desired @ (text, manifest): &(String, Manifest),
     file: Option<&Path>,
     etcd: &[PathBuf],
 ) -> Result<(Lock, RecordFile), CommandError> {
-    let named = file.map_or_else(|| dir.manifest(), Path::to_owned);
-    check_owner(dir)?;
-    if !files::exists(&dir.record())? {
-        manifest::check_new(text, manifest, &named)?;
-    }
+    let offered = check(dir, desired, file, etcd).await?;
     std::fs::create_dir_all(dir.root())
         .map_err(|source| CommandError::failed(files::FileError::io("creating", dir.root(), source)))?;
     let lock = Lock::take(dir)?;
-    let mut offered = Binaries::default();
-    if manifest.spec.version.is_none() && manifest.spec.join().is_none() && formed_record(dir).is_none() {
-        offered = Binaries::find(etcd).await.unwrap_or_default();
-    }
     let record = setup::prepare_with(dir, manifest, defaults_among(offered.versions()))?;
     let record = accept(dir, record, text, manifest, file)?;
-    manifest::warn(&record.name, &record.spec, &named);
+    manifest::warn(&record.name, &record.spec, file.unwrap_or(&dir.manifest()));
     Ok((lock, record))
 }
 
 /// Makes the checks of [`open`] and returns the same record, without changing anything.
-#[expect(clippy::disallowed_methods, reason = "the step that needs etcd reports an unusable binary")]
 pub(super) async fn preview(
     dir: &ClusterDir,
-    (text, manifest): &(String, Manifest),
+    desired @ (text, manifest): &(String, Manifest),
     file: Option<&Path>,
     etcd: &[PathBuf],
 ) -> Result<RecordFile, CommandError> {
+    let offered = check(dir, desired, file, etcd).await?;
     // A running `up` takes over restored data, but no other manifest.
     if file.is_some() && Lock::is_held(dir) {
         Lock::take(dir)?;
     }
-    if let Some(record) = files::read_yaml(&dir.record())? {
-        return updated(dir, record, text, manifest, file);
+    let new = || RecordFile::new(manifest, defaults_among(offered.versions()));
+    updated(dir, files::read_yaml(&dir.record())?.unwrap_or_else(new), text, manifest, file)
+}
+
+/// Makes the checks that need no lock. Returns the binaries among which a new cluster chooses its etcd version.
+#[expect(clippy::disallowed_methods, reason = "the step that needs etcd reports an unusable binary")]
+async fn check(
+    dir: &ClusterDir,
+    (text, manifest): &(String, Manifest),
+    file: Option<&Path>,
+    etcd: &[PathBuf],
+) -> Result<Binaries, CommandError> {
+    check_owner(dir)?;
+    if !files::exists(&dir.record())? {
+        manifest::check_new(text, manifest, file.unwrap_or(&dir.manifest()))?;
     }
-    manifest::check_new(text, manifest, file.unwrap_or(&dir.manifest()))?;
-    let offered = Binaries::find(etcd).await.unwrap_or_default();
-    Ok(RecordFile::new(manifest, defaults_among(offered.versions())))
+    if manifest.spec.version.is_some() || manifest.spec.join().is_some() || formed_record(dir).is_some() {
+        return Ok(Binaries::default());
+    }
+    Ok(Binaries::find(etcd).await.unwrap_or_default())
 }
 
 /// Refuses to create data as root in the cluster of an ordinary user.

@@ -25,7 +25,9 @@ use crate::commands::{
     client::{
         Client,
         local::check_running,
-        restorer::{AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, note_unusable, serves_clients},
+        restorer::{
+            AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, check_not_paused, note_unusable, serves_clients,
+        },
         wait,
     },
     cluster_dir,
@@ -104,6 +106,7 @@ impl Restorer for LocalRestorer<'_> {
         let Data::Ready(origin) = data else { return Ok(()) };
         let record = cluster_dir::preview(&self.dir, &self.desired, self.file, &self.args.etcd).await?;
         cluster(&self.dir, &record, self.args).check_binaries().await?;
+        check_not_paused(record.spec.paused)?;
         preview::print(&origin, (record.record.cluster_id, last_revision(&self.dir)))
     }
 

@@ -1,11 +1,12 @@
 //! What `quorate restore --dry-run` prints for a whole cluster. On Kubernetes, a Pod that has the store does the work.
 
 use quorate_api::BackupSource;
-use quorate_backup::Origin;
+use quorate_backup::{Origin, RestoreError, credentials_pod::select_in_pod, pod};
+use quorate_member::guard::is_refusal;
 use quorate_plan::{ClusterId, EtcdVersion};
 use serde::{Deserialize, Serialize};
 
-use super::restore::{print_notes, select};
+use super::restore::{print_notes, request};
 use crate::commands::exit::CommandError;
 
 /// The subcommand of `quorate backup` that the Pod runs.
@@ -25,8 +26,16 @@ pub struct Query {
 /// Runs `quorate backup preview`.
 pub async fn in_pod(query: &str) -> Result<(), CommandError> {
     let Query { source, own, version, current } = serde_json::from_str(query)?;
-    let origin = select(&source, &own, version, current).await?;
-    print(&origin.ok_or_else(|| CommandError::failed("no backups found"))?, current)
+    let (source, selection) = request(&source, &own, version, current)?;
+    let origin = select_in_pod(&source, &selection).await.map_err(|error| as_in_guard(&error))?;
+    let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
+    let keys = pod::identities().map_err(|error| as_in_guard(&error))?;
+    print(&origin.unlock(keys).await.map_err(|error| as_in_guard(&RestoreError::from(error)))?, current)
+}
+
+/// Gives an error the exit code of the real restore, in which the guard decides what is refused.
+fn as_in_guard(error: &(dyn std::error::Error + 'static)) -> CommandError {
+    if is_refusal(error) { CommandError::refused(&[error]) } else { CommandError::failed(error) }
 }
 
 /// Prints what a restore of `origin` would do to the cluster with this ID and revision.

@@ -27,6 +27,16 @@ pub(in crate::commands) fn serves_clients(status: &ClusterStatus) -> bool {
         && !matches!(status.reason(ConditionType::AuthReady), Some(Reason::Changing | Reason::NotRead))
 }
 
+/// Fails if the cluster is paused, because the planner then creates no member for the new data.
+pub(in crate::commands) fn check_not_paused(is_paused: bool) -> Result<(), CommandError> {
+    match is_paused {
+        true => Err(CommandError::failed(
+            "cannot replace the data: the cluster is paused; remove spec.paused first",
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Replaces the data of one cluster.
 pub(in crate::commands) trait Restorer {
     /// Data that can replace the cluster's data.

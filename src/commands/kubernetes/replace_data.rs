@@ -27,7 +27,10 @@ use super::{POLL_INTERVAL, operator::OperatorWatch, store::preview_restore};
 use crate::commands::{
     ClusterArgs,
     backup::identity::check_for_pod,
-    client::restorer::{Restorer, Subject},
+    client::{
+        restorer::{Restorer, Subject, check_not_paused},
+        wait::not_in_effect,
+    },
     exit::{self, CommandError, ExitCode},
     progress::Progress,
     timeout::{Deadline, poll_until},
@@ -53,6 +56,7 @@ impl KubernetesRestorer {
         // Check before the prompt. The status of a stopped operator is also no basis for a recovery.
         let mut operator = OperatorWatch::new();
         operator.before_request(&server, true).await?;
+        check_not_paused(is_paused(&cluster))?;
         Ok(Self { server, cluster, status, operator })
     }
 
@@ -66,6 +70,7 @@ impl KubernetesRestorer {
         poll_until(deadline, POLL_INTERVAL, async || {
             let now = self.server.cluster(Some(&self.cluster.name_any())).await?;
             let stage = replace_data::stage(&request.asked, &self.cluster, &now)?;
+            let is_held = is_paused(&now);
             let status = now.status.unwrap_or_default().released;
             let operation = status.operation.as_ref();
             let reason = match stage {
@@ -78,8 +83,8 @@ impl KubernetesRestorer {
                     }
                     return Ok(ControlFlow::Continue(reason));
                 }
-                Stage::InProgress if now.spec.get("paused").and_then(Value::as_bool) == Some(true) => {
-                    "the EtcdCluster is paused: the request waits until spec.paused is unset"
+                Stage::InProgress if is_held && status.cluster_id == self.status.cluster_id => {
+                    return Err(not_in_effect("the cluster is paused; remove spec.paused"));
                 }
                 Stage::InProgress => operation.map_or("", |operation| &operation.reason),
             };
@@ -198,6 +203,10 @@ impl Restorer for KubernetesRestorer {
         announce_restore(&self.server, &restored, &request.from.store, &exit::warn).await;
         exit::print(&self.summary(&request.from, &status))
     }
+}
+
+fn is_paused(cluster: &Cluster) -> bool {
+    cluster.spec.get("paused").and_then(Value::as_bool) == Some(true)
 }
 
 /// Describes a restore for the prompt.

@@ -94,11 +94,7 @@ pub(super) async fn preview_restore(
     };
     let arguments = &["backup".to_owned(), preview::VERB.to_owned(), serde_json::to_string(&query)?];
     let task = StoreTask::Run { verb: preview::VERB, arguments, identity: identity.as_ref(), status: None };
-    relay(server, cluster, task, &store, Format::Table, deadline).await.map_err(|error| match error.code {
-        // The operator refuses a request for a backup that does not exist.
-        ExitCode::NotFound => CommandError::new(ExitCode::Refused, error.to_string()),
-        _ => error,
-    })
+    relay(server, cluster, task, &store, Format::Table, deadline).await
 }
 
 async fn relay(

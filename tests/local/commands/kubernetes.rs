@@ -142,3 +142,24 @@ fn explain_and_recover_show_the_decision_of_the_operator() {
         &["demo-a (revision 40)", "demo-b (no data)", "this is 10 revisions AHEAD of the member"],
     );
 }
+
+#[test]
+fn the_pod_of_a_dry_run_refuses_what_the_guard_refuses() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["data/member/wal", "data/member/snap", "empty"] {
+        fs::create_dir_all(dir.path().join(name)).unwrap();
+    }
+    fs::write(dir.path().join("data/member/snap/db"), "damaged").unwrap();
+    for (source, expected) in [
+        ("data/member/snap/db", "not a complete snapshot"),
+        ("data", "a single point in time"),
+        ("empty", "empty"),
+    ] {
+        let source = json!({"store": {"url": dir.path().join(source)}, "at": "7"});
+        let query = json!({"source": source, "own": "prod/demo", "current": [null, null]}).to_string();
+        assert_contains_all(
+            &assert_exit_code(&command(&["backup", "preview", &query], None), 3),
+            &[expected],
+        );
+    }
+}

@@ -121,7 +121,7 @@ async fn former_members(assignment: &Assignment) -> Vec<Report> {
 }
 
 /// Returns whether a restore cannot succeed until the request or the store is changed.
-fn is_refusal(error: &(dyn Error + 'static)) -> bool {
+pub fn is_refusal(error: &(dyn Error + 'static)) -> bool {
     let restore = match error.downcast_ref() {
         Some(SelectError::Refused(..)) => return true,
         Some(SelectError::Restore(error)) => Some(error),
