@@ -373,7 +373,9 @@ impl<P: Platform> Engine<P> {
                 outcomes.push(Outcome { step: step.clone(), error: None, is_deferred: false });
                 continue;
             };
-            self.trials.record_failure(step, error.to_string());
+            let is_rejected = matches!(&error, StepError::Platform(cause)
+                if cause.downcast_ref::<P::Error>().is_some_and(P::rejects_authority));
+            self.trials.record_failure(step, error.to_string(), is_rejected);
             self.metrics.step(step.kind(), error.result());
             outcomes.push(self.report_failure(step, &error));
             return (outcomes, error.pause());

@@ -169,6 +169,10 @@ pub trait Platform {
     fn add_authority(&self, side: Side) -> impl Future<Output = Result<(), Self::Error>>;
     /// Makes a CA the signer of new certificates.
     fn use_authority(&self, side: Side, id: &AuthorityId) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Returns whether an error of [`Self::use_authority`] says that etcd has rejected a certificate from that CA.
+    fn rejects_authority(_error: &Self::Error) -> bool {
+        false
+    }
     /// Removes a CA that is not the signer.
     fn drop_authority(&self, side: Side, id: &AuthorityId) -> impl Future<Output = Result<(), Self::Error>>;
     /// Records whether clients are being drained from a member.

@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_plan::{
-    Change, Incarnation, MemberName, Ruling, Sides, Step, Trial, TrialError, World, apply_rules,
+    Change, Incarnation, MemberName, Ruling, Side, Sides, Step, Trial, TrialError, World, apply_rules,
+    transport::AuthorityId,
 };
 use tokio::time::{Instant, timeout};
 
@@ -25,7 +26,17 @@ const SWITCH_INTERVAL: Duration = Duration::from_secs(15);
 #[derive(Default)]
 pub(super) struct Trials {
     recent: Vec<Recent>,
-    failed_switch: Sides<Option<(Instant, String)>>,
+    failed_switch: Sides<Option<FailedSwitch>>,
+}
+
+/// The last failed attempt to switch to a new CA.
+struct FailedSwitch {
+    at: Instant,
+    id: AuthorityId,
+    error: String,
+    /// How many attempts in a row etcd has rejected. One is no proof, because a member that stops also closes its
+    /// connections.
+    rejections: u8,
 }
 
 struct Recent {
@@ -37,9 +48,26 @@ struct Recent {
 
 impl Trials {
     /// Remembers a failed step if it includes a trial.
-    pub(super) fn record_failure(&mut self, step: &Step, error: String) {
-        if let Step::UseAuthority { side, .. } = step {
-            *self.failed_switch.get_mut(*side) = Some((Instant::now(), error));
+    pub(super) fn record_failure(&mut self, step: &Step, error: String, is_rejected: bool) {
+        if let Step::UseAuthority { side, id } = step {
+            let last = self.failed_switch.get_mut(*side);
+            let before = last.as_ref().filter(|last| last.id == *id).map_or(0, |last| last.rejections);
+            let rejections = if is_rejected { before.saturating_add(1) } else { 0 };
+            *last = Some(FailedSwitch { at: Instant::now(), id: id.clone(), error, rejections });
+        }
+    }
+
+    /// Adds the failed switches to `world`. A rejection stands during further attempts, until its CA is used or withdrawn.
+    fn report_switches(&mut self, world: &mut World) {
+        for side in Side::ALL {
+            let Some(failed) = self.failed_switch.get_mut(side) else { continue };
+            *world.failed_switch.get_mut(side) =
+                (failed.at.elapsed() < SWITCH_INTERVAL).then(|| failed.error.clone());
+            let change = world.desired.ca_changes.get(side).as_ref();
+            if change.is_none_or(|change| change.is_switched || change.issuer != failed.id) {
+                failed.rejections = 0;
+            }
+            world.desired.rejected.extend((failed.rejections > 1).then(|| failed.error.clone()));
         }
     }
 
@@ -55,10 +83,7 @@ impl Trials {
         world: &mut World,
         platform: &impl Platform,
     ) -> Option<(Timestamp, Ruling)> {
-        world.failed_switch = Sides::each(|side| {
-            let (at, error) = self.failed_switch.get(side).as_ref()?;
-            (at.elapsed() < SWITCH_INTERVAL).then(|| error.clone())
-        });
+        self.report_switches(world);
         self.recent.retain(|recent| {
             let member = find(world, &recent.trial.member);
             member.is_some_and(|member| recent.was_drained || member.draining.is_none())

@@ -120,6 +120,7 @@ pub fn none(size: i64) -> World {
             options: EtcdOptions::default(),
             tls: Sides::default(),
             awaited_credentials: None,
+            rejected: Vec::new(),
             ca_changes: Default::default(),
             client_plaintext: false,
             server_only: false,

@@ -39,6 +39,7 @@ pub fn restrict(world: &mut World) {
         Verdict::Defer => world.desired.server_only = false,
         Verdict::Refuse(reason) => {
             world.desired.server_only = false;
+            world.desired.rejected.push(reason.clone());
             world.desired.not_applied.push(format!("{reason}, so members require client certificates"));
         }
         Verdict::KeepVersion(reason) => {

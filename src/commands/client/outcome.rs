@@ -77,6 +77,8 @@ pub(in crate::commands) enum Goal<'a> {
     Users,
     /// The removal of a host, which is [pending](Poll::pending) while the cluster state lists the host.
     HostRemoval(&'a Baseline),
+    /// The start of the member on this host, which is no longer drained.
+    Undrain(&'a str),
 }
 
 impl Goal<'_> {
@@ -112,6 +114,9 @@ impl Goal<'_> {
                 members(rotated.iter().all(is_replaced) && is_idle(status), baseline, baseline.size)
             }
             Self::HostRemoval(baseline) => members(true, baseline, baseline.size),
+            Self::Undrain(host) => {
+                status.members.iter().all(|member| member.node != host || member.ready).into()
+            }
             Self::Spec { .. } if status.holds(ConditionType::Ready) => Outcome::Done,
             Self::Spec { baseline, is_partial, .. } => {
                 let is_applied = status.holds(ConditionType::SpecApplied)
@@ -137,7 +142,16 @@ impl Goal<'_> {
     /// Returns why the reconciler rejects this change.
     fn rejection(self, poll: &Poll) -> Option<String> {
         let concerns = |rejection: &&Rejection| match (self, rejection.kind()) {
-            (Self::Spec { .. }, Some(RejectionKind::Version | RejectionKind::Update))
+            (
+                Self::Spec { .. },
+                Some(RejectionKind::Version | RejectionKind::Update | RejectionKind::Setting),
+            )
+            | (
+                Self::Spec { .. }
+                | Self::HostRemoval(_)
+                | Self::Request(Request::Scale(_) | Request::Replace(_), _),
+                Some(RejectionKind::NewMember),
+            )
             | (Self::Request(Request::RotateCertificates, _), Some(RejectionKind::Update)) => true,
             (Self::Request(Request::Restart(_), receipt), Some(RejectionKind::Restart)) => {
                 rejection.member.as_ref().is_some_and(|name| restarts(receipt, name))

@@ -8,7 +8,10 @@ use quorate_hosts::hosts::admin::Admin;
 use super::HostArgs;
 use crate::commands::{
     Dir,
-    client::hosts::{until, until_observed},
+    client::{
+        hosts::{until_observed, until_reached},
+        outcome::Goal,
+    },
     exit::{self, CommandError},
     timeout::{AlwaysWaits, duration},
 };
@@ -52,8 +55,5 @@ pub(super) async fn undrain(
     admin.undrain(name).await?;
     exit::print(&format!("host {name} is no longer drained\n"))?;
     let Some(deadline) = wait.deadline() else { return Ok(()) };
-    until(admin, deadline, |_, status| {
-        status.members.iter().all(|member| member.node != *name || member.ready)
-    })
-    .await
+    until_reached(admin, deadline, Goal::Undrain(name), |_| false).await
 }

@@ -102,6 +102,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
                 Source::of(Tls::requested_source(spec.tls.as_ref(), side), false, &[], &[])
             }),
             awaited_credentials: None,
+            rejected: Vec::new(),
             ca_changes: Default::default(),
             client_plaintext: Tls::client_plaintext(spec.tls.as_ref()),
             server_only,

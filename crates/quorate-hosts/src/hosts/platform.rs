@@ -419,6 +419,10 @@ impl Platform for &HostsPlatform {
         self.change_authorities(side, Authorities::appointing(id)).await
     }
 
+    fn rejects_authority(error: &HostsError) -> bool {
+        matches!(error, HostsError::Refused(_))
+    }
+
     async fn drop_authority(&self, side: Side, id: &AuthorityId) -> Result<()> {
         self.change_authorities(side, Authorities::without(id)).await
     }

@@ -8,10 +8,14 @@ use std::{
 };
 
 use jiff::Timestamp;
-use quorate_etcd::{Credentials, Endpoint, http::Http, tls_config};
+use quorate_etcd::{
+    Credentials, Endpoint,
+    http::{Http, HttpError},
+    tls_config,
+};
 use quorate_pki::Authorities;
 use quorate_plan::{
-    Side, Sides,
+    Side, Sides, TrialError,
     certificates::Certificates,
     transport::{AuthorityId, Listen},
 };
@@ -178,13 +182,14 @@ impl Members {
     }
 
     /// Tries a trusted CA before it issues any certificate that is used. The future certificate of each member on this
-    /// machine is verified, and presented to the running member `other`, or else to its own member.
+    /// machine is verified, and presented to the running member `other`, or else to its own member. The inner result
+    /// is that member's verdict.
     pub(crate) async fn try_authority(
         &self,
         side: Side,
         id: &AuthorityId,
         other: Option<&Endpoint>,
-    ) -> Result<(), TlsError> {
+    ) -> Result<Result<(), TrialError>, TlsError> {
         let issuer = tls::read_authority(&self.dir, side, id)?;
         let trusted = tls::read_authorities(&self.dir, side)?.bundle();
         for (dir, file) in readable_members(&self.dir)? {
@@ -202,15 +207,20 @@ impl Members {
                 Http::with(Credentials { peer: config.clone(), client: config, ..Credentials::default() });
             let endpoint = other.cloned().unwrap_or_else(|| site.endpoint(&file.transport));
             let url = if side == Side::Peer { endpoint.peer_url } else { endpoint.client_url };
-            http.get_as(side, &format!("{url}/version"), TRIAL_TIMEOUT).await.map_err(|error| {
-                TlsError::Authority(format!(
+            if let Err(error) = http.get_as(side, &format!("{url}/version"), TRIAL_TIMEOUT).await {
+                let cause = format!(
                     "etcd at {url} does not accept a trial certificate of {} from the new {side} CA {id}, so the \
                      members keep their certificates: {error}",
                     file.name
-                ))
-            })?;
+                );
+                // In TLS 1.3, a server rejects a client certificate by closing the established connection.
+                return Ok(Err(match error {
+                    HttpError::Lost(_) => TrialError::Rejected(cause),
+                    _ => TrialError::Unknown(cause),
+                }));
+            }
         }
-        Ok(())
+        Ok(Ok(()))
     }
 }
 

@@ -346,7 +346,8 @@ impl Platform for ProcessPlatform {
     }
 
     async fn use_authority(&self, side: Side, id: &AuthorityId) -> Result<(), ProcessError> {
-        self.members.try_authority(side, id, None).await?;
+        let verdict = self.members.try_authority(side, id, None).await?;
+        verdict.map_err(|error| TlsError::Authority(error.to_string()))?;
         Ok(tls::change_authorities(&self.dir, side, &Authorities::appointing(id))?)
     }
 

@@ -43,6 +43,7 @@ crate::released! {
         server_only: desired.options.is_server_only(),
         rotation_window: None,
         awaited_credentials: None,
+        rejected: Vec::new(),
         ca_changes: Default::default(),
     }
 }

@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Decision, Incarnation, WaitingOn, World,
+    Change, Decision, Incarnation, TrialError, WaitingOn, World,
     changes::{obstacles, stall, template, upgrade},
     named::named_enum,
-    view::view_of,
+    view::{View, view_of},
 };
 
 named_enum! {
@@ -21,6 +21,10 @@ named_enum! {
         Update,
         /// The requested restart of a member.
         Restart,
+        /// One setting, such as `serverOnly` or a new CA. Other updates proceed.
+        Setting,
+        /// The addition of a member, for a scale-out or as a successor.
+        NewMember,
     }
 }
 
@@ -28,7 +32,7 @@ named_enum! {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Rejection {
-    /// The kind of change: `Version`, `Update` or `Restart`.
+    /// The kind of change: `Version`, `Update`, `Restart`, `Setting` or `NewMember`.
     pub kind: String,
     /// The member to restart. Absent for the other kinds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,6 +52,7 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
     let new = |kind: RejectionKind, member, message| Rejection { kind: kind.to_string(), member, message };
     let mut all =
         Vec::from_iter(upgrade::refusal(world).map(|cause| new(RejectionKind::Version, None, cause)));
+    all.extend(world.desired.rejected.iter().map(|cause| new(RejectionKind::Setting, None, cause.clone())));
     let differs = |member: &Incarnation| template::difference(world, member).is_some();
     let is_unfit = !world.desired.unfit.is_empty() && world.incarnations.iter().any(differs);
     let mut update = is_unfit.then(|| world.desired.unfit.join("; "));
@@ -58,15 +63,42 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
     }
     // Any other operation, such as a replacement, may yet remove the cause.
     let is_stuck = matches!(decision.waiting_on(), Some(WaitingOn::Preparation | WaitingOn::Certificates));
-    for entry in view.voters.iter().filter(|_| is_stuck) {
-        let Some((member, cause)) = entry.incarnation.zip(obstacles::rejection(&view, entry)) else {
-            continue;
-        };
+    let unreadable = decision.waiting_on().and_then(|_| unreadable_data(&view));
+    for entry in &view.voters {
+        let cause = obstacles::rejection(&view, entry)
+            .filter(|_| is_stuck)
+            .or_else(|| unreadable.clone().filter(|_| obstacles::to_restart(&view, entry).is_some()));
+        let Some((member, cause)) = entry.incarnation.zip(cause) else { continue };
         if member.restart_due(now) {
             all.push(new(RejectionKind::Restart, Some(member.name.0.clone()), cause.clone()));
         }
         update = update.or(differs(member).then_some(cause));
     }
     all.extend(update.map(|cause| new(RejectionKind::Update, None, cause)));
+    all.extend(no_new_member(&view, decision).map(|cause| new(RejectionKind::NewMember, None, cause)));
     all
+}
+
+/// Describes a voter that holds up all planned restarts until an administrator repairs or replaces it.
+fn unreadable_data(view: &View<'_>) -> Option<String> {
+    let mut voters = view.voters.iter().filter_map(|entry| entry.incarnation);
+    let member = voters.find(|member| member.data.is_unreadable() && !member.replace_requested)?;
+    Some(format!("{} needs repair, because {}", member.name, member.data.risk()?))
+}
+
+/// Returns why no member can be added. A Pod without a node and a silent spare host prove nothing, because an autoscaler
+/// may add a node, and the host may return.
+fn no_new_member(view: &View<'_>, decision: &Decision) -> Option<String> {
+    let world = view.world;
+    let is_proven = match decision.waiting_on()? {
+        // Deleting a removed member frees its host.
+        WaitingOn::Room if world.assigns_hosts() && view.unlisted().next().is_none() => {
+            world.hosts.iter().all(|host| host.occupied || host.leaving)
+        }
+        WaitingOn::Preparation => world.trials.finished.iter().any(|trial| {
+            matches!((&trial.change, &trial.result), (Change::Replace(_), Err(TrialError::Rejected(_))))
+        }),
+        _ => false,
+    };
+    is_proven.then(|| decision.reason().to_owned())
 }

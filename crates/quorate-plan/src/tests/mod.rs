@@ -20,6 +20,7 @@ mod planned;
 mod platforms;
 mod preparing;
 mod properties;
+mod rejections;
 mod relocating;
 mod replacing;
 mod resources;

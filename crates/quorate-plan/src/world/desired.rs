@@ -70,6 +70,9 @@ pub struct Desired {
     /// One message for each setting that is known to keep members from serving. No rolling update runs while
     /// there are any.
     pub unfit: Vec<String>,
+    /// One message for each setting that is proven not to take effect, although all other changes proceed. A command
+    /// stops waiting for the spec.
+    pub rejected: Vec<String>,
 }
 
 impl Desired {

@@ -182,6 +182,7 @@ impl Model {
                 options: EtcdOptions::default(),
                 tls,
                 awaited_credentials: None,
+                rejected: Vec::new(),
                 ca_changes: Default::default(),
                 client_plaintext: false,
                 server_only: false,

@@ -22,8 +22,9 @@ fn poll(state: &str) -> Poll {
     let all =
         format!("{state} {} Available=True SpecApplied=True Degraded=False", unapplied.unwrap_or_default());
     let conditions: Vec<Value> = all.split(' ').filter_map(condition).collect();
-    let members = ["a", "b", "c"]
-        .map(|name| json!({"name": name, "role": "voter", "ready": value("down:") != Some(name)}));
+    let members = ["a", "b", "c"].map(
+        |name| json!({"name": name, "node": name, "role": "voter", "ready": value("down:") != Some(name)}),
+    );
     let status = json!({
         "size": 3, "members": members, "conditions": conditions,
         "readyMembers": 3 - i64::from(value("down:").is_some()),
@@ -91,6 +92,8 @@ fn a_wait_ends_with_the_outcome_of_its_own_change() {
         ("...... ...10", "down:a operation:Recover"),
         ("0.0.00 0.010", "spec:NotApplied"),
         ("0.0.00 01110", "spec:NotApplied rejected:Version"),
+        ("0.0.00 01110", "spec:NotApplied rejected:Setting"),
+        ("1111.. 1111.", "pending rejected:NewMember"),
         ("0.0.01 01110", "spec:NotApplied outdated step:Trust rejected:Update"),
         ("0.0.0. 0..10", "spec:RolloutStopped outdated step:Trust"),
         ("....1. ...1.", "pending rejected:Restart"),
@@ -119,4 +122,10 @@ fn the_end_of_a_migration_is_final() {
             "{state}"
         );
     }
+}
+
+#[test]
+fn the_end_of_a_drain_waits_only_for_its_own_member() {
+    let codes = ["down:b", "down:a", "down:a Paused=True"].map(|state| code(Goal::Undrain("a"), state));
+    assert_eq!(codes, ['0', '.', '1']);
 }

@@ -46,9 +46,8 @@ fn a_ca_either_works_or_reaches_no_member() {
     // Only etcd rejects a trusted CA for a critical extension that it does not know.
     let certificates = || [1, 2, 3].map(|host| hosts.sh(host, &format!("cat {MEMBERS}/*/tls/*/tls.crt")));
     let (unknown, issued) = (intermediate_ca("1.2.3.4=critical,ASN1:NULL"), certificates());
-    let output = hosts.command(&["up", "-f", &manifest(&hosts, unknown.path(), ""), "--timeout", "1"]);
-    assert_refused(&output, 5, "");
-    hosts.wait_for_message("does not accept a trial certificate");
+    let output = hosts.command(&["up", "-f", &manifest(&hosts, unknown.path(), ""), "--timeout", "300"]);
+    assert_refused(&output, 1, "does not accept a trial certificate");
     assert_eq!(certificates(), issued);
 
     succeeded(apply(&company, "etcd.corp.test"));

@@ -26,7 +26,7 @@ impl Agent {
                 .prepare_new(&template, bytes)
                 .map_err(|error| TrialError::Rejected(error.to_string()))?,
             Trial::Authority(side, id) => {
-                self.members.try_authority(side, &id, self.other_member().as_ref()).await?
+                self.members.try_authority(side, &id, self.other_member().as_ref()).await??
             }
         }
         Ok(())
