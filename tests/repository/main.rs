@@ -11,6 +11,7 @@
 mod checkout;
 mod directions;
 mod docs;
+mod exit_codes;
 mod features;
 mod images;
 mod layout;

@@ -3,8 +3,20 @@
 
 use quorate_test::{
     kubernetes::namespace::TestNamespace,
-    scenario::{Setup, run},
+    scenario::{Platform, Setup, exit_codes, run},
 };
+
+#[test]
+fn an_exit_code_tells_whether_the_change_is_in_effect() {
+    let mut namespace = TestNamespace::new("quorate-exit-codes");
+    Platform::create(&mut namespace, &["tls: {}"]);
+    exit_codes::run(&namespace, 'K', |line| {
+        if line == "@pause" {
+            namespace.apply("demo", "size: 3\ntls: {}\npaused: true");
+        }
+        None
+    });
+}
 
 #[test]
 fn plain_text_without_authentication() {

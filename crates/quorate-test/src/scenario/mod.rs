@@ -3,6 +3,7 @@
 //! Features that work alone can fail together, so each platform runs the scenario with every [`Setup`].
 
 pub mod client;
+pub mod exit_codes;
 pub mod hosts;
 pub mod inactive_peers;
 pub mod isolation;

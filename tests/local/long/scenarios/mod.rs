@@ -1,5 +1,6 @@
 //! The long suite `scenarios`.
 
+mod exit_codes;
 mod passwords;
 mod repair;
 mod scenario;
