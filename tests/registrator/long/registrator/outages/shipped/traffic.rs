@@ -51,15 +51,26 @@ pub fn consumers(dir: &Path, cluster: Option<&Up>) -> [Process; 2] {
         ),
     };
     let local = "global: {checkNewVersion: false, sendAnonymousUsage: false}\n\
+                 log: {level: DEBUG, filePath: traefik.log}\n\
                  entryPoints: {web: {address: '127.0.0.1:8000'}}\n";
     fs::write(dir.join("Corefile"), corefile).unwrap();
     fs::write(dir.join("traefik.yaml"), providers + local).unwrap();
-    fs::write(dir.join("routers.yaml"), guide.block("web@etcd")).unwrap();
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+    fs::write(dir.join("default.crt"), certificate.pem()).unwrap();
+    fs::write(dir.join("default.key"), key.serialize_pem()).unwrap();
+    let dynamic = ["web@etcd", "defaultCertificate"].map(|text| guide.block(text)).join("\n");
+    fs::write(dir.join("routers.yaml"), dynamic.replace("/etc/traefik/", "")).unwrap();
     [(find("coredns").unwrap(), "-conf=Corefile"), (tree::tool("traefik"), "--configFile=traefik.yaml")].map(
         |(program, flag)| {
             Process::start(Command::new(program).current_dir(dir).arg(flag), dir.join("consumers.log"))
         },
     )
+}
+
+/// Returns how many RSA keys Traefik has generated. On a busy machine, each delays a change by seconds.
+pub fn generated_keys(dir: &Path) -> usize {
+    fs::read_to_string(dir.join("traefik.log")).unwrap().matches("No default certificate").count()
 }
 
 /// Sends up to 20 requests a second on each route during a deployment. Each must reach a container, and both
