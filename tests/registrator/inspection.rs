@@ -10,6 +10,7 @@ use quorate_test::{
         eventually,
     },
 };
+use rustix::process::Signal;
 
 use crate::lifecycle::{Fixture, PREFIX, key};
 
@@ -157,4 +158,42 @@ async fn events_remove_the_keys_when_docker_no_longer_responds() {
     stage.engine.serve();
     stage.expect(&["reloads", "stops"]).await;
     eventually("the registrator is ready again", || is_ready(200)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_signal_removes_the_keys_while_a_sync_hangs() {
+    let stage = Fixture::new().await.serving(&["web"], &["-deregister-on-stop", "-lease-ttl=3600"]).await;
+    let watcher = stage.registry.watch(PREFIX).await;
+    let inspected = stage.engine.requests()["inspect"];
+    // One sync finds all these containers, and their inspections take minutes to time out.
+    let registrator = stage.registrator.as_ref().unwrap();
+    registrator.signal(Signal::STOP);
+    for number in 0..400 {
+        let stuck = Run::new(&format!("stuck{number}"), 8000);
+        stage.engine.fail_inspect(&stuck.id, Some(InspectFailure::Hangs));
+        stage.engine.put(&stuck);
+    }
+    let streams = stage.engine.streams();
+    stage.engine.close_streams();
+    registrator.signal(Signal::CONT);
+    eventually("the events are subscribed again", async || stage.engine.streams() > streams).await;
+    eventually("the sync hangs", async || stage.engine.requests()["inspect"] >= inspected + 8).await;
+    stage.engine.emit("kill", &id_of("web"), &[("signal", "15")]);
+    eventually("the key is removed", async || watcher.deleted() == [key("web")]).await;
+    assert!(stage.engine.requests()["inspect"] < inspected + 400, "the sync has ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_signal_does_not_overtake_the_start_of_a_replacement() {
+    let stage = Fixture::new().await.serving(&["old"], &["-deregister-on-stop", "-lease-ttl=3600"]).await;
+    eventually("the events are subscribed", async || stage.engine.streams() > 0).await;
+    let (first, registrator) = (stage.registry.revision().await, stage.registrator.as_ref().unwrap());
+    // The first event starts a sync, so that the other two are handled together.
+    registrator.signal(Signal::STOP);
+    stage.engine.emit("update", &id_of("old"), &[]);
+    stage.engine.run(&Run::new("new", 8081));
+    stage.engine.emit("kill", &id_of("old"), &[("signal", "15")]);
+    registrator.signal(Signal::CONT);
+    stage.expect(&["new"]).await;
+    assert!(!stage.registry.counts_since(PREFIX, first).await.contains(&0));
 }

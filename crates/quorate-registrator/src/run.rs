@@ -85,11 +85,11 @@ pub async fn run(
     let mut writer = Writer::for_engine(&settings, &options, source, run_updates, metrics.clone());
     let (event_sender, events) = mpsc::unbounded_channel();
     let listening = listen(engine.clone(), event_sender, metrics.clone());
-    let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, desired, runs);
+    let sync_loop = SyncLoop::new(settings.clone(), engine, containers, metrics, desired, runs, events);
     let following = async {
         tokio::select! {
             error = listening => RunError::from(error),
-            () = sync_loop.run(events) => RunError::WriterEnded,
+            () = sync_loop.run() => RunError::WriterEnded,
         }
     };
     tokio::pin!(following);

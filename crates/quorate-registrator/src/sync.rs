@@ -42,6 +42,10 @@ const SECOND_LIST_DELAY: Duration = Duration::from_millis(500);
 /// How long after a container's stop timeout a Docker outage still counts as part of the same shutdown.
 const SHUTDOWN_MARGIN_MS: u64 = 15_000;
 
+/// How long the removal of a stopping container's keys may wait for Docker, whose reply may register the
+/// container's replacement. The wait uses up the container's drain time.
+const MAX_STOP_DELAY: Duration = Duration::from_secs(5);
+
 /// The state of the sync loop.
 pub(super) struct SyncLoop {
     containers: TrackedContainers,
@@ -50,6 +54,11 @@ pub(super) struct SyncLoop {
     desired: watch::Sender<Option<Arc<Entries>>>,
     runs: watch::Sender<Vec<u64>>,
     started: Instant,
+    events: mpsc::UnboundedReceiver<Event>,
+    /// The events that were received for the next sync.
+    backlog: Vec<Event>,
+    /// When the received stop signals take effect even if Docker has not replied.
+    stops_due: Option<Instant>,
     /// The containers to inspect in the next sync.
     marked: BTreeSet<String>,
     /// The exit codes from the events of the current sync, by container ID.
@@ -82,6 +91,7 @@ impl SyncLoop {
         metrics: Metrics,
         desired: watch::Sender<Option<Arc<Entries>>>,
         runs: watch::Sender<Vec<u64>>,
+        events: mpsc::UnboundedReceiver<Event>,
     ) -> Self {
         Self {
             is_local: settings.rules.forced_ip().is_none() && host::is_local(containers.host()),
@@ -91,6 +101,9 @@ impl SyncLoop {
             desired,
             runs,
             started: Instant::now(),
+            events,
+            backlog: Vec::new(),
+            stops_due: None,
             marked: BTreeSet::new(),
             exits: BTreeMap::new(),
             signaled: BTreeMap::new(),
@@ -105,7 +118,7 @@ impl SyncLoop {
     }
 
     /// Runs until the event channel is closed.
-    pub(super) async fn run(mut self, mut events: mpsc::UnboundedReceiver<Event>) {
+    pub(super) async fn run(mut self) {
         tracing::info!("Listening for Docker events ...");
         let mut full = Instant::now();
         let mut first = true;
@@ -113,15 +126,21 @@ impl SyncLoop {
             let at = |millis| self.started + Duration::from_millis(millis);
             let planned = [self.containers.next_expiry().map(at), self.failed_inspections.due().map(at)];
             let next = planned.into_iter().flatten().fold(full, Instant::min);
-            let mut subscribed = false;
-            tokio::select! {
-                event = events.recv() => match event {
-                    None => return,
-                    Some(event) => subscribed |= self.handle_event(event),
-                },
-                () = sleep_until(next) => {}
+            if self.backlog.is_empty() {
+                self.stops_due = None;
+                tokio::select! {
+                    event = self.events.recv() => match event {
+                        None => return,
+                        Some(event) => self.receive(event),
+                    },
+                    () = sleep_until(next) => {}
+                }
             }
-            while let Ok(event) = events.try_recv() {
+            while let Ok(event) = self.events.try_recv() {
+                self.receive(event);
+            }
+            let mut subscribed = false;
+            for event in std::mem::take(&mut self.backlog) {
                 subscribed |= self.handle_event(event);
             }
             if subscribed {
@@ -152,8 +171,37 @@ impl SyncLoop {
             self.runs.send_if_modified(|last| std::mem::replace(last, runs) != *last);
             let listed = list && list_ok;
             self.metrics.passed(listed);
-            if changed || listed {
+            if changed || listed || self.stops_due.is_some() {
                 self.publish();
+            }
+        }
+    }
+
+    /// Keeps an event for the next sync, because a reply that is on its way may be older than the event.
+    fn receive(&mut self, event: Event) {
+        if self.settings.on_stop && matches!(event, Event::Container(ContainerEvent::Signal(..))) {
+            self.stops_due.get_or_insert(Instant::now() + MAX_STOP_DELAY);
+        }
+        self.backlog.push(event);
+    }
+
+    /// Awaits Docker's reply, and applies the stop signals that cannot wait for it any longer.
+    async fn await_reply<T>(&mut self, mut request: impl Future<Output = T> + Unpin) -> T {
+        loop {
+            let due = self.stops_due;
+            tokio::select! {
+                reply = &mut request => return reply,
+                Some(event) = self.events.recv() => self.receive(event),
+                () = sleep_until(due.unwrap_or(self.started)), if due.is_some() => {
+                    let now = self.now();
+                    for event in &self.backlog {
+                        if let Event::Container(ContainerEvent::Signal(id, signal)) = event {
+                            self.containers.asked_to_stop(id, *signal, now);
+                        }
+                    }
+                    self.stops_due = None;
+                    self.publish();
+                }
             }
         }
     }
@@ -222,8 +270,10 @@ impl SyncLoop {
                     self.signaled.insert(id.clone(), deadline.saturating_add(SHUTDOWN_MARGIN_MS));
                 }
                 if self.settings.on_stop && self.containers.asked_to_stop(&id, signal, self.now()) {
-                    // The container's drain time has begun, so the removal does not wait for an inspection.
-                    self.publish();
+                    // The drain time has begun, so the removal waits only for a possible replacement.
+                    if self.marked.iter().all(|id| self.signaled.contains_key(id)) {
+                        self.publish();
+                    }
                     self.marked.insert(id);
                 }
             }
@@ -234,7 +284,8 @@ impl SyncLoop {
     /// Lists the containers and marks the new and changed ones for inspection. Returns whether listing
     /// succeeded.
     async fn list(&mut self, first: bool) -> bool {
-        let all = match self.engine.list().await {
+        let engine = self.engine.clone();
+        let all = match self.await_reply(Box::pin(engine.list())).await {
             Ok(all) => all,
             Err(error) => {
                 self.metrics.docker_error();
@@ -302,7 +353,8 @@ impl SyncLoop {
             if ids.is_empty() {
                 break;
             }
-            for (id, found) in inspect(&self.engine, ids).await {
+            let engine = self.engine.clone();
+            for (id, found) in self.await_reply(Box::pin(inspect(&engine, ids))).await {
                 changed |= self.record_inspection(id, found);
             }
             ids = self.containers.missing_owners();
