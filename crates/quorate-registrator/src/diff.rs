@@ -101,15 +101,16 @@ const MAX_BATCH_BYTES: usize = 512 * 1024;
 /// Deletes come first, then corrections, then new keys. A key that is only renamed is deleted last, so that its
 /// service is always registered.
 pub fn difference(desired: &Entries, seen: &Mirror, on_conflict: OnConflict) -> Difference {
-    plan(desired, seen, on_conflict, |_| false).0
+    plan(desired, seen, |_| on_conflict == OnConflict::Take, |_| false).0
 }
 
 /// Like [`difference`], but postpones the changes that etcd rejects, and returns them too. A key whose
-/// replacement is postponed stays only if it still leads to the right address.
+/// replacement is postponed stays only if it still leads to the right address. `may_take` selects the foreign
+/// keys to overwrite.
 pub(crate) fn plan(
     desired: &Entries,
     seen: &Mirror,
-    on_conflict: OnConflict,
+    may_take: impl Fn(&str) -> bool,
     is_rejected: impl Fn(&Change) -> bool,
 ) -> (Difference, BTreeSet<Change>) {
     let (mut conflicts, mut puts) = (Vec::new(), Vec::new());
@@ -120,8 +121,7 @@ pub(crate) fn plan(
             Some(current) if current.owner == Owner::Mine && current.value == *value => {}
             // Taking a key that already has the right value would only make its owner take it back.
             Some(current)
-                if current.owner == Owner::Foreign
-                    && (on_conflict == OnConflict::Keep || current.value == *value) =>
+                if current.owner == Owner::Foreign && (!may_take(key) || current.value == *value) =>
             {
                 conflicts.push(key.clone());
             }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{Task, Writer};
 use crate::{
     container::printable,
-    diff::{Change, Difference, Entries, Operation, Owner, applied, plan},
+    diff::{Change, Difference, Entries, OnConflict, Operation, Owner, applied, has_value, plan},
     etcd::{
         error::{CallError, Kind},
         ledger::records,
@@ -36,8 +36,10 @@ impl Writer {
         let mut has_written = false;
         loop {
             self.mirror.retain(|key, seen| seen.owner != Owner::Foreign || desired.contains_key(key));
+            self.record_held(desired);
+            let may_take = |key: &str| self.on_conflict == OnConflict::Take && !self.held.contains_key(key);
             let (found, postponed) =
-                plan(desired, &self.mirror, self.on_conflict, |change| self.rejected.contains_key(change));
+                plan(desired, &self.mirror, may_take, |change| self.rejected.contains_key(change));
             self.rejected.retain(|change, _| postponed.contains(change));
             self.log_conflicts(&found, desired);
             if found.batches.is_empty() {
@@ -51,6 +53,18 @@ impl Writer {
                 }
                 if !self.write_batch(batch, desired, &mut guard_failures).await? {
                     break;
+                }
+            }
+        }
+    }
+
+    /// Records the keys that must not be taken back, or two registrators would overwrite each other forever.
+    fn record_held(&mut self, desired: &Entries) {
+        if self.on_conflict == OnConflict::Take {
+            self.held.retain(|key, target| desired.get(key) == Some(&*target));
+            for (key, target) in desired {
+                if has_value(&self.mirror, key, &target.value) {
+                    self.held.insert(key.clone(), target.clone());
                 }
             }
         }
@@ -204,9 +218,13 @@ impl Writer {
                 );
                 continue;
             }
+            let advice = match self.on_conflict {
+                OnConflict::Keep => "use -on-conflict=take to overwrite the key",
+                OnConflict::Take => "restart the registrator to take the key back",
+            };
             tracing::warn!(
                 "conflict: {service} is not registered because another writer owns {key}; delete the key if \
-                 it is stale, set a different SERVICE_ID, or use -on-conflict=take to overwrite the key"
+                 it is stale, set a different SERVICE_ID, or {advice}"
             );
         }
         self.conflicts = now;

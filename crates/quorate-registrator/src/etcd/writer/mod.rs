@@ -97,6 +97,8 @@ pub struct Writer {
     /// The container and service of each written key, to log when the key is removed.
     labels: BTreeMap<Arc<str>, Arc<str>>,
     conflicts: BTreeSet<Arc<str>>,
+    /// With `-on-conflict=take`, the desired keys that this process has already held.
+    held: Entries,
     tasks: VecDeque<Task>,
     failures: Failures,
     short_lease: LastError,
@@ -154,6 +156,7 @@ impl Writer {
             unclaimed: BTreeMap::new(),
             labels: BTreeMap::new(),
             conflicts: BTreeSet::new(),
+            held: Entries::new(),
             tasks: VecDeque::new(),
             failures: Failures::default(),
             short_lease: LastError::default(),

@@ -180,6 +180,36 @@ fn a_key_that_two_registrators_want_gets_one_owner_and_one_warning() {
 }
 
 #[test]
+fn the_later_of_two_registrators_that_take_a_key_keeps_it() {
+    on_private_host(|docker| {
+        let stage = Stage::new(docker, &[]);
+        stage.docker.run_web("web", "-p 8080:80 -l SERVICE_ID=shared -l com.docker.compose.project=shop");
+        for ttl in [3600, 0] {
+            let expect = |ip: &str| {
+                stage.expect(PREFIX, &[(format!("{PREFIX}web/shared"), format!("{ip}:8080"))].into());
+            };
+            let flags = format!("-resync=1 -on-conflict=take -lease-ttl={ttl}");
+            let first = stage.start(ETCD, &flags);
+            expect(ADDRESS);
+            wait_for_readiness(true);
+            let second = stage.start(
+                ETCD,
+                &format!("{flags} -compose-project=shop -ip=10.9.17.202 -listen=127.0.0.1:8480"),
+            );
+            wait_for_log(&first, "to take the key back");
+            expect("10.9.17.202");
+            let before = stage.revision_of("/registrator/web/shared");
+            sleep(SECONDS(5));
+            assert_eq!(stage.revision_of("/registrator/web/shared"), before);
+            assert_eq!([&first, &second].map(|one| one.log().matches("conflict: ").count()), [1, 0]);
+            drop(second);
+            stage.runtime.block_on(stage.registry.delete("/registrator/web/shared"));
+            expect(ADDRESS);
+        }
+    });
+}
+
+#[test]
 fn a_sidecar_asks_for_no_permission_when_authentication_is_enabled() {
     on_private_host(|docker| {
         let mut stage = Stage::new(docker, &[]);
