@@ -94,10 +94,12 @@ impl Shell {
         self.wait_for_log(container, &[TAKEOVER, "added: "]);
     }
 
-    fn wait_for_log(&self, container: &str, any_of: &[&str]) {
+    /// Waits until a container has logged one of these texts since its last start.
+    pub fn wait_for_log(&self, container: &str, any_of: &[&str]) {
         until_ok(|| {
             let log = self.run(&format!("docker logs {container} 2>&1"));
-            equal(any_of.iter().any(|text| log.contains(text)), true).map_err(|_| log)
+            let last_run = log.rsplit("Using etcd adapter").next().unwrap();
+            equal(any_of.iter().any(|text| last_run.contains(text)), true).map_err(|_| log)
         });
     }
 
