@@ -65,6 +65,21 @@ fn check_compose(shell: &Shell, file: &str, services: &str, routes: &[Route]) {
     });
 }
 
+/// Restarts a Compose project while etcd is down, as happens if etcd is part of the project.
+fn check_restart(stage: &mut Stage, shell: &Shell, file: &str) {
+    let compose = format!("docker compose -f '{}'", tree::path(file).display());
+    let container = shell.run(&format!("{compose} ps -q registrator"));
+    stage.etcd.kill();
+    shell.run(&format!("{compose} restart"));
+    shell.wait_for_log(&container, &["Connecting to backend (1/infinity)"]);
+    stage.etcd.restart();
+    shell.wait_for_keys(&container);
+    until_ok(through_dns);
+    assert_eq!(stage.docker.run(&format!("inspect -f {{{{.RestartCount}}}} {container}")), "0");
+    let log = shell.run(&format!("docker logs {container} 2>&1"));
+    assert!(!log.contains(crate::succession::WAITING), "{log}");
+}
+
 #[test]
 fn the_tutorials_the_unit_and_the_compose_file_fail_no_request() {
     on_private_host(|docker| {
@@ -96,6 +111,7 @@ fn the_tutorials_the_unit_and_the_compose_file_fail_no_request() {
         drop(service);
 
         check_compose(&shell, "deploy/registrator/compose.yaml", "", &BOTH);
+        check_restart(&mut stage, &shell, "deploy/registrator/compose.yaml");
         wait_for_readiness(true);
         stage.docker.stop(Signal::TERM);
         let left = stage.read(PREFIX);
@@ -114,6 +130,7 @@ fn the_socket_proxy_fails_no_request_and_survives_a_restart_of_docker() {
         let entry_point = r#"["/program", "-W", "-f", "/haproxy.cfg"]"#;
         shell.import("tecnativa/docker-socket-proxy", Path::new("/usr/sbin/haproxy"), &copy, entry_point);
         check_compose(&shell, "deploy/registrator/compose.proxy.yaml", "", &BOTH);
+        check_restart(&mut stage, &shell, "deploy/registrator/compose.proxy.yaml");
 
         stage.docker.set_live_restore(true);
         stage.docker.stop(Signal::TERM);
@@ -143,10 +160,11 @@ fn the_guide_lists_a_key_that_the_fork_left_behind() {
 #[test]
 fn the_dns_example_fails_no_request() {
     on_private_host(|docker| {
-        let (_stage, mut shell, _exporter) = plain_host(docker);
+        let (mut stage, mut shell, _exporter) = plain_host(docker);
         shell.export("ETCD", ETCD);
         shell.import("coredns/coredns:1.12.0", &find("coredns").unwrap(), "", r#"["/program"]"#);
         check_compose(&shell, "examples/registrator/compose.yaml", "registrator", &[through_dns]);
+        check_restart(&mut stage, &shell, "examples/registrator/compose.yaml");
     });
 }
 
@@ -177,9 +195,11 @@ fn the_commands_for_tls_fail_no_request() {
 
         shell.run(START_APPLICATION);
         let _consumers = consumers(&shell.dir, Some(&up));
-        for guide in [discovery, page("docs/guides/registrator.md")] {
+        let [before, after] = [discovery, page("docs/guides/registrator.md")].map(|guide| {
             check_docker_run(&shell, &guide.settings(DOCKER_RUN, &up, "registrator"));
-        }
+            traffic::generated_keys(&shell.dir)
+        });
+        assert_eq!(before, after, "Traefik generates a key for each change");
     });
 }
 
@@ -243,6 +263,8 @@ fn each_of_two_sidecars_registers_only_its_own_project() {
                 });
             }
         };
+        expect([1, 1]);
+        in_new_shell("shop", "docker compose restart");
         expect([1, 1]);
         in_new_shell("shop", "docker compose run -d --no-deps --service-ports --name=one-off web");
         in_new_shell("shop", "docker compose up -d --force-recreate registrator");
