@@ -1890,7 +1890,7 @@ spec:
                   properties:
                     kind:
                       default: ""
-                      description: "The kind of change: `Version`, `Update` or `Restart`."
+                      description: "The kind of change: `Version`, `Update`, `Restart`, `Setting` or `NewMember`."
                       type: string
                     member:
                       description: The member to restart. Absent for the other kinds.
