@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
-use crate::messages::{Add, Added, HashKv, Header, Member, Members, Status, Target};
+use crate::{
+    auth::Auth,
+    messages::{Add, Added, HashKv, Header, Member, Members, Status, Target},
+};
 
 /// The revision of every cluster. It is constant because there are no writes.
 const REVISION: i64 = 1;
@@ -34,6 +37,7 @@ pub struct Etcd {
     running: BTreeSet<u64>,
     leader: u64,
     allocated: u64,
+    auth: Auth,
 }
 
 impl Etcd {
@@ -135,9 +139,9 @@ impl Etcd {
                 version: "3.6.18".into(),
                 db_size: DATABASE,
                 leader: self.leader,
-                raft_index: 10,
+                raft_index: 10 + self.auth.requests,
                 raft_term: TERM,
-                raft_applied_index: 10,
+                raft_applied_index: 10 + self.auth.requests,
                 db_size_in_use: DATABASE,
                 learner,
             }
@@ -145,6 +149,9 @@ impl Etcd {
         }
         if self.leader == 0 {
             return Err(NO_LEADER);
+        }
+        if let Some(method) = path.strip_prefix("/etcdserverpb.Auth/") {
+            return self.auth.handle(method, request).ok_or(UNKNOWN);
         }
         match path {
             "/etcdserverpb.Cluster/MemberList" => {}

@@ -2,7 +2,7 @@
 //!
 //! The benchmark starts a real operator, kube-apiserver and backing etcd. It simulates the kubelet, the
 //! volume provisioner, the guards, the etcd members and the backup Pods, so that only the operator's own work is
-//! measured. Each cluster has three members, TLS and a daily backup.
+//! measured. Each cluster has three members, TLS, authentication and a daily backup.
 //!
 //! ```text
 //! cargo bench --bench many_clusters             # 1, 300 and 1,000 clusters
@@ -19,6 +19,7 @@
     reason = "a benchmark panics if it cannot take a measurement"
 )]
 
+mod auth;
 mod backups;
 mod edits;
 mod etcd;

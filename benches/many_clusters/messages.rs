@@ -98,3 +98,27 @@ pub struct HashKv {
     #[prost(int64, tag = "3")]
     pub compact_revision: i64,
 }
+
+/// A request to the Auth service. `name` is a user or a role, and only UserGrantRole has both.
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthRequest {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(string, tag = "2")]
+    pub role: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct AuthStatus {
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+}
+
+/// The response to UserList, UserGet and RoleList.
+#[derive(Clone, PartialEq, Message)]
+pub struct Names {
+    #[prost(string, repeated, tag = "2")]
+    pub names: Vec<String>,
+}

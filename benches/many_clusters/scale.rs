@@ -26,7 +26,7 @@ use crate::{
 const CONCURRENT_APPLIES: usize = 16;
 /// The delay between readiness and the idle measurement. By then, each cluster is reconciled at its lowest
 /// rate.
-const SETTLE: Duration = Duration::from_secs(120);
+const SETTLE: Duration = Duration::from_secs(180);
 /// The duration of the idle measurement.
 pub const IDLE: Duration = Duration::from_secs(60);
 
@@ -92,6 +92,7 @@ pub async fn measure(binaries: &ServerBinaries, count: usize) -> Measured {
         eprintln!("backups of day {day}: at most {backups:.1?}, {} KiB", operator.peak_kib());
     }
     until("BackedUp").await;
+    until("AuthReady").await;
 
     tokio::time::sleep(SETTLE).await;
     let before = operator.reading().await;
@@ -153,7 +154,11 @@ async fn apply(client: &Client, name: &str) {
         "apiVersion": "quorate.dev/v1alpha1",
         "kind": "EtcdCluster",
         "metadata": { "name": name, "namespace": NAMESPACE },
-        "spec": { "size": 3, "backup": backups::policy(SignedDuration::from_hours(12)) },
+        "spec": {
+            "size": 3,
+            "auth": { "mode": "Enabled" },
+            "backup": backups::policy(SignedDuration::from_hours(12)),
+        },
     }))
     .unwrap();
     Api::namespaced(client.clone(), NAMESPACE).create(&PostParams::default(), &cluster).await.unwrap();
