@@ -35,6 +35,7 @@ mod bootstrap;
 mod compare;
 pub mod compat;
 mod connection_limit;
+mod decide;
 mod deferral;
 mod links;
 mod logins;
@@ -65,15 +66,14 @@ pub use self::{
     run::{Driver, PassError, Retries, Turn},
 };
 use quorate_plan::{
-    self as plan, Attempts, Decision, MemberName, Policy, Ruling, Step, World,
-    auth::MAX_PASSWORD_BYTES,
+    self as plan, Attempts, Decision, MemberName, Policy, Step, World,
     divergence::Divergence,
     status::{AddedStatus, ClusterStatus, Status},
 };
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, deferral::Deferred, links::Links,
+    auth::AuthCache, connection_limit::Connections, decide::Observation, deferral::Deferred, links::Links,
     maintenance::Maintenance, poll_interval::PollInterval, server_only::ServerOnlyGate, trials::Trials,
 };
 
@@ -136,15 +136,6 @@ fn shown(decision: &Decision, outcomes: &[Outcome], delay: Duration) -> Decision
         Some(error) => decision.after_failure(error, delay),
         None => decision.clone(),
     }
-}
-
-/// The observed state, with the metadata that the planner does not need.
-struct Observation {
-    world: World,
-    /// The generation of the observed spec.
-    generation: Option<i64>,
-    /// The members whose first start is not recorded yet.
-    first_starts: Vec<MemberName>,
 }
 
 impl<P: Platform> Engine<P> {
@@ -242,9 +233,8 @@ impl<P: Platform> Engine<P> {
 
     async fn pass_in_span(&mut self) -> Result<Pass, P::Error> {
         let started = Instant::now();
-        let unapplied = self.platform.ensure().await?;
-        let (observation, now, ruling) = self.observe_and_decide(self.settled, &unapplied).await?;
-        let Observation { mut world, generation, first_starts } = observation;
+        let (observation, now, ruling) = self.ensure_and_decide().await?;
+        let Observation { mut world, generation, first_starts, .. } = observation;
         self.record_starts(&first_starts).await;
         self.attempts = plan::retries::after(&world, &ruling.decision, now);
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
@@ -279,77 +269,6 @@ impl<P: Platform> Engine<P> {
     /// Returns the platform's error.
     pub async fn ensure(&self) -> Result<Vec<String>, P::Error> {
         self.platform.ensure().await
-    }
-
-    /// Returns the observed state and the generation of the observed spec.
-    ///
-    /// # Errors
-    /// Fails if the platform cannot be observed.
-    pub async fn observe(&mut self) -> Result<(World, Option<i64>), P::Error> {
-        let (Observation { world, generation, .. }, ..) = self.observe_and_decide(false, &[]).await?;
-        Ok((world, generation))
-    }
-
-    /// Observes the cluster and calls the planner.
-    ///
-    /// The kubelet's readiness is enough to confirm that a settled cluster is still settled. Any other
-    /// decision is made again from the readiness that the members report directly.
-    async fn observe_and_decide(
-        &mut self,
-        mut trust_kubelet: bool,
-        unapplied: &[String],
-    ) -> Result<(Observation, Timestamp, Ruling), P::Error> {
-        self.trials.expire();
-        loop {
-            let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
-            let decided = Box::pin(self.trials.decide(&mut observation.world, &self.platform)).await;
-            if let Some((now, ruling)) = decided
-                && (!trust_kubelet || ruling.decision == Decision::Settled)
-            {
-                return Ok((observation, now, ruling));
-            }
-            trust_kubelet = false;
-        }
-    }
-
-    async fn observe_with(
-        &mut self,
-        trust_kubelet: bool,
-        unapplied: &[String],
-    ) -> Result<Observation, P::Error> {
-        let mut observed = self.platform.observe().await?;
-        observed.desired.not_applied.extend(unapplied.iter().cloned());
-        if !trust_kubelet {
-            observed.ready_by_kubelet.clear();
-        }
-        let generation = observed.generation;
-        let first_starts = std::mem::take(&mut observed.first_starts);
-        if self.clients.is_other_cluster(observed.record.cluster_id) {
-            // A restore has replaced the data, so the findings about the previous data no longer apply.
-            (self.divergence, self.comparing, self.maintenance) = Default::default();
-        }
-        self.collect_comparison().await;
-        self.maintenance.collect().await;
-        let mut world =
-            observe_world(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
-        if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
-        {
-            let reason =
-                format!("the admin password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts");
-            world.desired.not_applied.push(reason);
-        }
-        self.maintenance.observe(&mut world, &self.clients).await;
-        self.auth.observe(&mut world, &self.clients).await;
-        Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
-        self.server_only.apply(&mut world, &self.clients, &self.platform).await;
-        if std::mem::replace(&mut self.generation, generation) != generation {
-            (self.trials, self.attempts) = Default::default();
-        }
-        self.delay_drains(&mut world);
-        world.attempts.clone_from(&self.attempts);
-        Box::pin(self.links.observe(&mut world, &self.clients)).await;
-        self.compare(&world);
-        Ok(Observation { world, generation, first_starts })
     }
 
     /// Records first starts before any step runs, so that they survive a crash of the operator.

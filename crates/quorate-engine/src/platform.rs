@@ -81,6 +81,11 @@ pub trait Platform {
     /// etcd. Nothing in this stage may keep a member from serving. Returns a status message
     /// for each part of the spec that could not be applied.
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
+    /// Sets whether [`Self::ensure`] and [`Self::observe`] may rely on what an earlier pass has read, and returns whether
+    /// they will. No step is based on such an observation.
+    fn reuse_reads(&self, _is_allowed: bool) -> impl Future<Output = bool> {
+        async { false }
+    }
     /// Reads the state of the cluster without changing it.
     fn observe(&self) -> impl Future<Output = Result<Observed, Self::Error>>;
     /// Returns the password of a user that has `spec.password`.

@@ -1,7 +1,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use quorate_api::{EtcdClusterSpec, validate};
@@ -13,9 +13,10 @@ use quorate_plan::{
 
 use super::*;
 
-/// A platform that has no members and ignores every operation. It counts its observations, and hangs at [`HANGS`].
+/// A platform that has no members and ignores every operation. It counts its observations, hangs at [`HANGS`], and
+/// records whether it may reuse its reads.
 #[derive(Default)]
-struct EmptyPlatform(AtomicUsize);
+struct EmptyPlatform(AtomicUsize, AtomicBool);
 
 const HANGS: usize = 1000;
 
@@ -31,6 +32,11 @@ impl Platform for EmptyPlatform {
     type Error = Infallible;
 
     fn distribute_credentials(&self, _: &Arc<plan::auth::AuthStore>, _: &World) {}
+
+    async fn reuse_reads(&self, is_allowed: bool) -> bool {
+        self.1.store(is_allowed, Ordering::Relaxed);
+        is_allowed
+    }
 
     async fn ensure(&self) -> Result<Vec<String>, Infallible> {
         Ok(Vec::new())
@@ -91,13 +97,14 @@ impl Platform for EmptyPlatform {
 }
 
 #[tokio::test]
-async fn steps_are_not_decided_from_kubelet_readiness() {
+async fn steps_are_not_decided_from_kubelet_readiness_or_earlier_reads() {
     let mut engine = Engine::new(EmptyPlatform::default(), Policy::default(), Arc::default(), None);
     let observations = |engine: &Engine<EmptyPlatform>| engine.platform().0.swap(0, Ordering::Relaxed);
     engine.settled = true;
     let pass = engine.pass().await.unwrap();
     assert!(!pass.outcomes.is_empty(), "{:?}", pass.decision);
     assert_eq!(observations(&engine), 2, "once with the kubelet's readiness, and once without");
+    assert!(!engine.platform().1.load(Ordering::Relaxed), "earlier reads were reused");
     engine.pass().await.unwrap();
     assert_eq!(observations(&engine), 1, "the cluster is no longer settled");
 }

@@ -1,6 +1,9 @@
 //! Access to the cached objects of one cluster, and to the writer that changes them.
 
-use std::sync::Arc;
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
+    sync::Arc,
+};
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, KIND, added};
@@ -11,11 +14,25 @@ use crate::{
     cache::{
         cached::{ClusterView, MemberView, PodView, PvcView},
         pod_resources::PodResources,
-        store::Key,
+        store::{Key, Store, View},
     },
     error::KubernetesError,
     render::ResourceDefaults,
 };
+
+/// Returns a hash for comparisons within this process.
+pub(crate) fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+/// Returns a hash of what the members of an EtcdCluster depend on. It ignores the status, apart from the cluster ID.
+pub(crate) fn cluster_fingerprint(view: &ClusterView) -> u64 {
+    let parts = view.object.as_ref().map(|cluster| {
+        let cluster_id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref());
+        (cluster.metadata.generation, cluster.annotations(), cluster.labels(), cluster_id)
+    });
+    hash((&view.identity.uid, parts))
+}
 
 /// The objects of one EtcdCluster, identified by name and UID.
 #[derive(Clone)]
@@ -72,6 +89,22 @@ impl ClusterObjects {
             }
         }
         Ok(Arc::clone(object))
+    }
+
+    /// Returns a hash that changes with [`cluster_fingerprint`] and with any EtcdMember, Pod, PVC or Service.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let stores = &self.writer.stores;
+        let versions = [
+            self.versions(&stores.members),
+            self.versions(&stores.pods),
+            self.versions(&stores.claims),
+            self.versions(&stores.services),
+        ];
+        hash((self.view().map(|view| cluster_fingerprint(&view)).ok(), versions))
+    }
+
+    fn versions<V: View>(&self, store: &Store<V>) -> Vec<u64> {
+        store.of_cluster(&self.namespace, &self.name).iter().map(|view| view.identity().version).collect()
     }
 
     /// Returns the added fields of the EtcdCluster.

@@ -58,7 +58,7 @@ impl CertificateRequests {
     }
 
     /// Returns why the last call of [`Self::ensure`] failed, if it did.
-    pub(super) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<String> {
         self.0.lock().problem.clone()
     }
 

@@ -2,12 +2,13 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use quorate_api::ExternalCertificates as Place;
+use quorate_api::{ExternalCertificates as Place, Tls};
 use quorate_pki::{self as pki, ExternalCertificate, Usage};
 use quorate_plan::Side;
 
 use super::{ClusterCertificates, leaves, transition::ExternalFiles, trial};
 use crate::{
+    error::KubernetesError,
     labels,
     render::{self, SecretData},
 };
@@ -21,10 +22,7 @@ impl ClusterCertificates<'_> {
         location: &Place,
     ) -> Result<(ExternalFiles, Option<String>), String> {
         let name = self.cluster.name_any();
-        let (members, clients) = match location {
-            Place::Secrets { members, clients } => (members.clone(), clients.clone()),
-            Place::Issuer(_) => (labels::issued_secret(&name, side), labels::issued_client_secret(&name)),
-        };
+        let [members, clients] = self.external_secret_names(side, location);
         let mut files = ExternalFiles { members: self.key_pair(&members, location).await?, clients: None };
         add_cas(&mut files.members, self.ca_bundle(side).await?);
         let is_issued = matches!(location, Place::Issuer(_));
@@ -62,6 +60,31 @@ impl ClusterCertificates<'_> {
             format!("Secret {members}: {reason}; until then, etcd's JSON gateway and etcdctl in member Pods do not work")
         });
         Ok((files, warning))
+    }
+
+    /// Returns the names of the Secrets with the members' certificate and with the operator's.
+    fn external_secret_names(&self, side: Side, location: &Place) -> [String; 2] {
+        let name = self.cluster.name_any();
+        match location {
+            Place::Secrets { members, clients } => [members.clone(), clients.clone()],
+            Place::Issuer(_) => [labels::issued_secret(&name, side), labels::issued_client_secret(&name)],
+        }
+    }
+
+    /// Returns the resource versions of all Secrets that [`Self::external`] reads.
+    pub(crate) async fn external_versions(&self) -> Result<Vec<Option<u64>>, KubernetesError> {
+        let mut versions = Vec::new();
+        for side in Side::ALL {
+            let Some(location) = Tls::external_source(self.cluster.spec.tls.as_ref(), side) else { continue };
+            let [members, clients] = self.external_secret_names(side, &location);
+            let bundle = self.added_tls().side(side).ca_bundle.clone().map(|bundle| bundle.secret_name);
+            for name in
+                [Some(members), (side == Side::Client).then_some(clients), bundle].into_iter().flatten()
+            {
+                versions.push(self.secret(&name).await?.map(|secret| secret.identity.version));
+            }
+        }
+        Ok(versions)
     }
 
     /// Reads `ca.crt`, `tls.crt` and `tls.key` from an external Secret.

@@ -23,6 +23,7 @@ use super::{
     slots::{Slot, Slots},
 };
 use crate::{
+    api_server::cluster::cluster_fingerprint,
     cache::store::Key,
     error::KubernetesError,
     events::{EventRecorder, EventSender},
@@ -77,6 +78,7 @@ pub(crate) async fn run(
     let connected = ConnectionLimit::new(MAX_CONNECTED_BUSY);
     let mut tasks: JoinSet<Key> = JoinSet::new();
     let mut known: BTreeMap<Key, (String, AbortHandle)> = BTreeMap::new();
+    let mut fingerprints: BTreeMap<Key, u64> = BTreeMap::new();
     loop {
         let key = tokio::select! {
             event = events.recv() => match event {
@@ -99,7 +101,12 @@ pub(crate) async fn run(
             .clusters
             .get(&key.namespace, &key.name)
             .filter(|view| !view.identity.deleting);
-        controller.enqueue_members(&key);
+        // Most events are updates of the status, for which no member has to read its Secrets.
+        let fingerprint = existing.as_deref().map(cluster_fingerprint);
+        if fingerprints.remove(&key) != fingerprint {
+            controller.enqueue_members(&key);
+        }
+        fingerprints.extend(fingerprint.map(|fingerprint| (key.clone(), fingerprint)));
         let uid = existing.map(|view| view.identity.uid.clone());
         if let Some((old, task)) = known.get(&key) {
             if uid.as_ref() == Some(old) && !task.is_finished() {
@@ -228,11 +235,15 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         false
     }
 
-    fn end(&mut self, _: &KubernetesPlatform, result: Result<&Pass, &ClusterStatus>) -> ControlFlow<()> {
+    fn end(
+        &mut self,
+        platform: &KubernetesPlatform,
+        result: Result<&Pass, &ClusterStatus>,
+    ) -> ControlFlow<()> {
         if self.is_published {
             self.unpublished = None;
         }
-        if self.resynced.elapsed() >= MEMBER_RESYNC {
+        if self.resynced.elapsed() >= MEMBER_RESYNC && !platform.skips_secrets() {
             self.resynced = Instant::now();
             self.task.controller.enqueue_members(&self.task.key);
         }

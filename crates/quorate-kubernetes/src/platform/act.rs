@@ -64,6 +64,13 @@ impl Platform for KubernetesPlatform {
         self.ensure_objects().await
     }
 
+    async fn reuse_reads(&self, is_allowed: bool) -> bool {
+        let inputs = if is_allowed { self.secret_inputs().await } else { None };
+        let reuses = self.idleness.lock().begin_pass(inputs, Timestamp::now());
+        self.share_idleness(self.is_idle());
+        reuses
+    }
+
     async fn observe(&self) -> Result<Observed, KubernetesError> {
         self.observe_cluster().await
     }
@@ -366,7 +373,7 @@ impl Platform for KubernetesPlatform {
     fn distribute_credentials(&self, store: &Arc<AuthStore>, world: &World) {
         self.shared.rejected_logins.lock().insert(self.objects.uid.clone(), world.rejected_logins.clone());
         self.shared.users.in_etcd.lock().insert(self.objects.uid.clone(), Arc::clone(store));
-        if world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
+        if !self.is_idle() && world.desired.users.as_ref().is_some_and(|users| !users.is_empty()) {
             self.shared.users.changed.notify_one();
         }
     }
@@ -377,6 +384,8 @@ impl Platform for KubernetesPlatform {
 
     async fn end_pass(&self, world: &World, status: &Status) {
         *self.observed.lock() = None;
+        self.idleness.lock().end_pass(world, Timestamp::now());
+        self.share_idleness(self.is_idle());
         self.set_missing_role(world.missing_role.clone());
         if let Err(error) = Box::pin(compat::annotate(&self.objects, status)).await {
             warn!(%error, "failed to annotate the EtcdCluster with the decision; retrying in the next reconcile pass");

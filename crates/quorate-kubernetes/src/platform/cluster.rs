@@ -20,13 +20,17 @@ use tokio::sync::{Notify, mpsc};
 use super::{
     credentials_fetch::Fetch,
     guards::Guards,
+    idle::Idleness,
     nodes::Nodes,
     parsed::ParsedCluster,
     restore_source::RestoreSource,
     volumes::{LookupCache, Volumes},
 };
 use crate::{
-    api_server::{cluster::ClusterObjects, writes::ApiWriter},
+    api_server::{
+        cluster::{ClusterObjects, hash},
+        writes::ApiWriter,
+    },
     cache::{
         pod_wait::PodWait,
         store::Key,
@@ -90,6 +94,8 @@ pub(crate) struct OperatorState {
     pub missing_roles: Mutex<BTreeMap<String, MissingRole>>,
     /// The users whose Secrets hold a password that etcd rejects, by cluster UID.
     pub rejected_logins: Mutex<BTreeMap<String, BTreeSet<String>>>,
+    /// The clusters that are [idle](super::idle).
+    pub idle: Mutex<BTreeSet<Key>>,
     /// Which Secrets the EtcdUsers name, for their passwords and for their credentials.
     pub credential_specs: CredentialSpecs,
     /// The Lease that the operator holds, as `NAMESPACE/NAME`.
@@ -110,6 +116,7 @@ impl OperatorState {
             backlogs: Mutex::default(),
             missing_roles: Mutex::default(),
             rejected_logins: Mutex::default(),
+            idle: Mutex::default(),
             credential_specs: CredentialSpecs::default(),
         })
     }
@@ -178,6 +185,7 @@ pub struct KubernetesPlatform {
     /// The number of consecutive passes in which a transient error kept one of the cluster's objects from being written.
     pub(super) transient_failures: Mutex<u32>,
     pub(super) requests: CertificateRequests,
+    pub(super) idleness: Mutex<Idleness>,
 }
 
 impl KubernetesPlatform {
@@ -211,6 +219,7 @@ impl KubernetesPlatform {
             in_place: InPlaceUpdates::default(),
             transient_failures: Mutex::default(),
             requests: CertificateRequests::default(),
+            idleness: Mutex::default(),
         }
     }
 
@@ -226,6 +235,31 @@ impl KubernetesPlatform {
         self.observed.lock().as_ref().is_some_and(|parsed| parsed.added.replaces_on_drain())
     }
 
+    /// Returns a hash of everything that the cluster's own Secrets depend on, or `None` if that is unknown.
+    pub(super) async fn secret_inputs(&self) -> Option<u64> {
+        let cluster = self.objects.cluster().ok()?;
+        let external = self.shared.certificates(&cluster).external_versions().await.ok()?;
+        let users = self.shared.users.all.of_cluster(&self.objects.namespace, &self.objects.name);
+        let users = Vec::from_iter(users.iter().map(|user| user.identity.version));
+        let has_problem = self.requests.problem().is_some();
+        (!has_problem).then(|| hash((self.objects.fingerprint(), users, external)))
+    }
+
+    /// Returns whether the latest pass relies on an earlier read of the cluster's own Secrets.
+    pub(crate) fn skips_secrets(&self) -> bool {
+        self.idleness.lock().reuses()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.idleness.lock().is_idle(Timestamp::now())
+    }
+
+    /// Tells the other controllers whether the cluster is idle.
+    pub(super) fn share_idleness(&self, is_idle: bool) {
+        let (key, mut all) = (Key::new(&self.objects.namespace, &self.objects.name), self.shared.idle.lock());
+        _ = if is_idle { all.insert(key) } else { all.remove(&key) };
+    }
+
     /// Returns the published status, even if one of the cluster's EtcdMembers cannot be parsed.
     pub(crate) fn published(&self) -> Option<Status> {
         Some(Status { released: self.objects.status()?, added: self.objects.added().status })
@@ -234,6 +268,7 @@ impl KubernetesPlatform {
 
 impl Drop for KubernetesPlatform {
     fn drop(&mut self) {
+        self.share_idleness(false);
         self.shared.rejected_logins.lock().remove(&self.objects.uid);
         self.shared.missing_roles.lock().remove(&self.objects.uid);
         self.shared.users.in_etcd.lock().remove(&self.objects.uid);

@@ -69,17 +69,19 @@ impl KubernetesPlatform {
             true => render::budget_without_evictions(&cluster, voters),
             false => render::budget(&cluster, voters),
         };
-        let ensured = [
+        let mut ensured = vec![
             ("an EtcdMember", record_applied(&self.objects, &cluster).await),
             ("the client Service", self.ensure_client_service(&cluster, &members).await),
-            ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
-            (
-                "the source of certificates",
-                Box::pin(self.shared.certificates(&cluster).ensure_sources(desired)).await,
-            ),
-            ("the client Secret", self.shared.certificates(&cluster).ensure_client_secret(desired).await),
-            ("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await),
         ];
+        if !self.skips_secrets() {
+            let certificates = self.shared.certificates(&cluster);
+            ensured.extend([
+                ("the admin credentials Secret", Box::pin(self.ensure_login_secret(&cluster, desired)).await),
+                ("the source of certificates", Box::pin(certificates.ensure_sources(desired)).await),
+                ("the client Secret", certificates.ensure_client_secret(desired).await),
+            ]);
+        }
+        ensured.push(("the PodDisruptionBudget", ensure(&self.objects, budgets, &budget).await));
         let mut refused = Vec::new();
         let is_transient =
             |error: &KubernetesError| matches!(error, KubernetesError::Call(call) if call.passes());

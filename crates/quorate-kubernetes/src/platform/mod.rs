@@ -11,6 +11,7 @@ pub(crate) mod ensure;
 pub(crate) mod formed;
 mod former_data;
 pub mod guards;
+mod idle;
 pub mod incarnation;
 mod join;
 pub(crate) mod nodes;

@@ -31,7 +31,7 @@ const DRAIN_TAINTS: [&str; 4] = [
 ];
 /// How long a result is used while a change of the node matters.
 const SHORT_TTL: Duration = Duration::from_secs(3);
-/// How long the search for other nodes is valid.
+/// How long the search for other nodes is valid, unless the cluster is idle.
 const OTHERS_TTL: Duration = Duration::from_secs(120);
 /// How long any other result is used.
 const LONG_TTL: Duration = Duration::from_secs(600);
@@ -91,6 +91,7 @@ impl Nodes {
         writer: &ApiWriter,
         used: &[Host],
         members: &[Incarnation],
+        is_idle: bool,
     ) -> Option<Host> {
         let first =
             used.first().filter(|_| members.iter().filter(|member| !member.node.is_empty()).count() > 1)?;
@@ -102,7 +103,8 @@ impl Nodes {
             _ => return None,
         };
         let own = self.list(writer, &named(&first.name), |_| LONG_TTL).await?;
-        let others = self.list(writer, &params.limit(SAMPLE), |_| OTHERS_TTL).await?;
+        let others =
+            self.list(writer, &params.limit(SAMPLE), |_| if is_idle { LONG_TTL } else { OTHERS_TTL }).await?;
         others.iter().find(|other| own.iter().any(|own| is_equivalent_node(other, own))).map(host)
     }
 

@@ -20,6 +20,7 @@ use crate::{
         cached::{MemberView, PvcView},
         store::Key,
     },
+    certificates::ObservedCertificates,
     error::KubernetesError,
     labels, render,
 };
@@ -45,7 +46,12 @@ impl KubernetesPlatform {
         let volumes = self.volumes.observe(&self.objects.writer, &cluster, &members, &owned).await;
         desired.not_applied.extend(volumes.refused.iter().chain(&volumes.missing_class).cloned());
         let certificates = self.shared.certificates(&cluster);
-        let known = certificates.observe(&desired, &members, &self.requests).await;
+        let reused = self.idleness.lock().certificates();
+        let known = match reused {
+            // Without new identities, the operator keeps its client certificates.
+            Some(certificates) => ObservedCertificates { certificates, ..Default::default() },
+            None => certificates.observe(&desired, &members, &self.requests).await,
+        };
         desired.ca_changes = known.ca_changes;
         // Authentication may still be enabled from an earlier spec. A failure to read the password does not
         // stop the members from being managed.
@@ -113,7 +119,9 @@ impl KubernetesPlatform {
         self.record_data_loss(&mut incarnations);
         self.renew_old_guard(&mut desired, &mut incarnations);
         if record.cluster_id.is_some() {
-            hosts.extend(Box::pin(self.nodes.alternative(&self.objects.writer, &hosts, &incarnations)).await);
+            let search = self.nodes.alternative(&self.objects.writer, &hosts, &incarnations, self.is_idle());
+            let alternative = Box::pin(search).await;
+            hosts.extend(alternative);
         }
         incarnations.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
         Ok(Observed {

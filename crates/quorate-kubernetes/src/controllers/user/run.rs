@@ -28,7 +28,7 @@ use crate::{
     platform::cluster::OperatorState,
 };
 
-/// The minimum delay between two resyncs. Every pass over a cluster that has users requests one.
+/// The minimum delay between two resyncs. Every pass over a cluster that has users and is not idle requests one.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs the user controller. If the EtcdUser CRD is not installed, or the EtcdUsers cannot be listed or

@@ -44,6 +44,12 @@ struct Checked {
     expires: Result<Option<Timestamp>, String>,
 }
 
+impl Checked {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() < if self.expires.is_ok() { CHECK_TTL } else { RESYNC_INTERVAL }
+    }
+}
+
 /// One round of reconciling the users of a cluster.
 #[derive(Default)]
 struct Round {
@@ -67,10 +73,19 @@ impl<'u> UserSecrets<'u> {
         Self { shared, events, checked: Mutex::default() }
     }
 
-    /// Returns the clusters that users refer to, and drops the checks of all other clusters.
+    /// Returns the clusters whose users may need work without an event, and drops the checks of clusters without users.
     pub(super) fn clusters(&self) -> Vec<Key> {
-        let clusters = self.shared.users.all.clusters();
-        self.checked.lock().retain(|cluster, _| clusters.binary_search(cluster).is_ok());
+        let (all, mut checked) = (&self.shared.users.all, self.checked.lock());
+        let mut clusters = all.clusters();
+        checked.retain(|cluster, _| clusters.binary_search(cluster).is_ok());
+        let is_checked = |user: &Arc<UserView>| {
+            let last = checked.get(&user.cluster).and_then(|checks| checks.get(&user.identity.uid));
+            last.is_some_and(Checked::is_recent)
+        };
+        clusters.retain(|cluster| {
+            let is_idle = self.shared.idle.lock().contains(cluster);
+            !is_idle || !all.of_cluster(&cluster.namespace, &cluster.name).iter().all(is_checked)
+        });
         clusters
     }
 
@@ -139,10 +154,7 @@ impl Round {
         }
         let source = self.source.as_ref().ok_or(None)?;
         let of = (user.generation, source.mark(), password.clone());
-        let holds = |last: &Checked| {
-            last.inputs == of
-                && last.at.elapsed() < if last.expires.is_ok() { CHECK_TTL } else { RESYNC_INTERVAL }
-        };
+        let holds = |last: &Checked| last.inputs == of && last.is_recent();
         let checked = match self.before.remove(&user.identity.uid).filter(holds) {
             Some(last) => last,
             None => Checked {

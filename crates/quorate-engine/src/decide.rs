@@ -1,0 +1,114 @@
+//! The stages of a reconcile pass up to the planner's decision.
+
+use jiff::Timestamp;
+use quorate_plan::{Decision, MemberName, Ruling, World, auth::MAX_PASSWORD_BYTES};
+
+use super::{Engine, Platform, observe_world};
+
+/// The observed state, with the metadata that the planner does not need.
+pub(super) struct Observation {
+    pub world: World,
+    /// The generation of the observed spec.
+    pub generation: Option<i64>,
+    /// The members whose first start is not recorded yet.
+    pub first_starts: Vec<MemberName>,
+    trusts_kubelet: bool,
+}
+
+/// A decision, with the observation and the time that it is based on.
+type Decided = (Observation, Timestamp, Ruling);
+
+impl<P: Platform> Engine<P> {
+    /// Returns the observed state and the generation of the observed spec.
+    ///
+    /// # Errors
+    /// Fails if the platform cannot be observed.
+    pub async fn observe(&mut self) -> Result<(World, Option<i64>), P::Error> {
+        self.trials.expire();
+        self.platform.reuse_reads(false).await;
+        let (Observation { world, generation, .. }, ..) = self.decide(&[]).await?;
+        Ok((world, generation))
+    }
+
+    /// Runs [`Platform::ensure`], observes the cluster and calls the planner.
+    ///
+    /// The kubelet's readiness and the platform's earlier reads are enough to confirm that a settled cluster is still
+    /// settled. Any other decision is made again without them.
+    pub(super) async fn ensure_and_decide(&mut self) -> Result<Decided, P::Error> {
+        self.trials.expire();
+        let reuses_reads = self.platform.reuse_reads(self.settled).await;
+        let mut unapplied = self.platform.ensure().await?;
+        let stands = |(observation, _, ruling): &Decided| {
+            ruling.decision == Decision::Settled || !(observation.trusts_kubelet || reuses_reads)
+        };
+        if let Some(decided) = self.try_to_decide(self.settled, &unapplied).await?.filter(stands) {
+            return Ok(decided);
+        }
+        if reuses_reads {
+            self.platform.reuse_reads(false).await;
+            unapplied = self.platform.ensure().await?;
+        }
+        self.decide(&unapplied).await
+    }
+
+    async fn decide(&mut self, unapplied: &[String]) -> Result<Decided, P::Error> {
+        loop {
+            if let Some(decided) = self.try_to_decide(false, unapplied).await? {
+                return Ok(decided);
+            }
+        }
+    }
+
+    /// Returns `None` if a trial took so long that the observation is outdated.
+    async fn try_to_decide(
+        &mut self,
+        trust_kubelet: bool,
+        unapplied: &[String],
+    ) -> Result<Option<Decided>, P::Error> {
+        let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
+        let decided = Box::pin(self.trials.decide(&mut observation.world, &self.platform)).await;
+        Ok(decided.map(|(now, ruling)| (observation, now, ruling)))
+    }
+
+    async fn observe_with(
+        &mut self,
+        trust_kubelet: bool,
+        unapplied: &[String],
+    ) -> Result<Observation, P::Error> {
+        let mut observed = self.platform.observe().await?;
+        observed.desired.not_applied.extend(unapplied.iter().cloned());
+        // An edit is likely to need a step, for which the cluster would be observed again.
+        let trust_kubelet = trust_kubelet && observed.generation == self.generation;
+        if !trust_kubelet {
+            observed.ready_by_kubelet.clear();
+        }
+        let generation = observed.generation;
+        let first_starts = std::mem::take(&mut observed.first_starts);
+        if self.clients.is_other_cluster(observed.record.cluster_id) {
+            // A restore has replaced the data, so the findings about the previous data no longer apply.
+            (self.divergence, self.comparing, self.maintenance) = Default::default();
+        }
+        self.collect_comparison().await;
+        self.maintenance.collect().await;
+        let mut world =
+            observe_world(observed, &mut self.clients, self.policy, self.divergence.clone()).await;
+        if world.desired.needs_password() && self.clients.password().is_some_and(|admin| admin.is_too_long())
+        {
+            let reason =
+                format!("the admin password is longer than the {MAX_PASSWORD_BYTES} bytes that etcd accepts");
+            world.desired.not_applied.push(reason);
+        }
+        self.maintenance.observe(&mut world, &self.clients).await;
+        self.auth.observe(&mut world, &self.clients).await;
+        Box::pin(self.auth.check_logins(&mut world, &self.clients, &self.platform)).await;
+        self.server_only.apply(&mut world, &self.clients, &self.platform).await;
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            (self.trials, self.attempts) = Default::default();
+        }
+        self.delay_drains(&mut world);
+        world.attempts.clone_from(&self.attempts);
+        Box::pin(self.links.observe(&mut world, &self.clients)).await;
+        self.compare(&world);
+        Ok(Observation { world, generation, first_starts, trusts_kubelet: trust_kubelet })
+    }
+}

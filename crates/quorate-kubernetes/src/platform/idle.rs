@@ -1,0 +1,144 @@
+//! Decides when a pass may skip the cluster's own Secrets. Does no I/O.
+//!
+//! The operator may not watch Secrets, so it has to poll them. A cluster is *idle* once it has been settled and unchanged
+//! for [`IDLE_AFTER`]. Its passes then reuse the facts about its certificates, and read the Secrets once per [`PERIOD`].
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use jiff::Timestamp;
+use quorate_plan::{
+    Side, Sides, World,
+    auth::{AuthStore, Users},
+    certificates::{Certificates, renewal},
+    elapsed,
+};
+
+/// An administrator who has just changed a cluster may change its Secrets next, and waits for the result.
+const IDLE_AFTER: Duration = Duration::from_secs(180);
+/// How often the Secrets of an idle cluster are read, in seconds.
+const PERIOD: u64 = 600;
+
+/// What a pass has found out about a cluster's certificates and users. It includes no key and no password.
+#[derive(PartialEq)]
+struct Facts {
+    certificates: Sides<Certificates>,
+    users: Option<Users>,
+    auth: Option<Arc<AuthStore>>,
+    rejected_logins: BTreeSet<String>,
+}
+
+/// Tracks for how long a cluster has been unchanged.
+#[derive(Default)]
+pub(super) struct Idleness {
+    /// The argument of the last call of [`Self::begin_pass`].
+    inputs: Option<u64>,
+    /// The result of all passes since this time.
+    unchanged: Option<(Timestamp, Facts)>,
+    /// When the last pass that read the Secrets ended.
+    read_at: Timestamp,
+    reuses: bool,
+}
+
+impl Idleness {
+    /// Returns whether a pass skips the Secrets. `inputs` is a hash of everything that their contents depend on, or
+    /// `None` if the Secrets must be read.
+    pub(super) fn begin_pass(&mut self, inputs: Option<u64>, now: Timestamp) -> bool {
+        if std::mem::replace(&mut self.inputs, inputs) != inputs || inputs.is_none() {
+            self.unchanged = None;
+        }
+        // The offset spreads the reads of a fleet evenly.
+        let offset = inputs.unwrap_or_default() % PERIOD;
+        let period = |time: Timestamp| (time.as_second().unsigned_abs() + offset) / PERIOD;
+        self.reuses = self.is_idle(now) && period(self.read_at) == period(now);
+        self.reuses
+    }
+
+    /// Records the observation of a pass.
+    pub(super) fn end_pass(&mut self, world: &World, now: Timestamp) {
+        if !self.reuses {
+            self.read_at = now;
+        }
+        let facts = Facts {
+            certificates: world.certificates.clone(),
+            users: world.desired.users.clone(),
+            auth: world.auth.clone(),
+            rejected_logins: world.rejected_logins.clone(),
+        };
+        let before = self.unchanged.take().filter(|(_, before)| *before == facts);
+        self.unchanged = is_in_order(world, now).then(|| before.unwrap_or((now, facts)));
+    }
+
+    pub(super) fn is_idle(&self, now: Timestamp) -> bool {
+        self.unchanged.as_ref().is_some_and(|(since, _)| elapsed(*since, now) >= IDLE_AFTER)
+    }
+
+    /// Returns whether the latest pass skips the Secrets.
+    pub(super) fn reuses(&self) -> bool {
+        self.reuses
+    }
+
+    /// Returns the facts that this pass uses in place of the Secrets.
+    pub(super) fn certificates(&self) -> Option<Sides<Certificates>> {
+        self.unchanged.as_ref().filter(|_| self.reuses).map(|(_, facts)| facts.certificates.clone())
+    }
+}
+
+/// Returns whether no Secret is expected to change, through the operator or through an administrator's fix.
+fn is_in_order(world: &World, now: Timestamp) -> bool {
+    let is_current = |side| {
+        let Certificates { leaves, problem, authorities, .. } = world.certificates.get(side);
+        problem.is_none()
+            && world.desired.ca_changes.get(side).is_none()
+            && (leaves.is_empty() || !authorities.is_empty())
+            && leaves.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
+    };
+    world.desired.not_applied.is_empty()
+        && world.missing_role.is_none()
+        && Side::ALL.into_iter().all(is_current)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_plan::fixtures;
+
+    use super::*;
+
+    /// Returns the minutes in which a pass reads the Secrets. `minute` may change the world, and returns the inputs.
+    fn reads(minute: impl Fn(i64, &mut World) -> Option<u64>) -> Vec<i64> {
+        let (mut idleness, mut world) = (Idleness::default(), fixtures::none(3));
+        let pass = |at: &i64| {
+            let now = Timestamp::from_second(at * 60).unwrap();
+            let reuses = idleness.begin_pass(minute(*at, &mut world), now);
+            assert_eq!(idleness.certificates().is_some(), reuses);
+            idleness.end_pass(&world, now);
+            !reuses
+        };
+        (0..25).filter(pass).collect()
+    }
+
+    #[test]
+    fn idle_clusters_take_turns_reading_their_secrets_every_ten_minutes() {
+        assert_eq!(reads(|_, _| Some(0)), [0, 1, 2, 10, 20]);
+        assert_eq!(reads(|_, _| Some(240)), [0, 1, 2, 6, 16]);
+    }
+
+    #[test]
+    fn any_change_brings_the_reads_back() {
+        assert_eq!(reads(|at, _| Some(if at < 5 { 0 } else { PERIOD })), [0, 1, 2, 5, 6, 7, 10, 20]);
+        assert_eq!(reads(|at, _| (at != 5).then_some(0)), [0, 1, 2, 5, 6, 7, 8, 10, 20]);
+        let rejected_login = reads(|at, world| {
+            world.rejected_logins.extend((at == 5).then(|| "app".into()));
+            Some(0)
+        });
+        assert_eq!(rejected_login, [0, 1, 2, 6, 7, 10, 20]);
+    }
+
+    #[test]
+    fn a_secret_with_a_problem_is_read_in_every_pass() {
+        let found = reads(|at, world| {
+            world.certificates.peer.problem = (at >= 20).then(|| "malformed".into());
+            Some(0)
+        });
+        assert_eq!(found, [0, 1, 2, 10, 20, 21, 22, 23, 24]);
+    }
+}
