@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use quorate_api::{API_VERSION, KIND};
-use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Turn};
-use quorate_plan::{Policy, status::ClusterStatus};
+use quorate_engine::{ConnectionLimit, Driver, Engine, Pass, PassError, Platform, Turn};
+use quorate_plan::{Decision, Policy, status::ClusterStatus};
 use quorate_telemetry::{
     health::{Health, PassGuard, Unpublished},
     metrics::Metrics,
@@ -23,7 +23,7 @@ use super::{
     slots::{Slot, Slots},
 };
 use crate::{
-    api_server::cluster::cluster_fingerprint,
+    api_server::cluster::{ClusterObjects, cluster_fingerprint},
     cache::store::Key,
     error::KubernetesError,
     events::{EventRecorder, EventSender},
@@ -169,6 +169,7 @@ impl Task {
         let recorder = EventRecorder::new(events.clone(), self.regarding());
         info!("started reconciling cluster");
         let mut driver = TaskDriver {
+            seen: Seen::of(&engine.platform().objects),
             task: self,
             recorder,
             before: None,
@@ -182,7 +183,28 @@ impl Task {
     }
 }
 
+/// The state of a cluster at the start of its last pass.
+struct Seen {
+    generation: Option<i64>,
+    /// The fingerprint of the cluster's objects, if it was settled. During an operation, they change all the time.
+    objects: Option<u64>,
+}
+
+impl Seen {
+    fn of(objects: &ClusterObjects) -> Self {
+        let generation = objects.cluster().ok().and_then(|cluster| cluster.metadata.generation);
+        Self { generation, objects: Some(objects.fingerprint()) }
+    }
+
+    /// Returns whether the spec has been edited since, or something has happened to a settled cluster.
+    fn is_outdated(&self, objects: &ClusterObjects) -> bool {
+        let now = Self::of(objects);
+        self.generation != now.generation || (self.objects.is_some() && self.objects != now.objects)
+    }
+}
+
 struct TaskDriver {
+    seen: Seen,
     task: Task,
     recorder: EventRecorder,
     /// The status before the pass in progress. Boxed, so that an idle cluster reserves no memory for it.
@@ -211,7 +233,14 @@ impl Driver<KubernetesPlatform> for TaskDriver {
             tokio::time::sleep(rest).await;
         }
         let _waiting = metrics.operator().waiting(NAME);
-        let slot = slots.acquire().await;
+        let platform = engine.platform();
+        let is_urgent = async {
+            while !self.seen.is_outdated(&platform.objects) {
+                platform.changed().await;
+            }
+        };
+        let slot = slots.acquire_in_turn(is_urgent).await;
+        self.seen = Seen::of(&platform.objects);
         self.before = engine.status().cloned().map(Box::new);
         (self.began, self.is_published) = (Instant::now(), true);
         Turn::Run((slot, controller.health.pass(key.to_string())))
@@ -246,6 +275,9 @@ impl Driver<KubernetesPlatform> for TaskDriver {
         if self.resynced.elapsed() >= MEMBER_RESYNC && !platform.skips_secrets() {
             self.resynced = Instant::now();
             self.task.controller.enqueue_members(&self.task.key);
+        }
+        if !result.is_ok_and(|pass| pass.decision == Decision::Settled) {
+            self.seen.objects = None;
         }
         let before = self.before.take();
         if let Ok(pass) = result {
