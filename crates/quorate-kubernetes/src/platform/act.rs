@@ -23,7 +23,7 @@ use quorate_plan::{
 use serde_json::json;
 use tracing::warn;
 
-use super::{cluster::KubernetesPlatform, compat, formed};
+use super::{cluster::KubernetesPlatform, compat, formed, idle::Facts};
 use crate::{
     api_server::patch,
     cache::{
@@ -384,7 +384,8 @@ impl Platform for KubernetesPlatform {
 
     async fn end_pass(&self, world: &World, status: &Status) {
         *self.observed.lock() = None;
-        self.idleness.lock().end_pass(world, Timestamp::now());
+        let now = Timestamp::now();
+        self.idleness.lock().end_pass(Facts::of(world, now), now);
         self.share_idleness(self.is_idle());
         self.set_missing_role(world.missing_role.clone());
         if let Err(error) = Box::pin(compat::annotate(&self.objects, status)).await {

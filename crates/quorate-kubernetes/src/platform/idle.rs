@@ -19,12 +19,32 @@ const IDLE_AFTER: Duration = Duration::from_secs(180);
 const PERIOD: u64 = 600;
 
 /// What a pass has found out about a cluster's certificates and users. It includes no key and no password.
-#[derive(PartialEq)]
-struct Facts {
+#[derive(Default, PartialEq)]
+pub(super) struct Facts {
     certificates: Sides<Certificates>,
     users: Option<Users>,
     auth: Option<Arc<AuthStore>>,
     rejected_logins: BTreeSet<String>,
+}
+
+impl Facts {
+    /// Returns `None` if a Secret is expected to change, through the operator or through an administrator's fix.
+    pub(super) fn of(world: &World, now: Timestamp) -> Option<Self> {
+        let is_current = |side| {
+            let Certificates { leaves, problem, authorities, .. } = world.certificates.get(side);
+            problem.is_none()
+                && world.desired.ca_changes.get(side).is_none()
+                && (leaves.is_empty() || !authorities.is_empty())
+                && leaves.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
+        };
+        let is_applied = world.desired.not_applied.is_empty() && world.missing_role.is_none();
+        (is_applied && Side::ALL.into_iter().all(is_current)).then(|| Self {
+            certificates: world.certificates.clone(),
+            users: world.desired.users.clone(),
+            auth: world.auth.clone(),
+            rejected_logins: world.rejected_logins.clone(),
+        })
+    }
 }
 
 /// Tracks for how long a cluster has been unchanged.
@@ -54,18 +74,12 @@ impl Idleness {
     }
 
     /// Records the observation of a pass.
-    pub(super) fn end_pass(&mut self, world: &World, now: Timestamp) {
+    pub(super) fn end_pass(&mut self, facts: Option<Facts>, now: Timestamp) {
         if !self.reuses {
             self.read_at = now;
         }
-        let facts = Facts {
-            certificates: world.certificates.clone(),
-            users: world.desired.users.clone(),
-            auth: world.auth.clone(),
-            rejected_logins: world.rejected_logins.clone(),
-        };
-        let before = self.unchanged.take().filter(|(_, before)| *before == facts);
-        self.unchanged = is_in_order(world, now).then(|| before.unwrap_or((now, facts)));
+        let before = self.unchanged.take().filter(|(_, before)| Some(before) == facts.as_ref());
+        self.unchanged = before.or_else(|| Some((now, facts?)));
     }
 
     pub(super) fn is_idle(&self, now: Timestamp) -> bool {
@@ -83,62 +97,44 @@ impl Idleness {
     }
 }
 
-/// Returns whether no Secret is expected to change, through the operator or through an administrator's fix.
-fn is_in_order(world: &World, now: Timestamp) -> bool {
-    let is_current = |side| {
-        let Certificates { leaves, problem, authorities, .. } = world.certificates.get(side);
-        problem.is_none()
-            && world.desired.ca_changes.get(side).is_none()
-            && (leaves.is_empty() || !authorities.is_empty())
-            && leaves.iter().all(|leaf| now < renewal(leaf.since, leaf.until))
-    };
-    world.desired.not_applied.is_empty()
-        && world.missing_role.is_none()
-        && Side::ALL.into_iter().all(is_current)
-}
-
 #[cfg(test)]
 mod tests {
-    use quorate_plan::fixtures;
-
     use super::*;
 
-    /// Returns the minutes in which a pass reads the Secrets. `minute` may change the world, and returns the inputs.
-    fn reads(minute: impl Fn(i64, &mut World) -> Option<u64>) -> Vec<i64> {
-        let (mut idleness, mut world) = (Idleness::default(), fixtures::none(3));
+    /// Returns the minutes in which a pass reads the Secrets, given the inputs and the facts of each minute.
+    fn reads(inputs: fn(i64) -> Option<u64>, facts: fn(i64) -> Option<Facts>) -> Vec<i64> {
+        let mut idleness = Idleness::default();
         let pass = |at: &i64| {
             let now = Timestamp::from_second(at * 60).unwrap();
-            let reuses = idleness.begin_pass(minute(*at, &mut world), now);
+            let reuses = idleness.begin_pass(inputs(*at), now);
             assert_eq!(idleness.certificates().is_some(), reuses);
-            idleness.end_pass(&world, now);
+            idleness.end_pass(facts(*at), now);
             !reuses
         };
         (0..25).filter(pass).collect()
     }
 
+    const SAME: fn(i64) -> Option<Facts> = |_| Some(Facts::default());
+
     #[test]
     fn idle_clusters_take_turns_reading_their_secrets_every_ten_minutes() {
-        assert_eq!(reads(|_, _| Some(0)), [0, 1, 2, 10, 20]);
-        assert_eq!(reads(|_, _| Some(240)), [0, 1, 2, 6, 16]);
+        assert_eq!(reads(|_| Some(0), SAME), [0, 1, 2, 10, 20]);
+        assert_eq!(reads(|_| Some(240), SAME), [0, 1, 2, 6, 16]);
     }
 
     #[test]
     fn any_change_brings_the_reads_back() {
-        assert_eq!(reads(|at, _| Some(if at < 5 { 0 } else { PERIOD })), [0, 1, 2, 5, 6, 7, 10, 20]);
-        assert_eq!(reads(|at, _| (at != 5).then_some(0)), [0, 1, 2, 5, 6, 7, 8, 10, 20]);
-        let rejected_login = reads(|at, world| {
-            world.rejected_logins.extend((at == 5).then(|| "app".into()));
-            Some(0)
-        });
-        assert_eq!(rejected_login, [0, 1, 2, 6, 7, 10, 20]);
+        assert_eq!(reads(|at| Some(if at < 5 { 0 } else { PERIOD }), SAME), [0, 1, 2, 5, 6, 7, 10, 20]);
+        assert_eq!(reads(|at| (at != 5).then_some(0), SAME), [0, 1, 2, 5, 6, 7, 8, 10, 20]);
+        let other_users = |at| Some(Facts { users: (at >= 5).then(Users::default), ..Facts::default() });
+        assert_eq!(reads(|_| Some(0), other_users), [0, 1, 2, 6, 7, 10, 20]);
     }
 
     #[test]
     fn a_secret_with_a_problem_is_read_in_every_pass() {
-        let found = reads(|at, world| {
-            world.certificates.peer.problem = (at >= 20).then(|| "malformed".into());
-            Some(0)
-        });
-        assert_eq!(found, [0, 1, 2, 10, 20, 21, 22, 23, 24]);
+        assert_eq!(
+            reads(|_| Some(0), |at| (at < 20).then(Facts::default)),
+            [0, 1, 2, 10, 20, 21, 22, 23, 24]
+        );
     }
 }
