@@ -21,7 +21,8 @@ fn can_write(hosts: &Hosts, user: &str, password: &str) -> bool {
     let member = status.members.iter().find(|member| member.ready).unwrap();
     let mut command = Command::new(hosts.binary.path.with_file_name("etcdctl"));
     command.args(["--endpoints", &member.client_url, "--user", user, "--password", password]);
-    command.args(["put", "/app/a", "1"]);
+    // On a busy machine, checking a password can outlast the default timeouts.
+    command.args(["--dial-timeout=30s", "--command-timeout=30s", "put", "/app/a", "1"]);
     command.output().unwrap().status.success()
 }
 
