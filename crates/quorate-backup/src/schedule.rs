@@ -139,16 +139,18 @@ struct Schedule {
 
 impl Schedule {
     fn next(&self, after: Timestamp) -> Option<Timestamp> {
-        let first = self.next_local(self.zone.to_datetime(after));
+        let first = self.next_local(self.zone.to_datetime(after))?;
         // In a repeated hour, the first occurrence of a later local time can be in the past.
-        let once = std::iter::successors(first, |local| self.next_local(*local))
-            .map_while(|local| self.zone.to_timestamp(local).ok())
-            .find(|time| *time > after);
+        let mut local = first;
+        while self.zone.to_timestamp(local).ok()? <= after {
+            local = self.next_local(local)?;
+        }
+        let once = self.zone.to_timestamp(local).ok();
         let is_due = |time: &Timestamp| {
             let clock = Offset::UTC.to_timestamp(self.zone.to_datetime(*time));
             self.every_hour && clock.is_ok_and(|clock| self.crontab.matches(clock).unwrap_or_default())
         };
-        let repeated = self.zone.to_offset(after).to_timestamp(first?).ok().filter(is_due);
+        let repeated = self.zone.to_offset(after).to_timestamp(first).ok().filter(is_due);
         once.into_iter().chain(repeated).min()
     }
 

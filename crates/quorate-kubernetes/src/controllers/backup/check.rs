@@ -151,6 +151,11 @@ impl Checks {
         }
     }
 
+    /// Returns whether no check is in progress or due.
+    pub fn is_idle(&self, now: Timestamp) -> bool {
+        self.attempt.is_none() && now < self.due
+    }
+
     /// Returns the name of the Pod of the check in progress.
     pub fn pod(&self) -> Option<&str> {
         self.attempt.as_ref()?.pod.as_ref()?.1.as_deref().ok()

@@ -54,12 +54,21 @@ pub(super) struct Policies<'p> {
     checks: Mutex<BTreeMap<Key, Checks>>,
     recorders: Recorders,
     slots: Mutex<Slots>,
+    /// The minute of the last resync, counted from 1970.
+    minute: Mutex<i64>,
 }
 
 impl<'p> Policies<'p> {
     pub(super) fn new(caches: &'p Caches<'p>, queue: &'p WorkQueue, slots: usize) -> Self {
         let slots = Mutex::new(Slots::new(slots));
-        Self { caches, queue, checks: Mutex::default(), recorders: Recorders::new(), slots }
+        Self {
+            caches,
+            queue,
+            checks: Mutex::default(),
+            recorders: Recorders::new(),
+            slots,
+            minute: Mutex::default(),
+        }
     }
 
     /// Returns the clusters that may need work without an event, and drops the state of deleted clusters.
@@ -71,15 +80,31 @@ impl<'p> Policies<'p> {
         self.slots.lock().retain(|key| self.cluster(key).is_some());
         shared.backlogs.lock().retain(|key, _| self.cluster(key).is_some());
         let mut keys = shared.writer.stores.clusters.keys();
+        let now = Timestamp::now();
+        let minute = now.as_second() / 60;
+        let is_new_minute = std::mem::replace(&mut *self.minute.lock(), minute) != minute;
         keys.retain(|key| {
-            let idle = shared.backups.lock().get(key).is_some_and(|known| *known == Backups::default());
-            let no_pods =
-                [recorders, workers].iter().all(|pods| pods.of_cluster(&key.namespace, &key.name).is_empty());
-            self.cluster(key).is_some_and(|cluster| {
-                cluster.spec.backup.is_some() || !idle || !no_pods || credentials::are_awaited(&cluster)
-            })
+            let Some(cluster) = self.cluster(key) else { return false };
+            let may_be_due = match cluster.spec.backup {
+                // A schedule is due only when a minute begins, and evaluating it is most of the cost of a resync.
+                Some(_) => is_new_minute || !self.awaits_only_schedule(key, now),
+                None => shared.backups.lock().get(key) != Some(&Backups::default()),
+            };
+            may_be_due
+                || [recorders, workers]
+                    .iter()
+                    .any(|pods| !pods.of_cluster(&key.namespace, &key.name).is_empty())
+                || credentials::are_awaited(&cluster)
         });
         keys
+    }
+
+    /// Returns whether a cluster is idle, and has no recorder, no backup to retry and no store check due.
+    fn awaits_only_schedule(&self, key: &Key, now: Timestamp) -> bool {
+        let shared = self.caches.shared;
+        shared.idle.lock().contains(key)
+            && matches!(shared.backups.lock().get(key), Some(Backups { failure: None, recording: None, .. }))
+            && self.checks.lock().get(key).is_some_and(|checks| checks.is_idle(now))
     }
 
     /// Returns the clusters whose backups no longer have to wait for a slot.
