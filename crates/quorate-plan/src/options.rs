@@ -88,7 +88,7 @@ macro_rules! etcd_options {
 
 etcd_options! {
     /// The database size at which etcd rejects writes, in bytes. 0 selects etcd's default (2 GiB), and -1
-    /// disables the limit. etcd recommends at most 8 GiB.
+    /// disables the limit. The minimum is 16 MiB, and etcd recommends at most 8 GiB.
     quota_backend_bytes: i64 {
         field: "quotaBackendBytes",
         flag: &[(V3_5, "quota-backend-bytes")],
@@ -97,7 +97,8 @@ etcd_options! {
         in_extra_args: false,
     }
 
-    /// The number of applied raft entries after which etcd takes a raft snapshot.
+    /// The number of applied raft entries after which etcd takes a raft snapshot. Defaults to 10000, and to 100000
+    /// before etcd 3.6.
     snapshot_count: i64 {
         field: "snapshotCount",
         flag: &[(V3_5, "snapshot-count")],
@@ -157,7 +158,7 @@ etcd_options! {
         in_extra_args: false,
     }
 
-    /// The interval between progress notifications on an idle watch, such as 5s. Defaults to 10m. Use 5s for
+    /// The interval between progress notifications on an idle watch, from 100ms to 24h. Defaults to 10m. Use 5s for
     /// the etcd of a Kubernetes API server, so that watches can resume after the API server restarts.
     watch_progress_notify_interval: String {
         field: "watchProgressNotifyInterval",
@@ -170,7 +171,7 @@ etcd_options! {
         in_extra_args: true,
     }
 
-    /// The request duration above which a member logs a warning, such as 1s. Defaults to 300ms. Requires etcd
+    /// The request duration above which a member logs a warning, from 1ms to 1h. Defaults to 300ms. Requires etcd
     /// 3.6 or later.
     warning_unary_request_duration: String {
         field: "warningUnaryRequestDuration",

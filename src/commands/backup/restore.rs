@@ -59,7 +59,7 @@ pub struct RestoreArgs {
     /// The timeline to restore, as `quorate backup list` shows it. Defaults to the cluster's own history.
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
-    /// Mark the restore as a trial, so that a later restore ignores the backups of the restored cluster.
+    /// Mark the restore as a drill, so that a later restore ignores the backups of the restored cluster.
     #[arg(long, conflicts_with = "prefix")]
     drill: bool,
     /// Declare that a new cluster takes the place of the lost cluster of the same name, so that a later restore uses

@@ -52,7 +52,11 @@ fn the_resource_pages_match_the_types() {
          [Manage users and authentication](../guides/users.md).",
     ];
     assert_eq!(intro.len(), crds::PLURALS.len());
-    for (crd, intro) in crds::all_crds().unwrap().iter().zip(intro) {
+    let mut resources = Vec::from_iter(crds::all_crds().unwrap().into_iter().zip(intro));
+    // The page of EtcdCluster describes the objects that several resources have.
+    resources.sort_by_key(|(crd, _)| crd.spec.names.kind != "EtcdCluster");
+    let mut printed = Vec::new();
+    for (crd, intro) in resources {
         let names = &crd.spec.names;
         let version = &crd.spec.versions[0];
         let schema =
@@ -61,33 +65,40 @@ fn the_resource_pages_match_the_types() {
         let mut page = format!(
             "# {kind}\n\n<!-- Written by `make docs` from crates/quorate-api and crates/quorate-plan/src/status. Edit those files. -->\n\n{intro}\n\n"
         );
+        let (group, plural) = (&crd.spec.group, &names.plural);
         let short = names.short_names.clone().unwrap_or_default();
         let also: String = short.iter().map(|item| format!(" or `{item}`")).collect();
         writeln!(
             page,
-            "`apiVersion: {}/{}`, `kind: {kind}`; `kubectl get {}`{also}.",
-            crd.spec.group, version.name, names.plural
+            "`apiVersion: {group}/{}`, `kind: {kind}`; `kubectl get {plural}.{group}`{also}.",
+            version.name
         )
         .unwrap();
-        let mut printed = Vec::new();
+        let file_name = format!("{}.md", kind.to_lowercase());
         for part in ["spec", "status"] {
-            section(&mut page, &mut printed, part, &schema["properties"][part]);
+            section(&mut page, &file_name, &mut printed, part, &schema["properties"][part]);
         }
-        check(&format!("docs/reference/{}.md", kind.to_lowercase()), &page);
+        check(&format!("docs/reference/{file_name}"), &page);
     }
 }
 
 /// Appends the fields of an object, the required ones first, followed by the sections of its nested objects. An object with the same fields
-/// and rules as one in `printed` gets a link instead.
-fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, schema: &Value) {
+/// as one in `printed` gets the link to that one instead.
+fn section(
+    page: &mut String,
+    file_name: &str,
+    printed: &mut Vec<(String, Value)>,
+    path: &str,
+    schema: &Value,
+) {
     let Some(fields) = schema["properties"].as_object() else { return };
     write!(page, "\n## {path}\n\n").unwrap();
-    let shape = json!([fields, schema["required"], rules(schema)]);
-    if let Some((first, _)) = printed.iter().find(|(_, other)| *other == shape) {
-        writeln!(page, "Has the same fields as [`{first}`](#{}).", anchor(first)).unwrap();
+    let shape = json!([fields, schema["required"]]);
+    if let Some((link, _)) = printed.iter().find(|(_, other)| *other == shape) {
+        writeln!(page, "Has the same fields as {link}.").unwrap();
         return;
     }
-    printed.push((path.to_owned(), shape));
+    printed.push((format!("[`{path}`]({file_name}#{})", anchor(path)), shape));
     page.push_str("| Field | Type | Description |\n| --- | --- | --- |\n");
     let required: Vec<_> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
@@ -95,15 +106,9 @@ fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, sc
     fields.sort_by_key(|(name, _)| !required.contains(&name.as_str()));
     for &(name, field) in &fields {
         let mut meaning = cell(field["description"].as_str().unwrap_or_default());
-        if let Some(default) = field.get("default").filter(|default| **default != Value::Null) {
-            write!(meaning, " Default: `{default}`.").unwrap();
-        }
-        // An object's rules appear in its own section.
-        if field["properties"].is_null() {
-            let rules: Vec<_> = rules(field).iter().map(|rule| cell(rule)).collect();
-            if !rules.is_empty() {
-                write!(meaning, " {}", validation_errors(&rules)).unwrap();
-            }
+        // Users do not write the status, so its defaults tell them nothing.
+        if path.starts_with("spec") && !field["default"].is_null() {
+            write!(meaning, " Default: `{}`.", field["default"]).unwrap();
         }
         let must = if required.contains(&name.as_str()) { ", required" } else { "" };
         let label = match field["properties"].is_object() || field["items"]["properties"].is_object() {
@@ -112,35 +117,14 @@ fn section(page: &mut String, printed: &mut Vec<(String, Value)>, path: &str, sc
         };
         writeln!(page, "| {label} | {}{must} | {} |", kind(field), meaning.trim()).unwrap();
     }
-    let errors: Vec<_> = rules(schema).iter().map(|rule| cell(rule)).collect();
-    if !errors.is_empty() {
-        write!(page, "\n{}\n", validation_errors(&errors)).unwrap();
-    }
     for (name, field) in fields {
-        section(page, printed, &format!("{path}.{name}"), field);
-        section(page, printed, &format!("{path}.{name}[]"), &field["items"]);
+        section(page, file_name, printed, &format!("{path}.{name}"), field);
+        section(page, file_name, printed, &format!("{path}.{name}[]"), &field["items"]);
     }
 }
 
 fn anchor(path: &str) -> String {
     path.to_lowercase().replace(['.', '[', ']'], "")
-}
-
-/// Renders the messages of validation rules as a collapsed list.
-fn validation_errors(messages: &[String]) -> String {
-    let items: String = messages.iter().map(|message| format!("<li>{message}</li>")).collect();
-    format!("<details><summary>Validation errors</summary><ul>{items}</ul></details>")
-}
-
-fn rules(schema: &Value) -> Vec<String> {
-    let rules = schema["x-kubernetes-validations"].as_array().into_iter().flatten();
-    // Every name in Kubernetes has this limit.
-    let is_obvious = |message: &str| message.starts_with("a name must be 1 to 253");
-    rules
-        .filter_map(|rule| rule["message"].as_str())
-        .filter(|message| !is_obvious(message))
-        .map(str::to_owned)
-        .collect()
 }
 
 fn kind(field: &Value) -> String {
@@ -159,7 +143,7 @@ fn kind(field: &Value) -> String {
 fn the_command_page_matches_the_command_lines() {
     let mut page =
         "# Commands\n\n<!-- Written by `make docs` from src/commands and crates/quorate-registrator/src/cli. Edit those files. -->\n\n\
-                    This page has the same content as `quorate help COMMAND` and `quorate-registrator -h`.\n\n\
+                    `quorate help COMMAND` prints the same descriptions, with examples.\n\n\
          A command acts on the cluster in the cluster directory, unless you pass `-n`, `--context` or `--kubeconfig`, which \
          select a cluster on Kubernetes. The `kubectl quorate` plugin uses Kubernetes by default.\n"
             .to_owned();
@@ -187,7 +171,7 @@ fn the_command_page_matches_the_command_lines() {
 const HEADER: &str = "| Argument | Description |\n| --- | --- |\n";
 
 /// The arguments that many commands have, which the page describes once.
-const SHARED: [&str; 11] = [
+const SHARED: [&str; 13] = [
     "CLUSTER",
     "--dir",
     "--namespace",
@@ -195,6 +179,8 @@ const SHARED: [&str; 11] = [
     "--kubeconfig",
     "--wait",
     "--timeout",
+    "--yes",
+    "--output",
     "--secret",
     "--claim",
     "--identity",
@@ -238,7 +224,7 @@ fn commands(page: &mut String, shared: &[String], before: &str, command: &clap::
     }
 }
 
-/// Appends a command's description, options and examples.
+/// Appends a command's description and options.
 fn section_of(page: &mut String, shared: &[String], name: &str, command: &clap::Command) {
     let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
     write!(page, "\n## {name}\n\n{}.\n\n", about.trim_end_matches('.')).unwrap();
@@ -256,11 +242,6 @@ fn section_of(page: &mut String, shared: &[String], name: &str, command: &clap::
     let rows: String = own.into_iter().map(row).collect();
     if !rows.is_empty() {
         write!(page, "\n{HEADER}{rows}").unwrap();
-    }
-    let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-    if let Some((_, examples)) = after.split_once("Examples:\n") {
-        let lines: Vec<_> = examples.lines().map(|line| line.strip_prefix("  ").unwrap_or(line)).collect();
-        write!(page, "\nExamples:\n\n```text\n{}\n```\n", lines.join("\n")).unwrap();
     }
 }
 

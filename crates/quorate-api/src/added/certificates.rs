@@ -17,12 +17,13 @@ const DURATION: &str = "self.matches('^[1-9][0-9]{0,4}[mh]$')";
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CertificateOptions {
-    /// Algorithm and size of the private keys. Defaults to ECDSA-256.
+    /// Algorithm and size of the private keys: ECDSA-256 (the default), ECDSA-384, RSA-2048, RSA-3072, RSA-4096 or
+    /// Ed25519.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::one_of(&KEY_TYPES))]
     pub key_type: Option<String>,
-    /// Lifetime of a certificate. cert-manager defaults to 2160h.
+    /// Lifetime of a certificate, in minutes or hours. cert-manager defaults to 2160h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = rules::WORD_LENGTH))]
     #[x_kube(validation = rules::rule(DURATION, DURATION_FORMAT))]

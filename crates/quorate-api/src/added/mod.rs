@@ -98,9 +98,10 @@ sections! {
         )
     )]
     pub struct SideTls {
-        /// Settings for the Certificates that the operator requests from cert-manager.
+        /// Settings for the Certificates that the operator requests from cert-manager. Requires mode CertManager.
         pub certificate: Option<CertificateOptions>,
-        /// CAs to trust in addition to ca.crt. Needed for an issuer that does not provide ca.crt.
+        /// CAs to trust in addition to ca.crt. Needed for an issuer that does not provide ca.crt. Requires mode Secret
+        /// or CertManager.
         pub ca_bundle: Option<CaBundle>,
     }
 
@@ -113,7 +114,7 @@ sections! {
 
     /// The source of a restore. The EtcdMember that restores it gets a copy.
     pub struct BackupSource {
-        /// Marks the restore as a trial, so that a later restore ignores the backups of this cluster. Otherwise, a
+        /// Marks the restore as a drill, so that a later restore ignores the backups of this cluster. Otherwise, a
         /// cluster that backs up to the store and name that it was restored from supersedes the history there.
         pub drill: bool,
     }
