@@ -1,5 +1,31 @@
 // Command robustness runs the traffic of etcd's robustness framework while Quorate changes a cluster, and gives the
 // recorded history to etcd's validator. scripts/robustness builds and runs it. See docs/development/robustness.md.
+//
+// An operation ends when Quorate reports that it has finished and the driver has found this evidence:
+//
+//   - scale (etcd 3.7): etcd lists five voters that respond, and then three.
+//   - replace-leader (etcd 3.6): etcd lists a new voter in place of the former leader.
+//   - roll (etcd 3.7): Each member has the same ID and a new process.
+//   - upgrade, downgrade (etcd 3.5 to 3.7, and 3.7 to 3.5): After each step, each member has the same ID and reports the
+//     new version.
+//   - defragment (etcd 3.6): Each database exceeds 100 MB, and then shrinks without a restart.
+//   - rotate-certificates (etcd 3.6, with authentication): Each member accepts the new client certificate and rejects the
+//     old one. The old CA verifies no member.
+//   - kill (etcd 3.7): Quorate gets SIGKILL during a replacement of the leader, and again during a rolling update. Each
+//     time, the operation is still unfinished 100 revisions later, and a new Quorate process finishes it.
+//
+// On Kubernetes, DNS records are cached for 30 s, each member has its own node and a local volume, and every operation
+// hits the node of the leader:
+//
+//   - drain (etcd 3.6, with authentication): kubectl drain completes, and a new voter on another node has replaced the
+//     leader.
+//   - move (etcd 3.7): After quorate replace, etcd lists a new voter in place of the former leader.
+//   - power-loss (etcd 3.7): Another leader commits 100 revisions while the node is off. The member returns with the same
+//     ID and a new process.
+//   - partition (etcd 3.6): The same without a restart, twice: while only the peers are cut off, so that clients still
+//     reach the old leader, and while everything is.
+//   - cloud (etcd 3.6, with authentication): With attachable disks in zones and a default-deny policy instead: every node
+//     is drained in turn, and each member keeps its ID. Then as in power-loss.
 package main
 
 import (

@@ -5,6 +5,8 @@
 //!
 //! * A member that has only timed out stays, because it joins as soon as the cause is fixed.
 //! * A member whose data is lost is replaced after a growing delay, and at most [`MAX_ATTEMPTS`] times.
+//!
+//! The count starts again when the spec changes, when a repair has helped, and in a new reconciler.
 
 use std::time::Duration;
 

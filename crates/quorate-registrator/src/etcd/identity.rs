@@ -68,7 +68,8 @@ impl Identity {
     }
 
     /// Returns whether this marker's writer used the engine of `own`, which sees `runs`. That is the case if they
-    /// share a run, or if the writer has vacated the place that `own` now has.
+    /// share a run, or if the writer has vacated the place that `own` now has: it has shut down, saw no containers,
+    /// or ran in the container that is now starting on the machine to which the address is assigned.
     pub(super) fn is_on_engine_of(&self, own: &Self, runs: &[u64]) -> bool {
         // The oldest markers hold only the name.
         let is_same_place = self.name() == own.name()

@@ -2,6 +2,9 @@
 //!
 //! A timeout proves nothing, because a busy machine causes timeouts too. So the load asks the member itself, and records an
 //! [`Interruption`] only on the evidence of its answers. A member that does not answer is never evidence.
+//! The rounds of questions advance only while the disk syncs and the member answers.
+//!
+//! This detects a missing leadership transfer, quorum check or wait for DNS caches. `assert_drained` detects a missing drain.
 
 use std::{
     collections::HashMap,

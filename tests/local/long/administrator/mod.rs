@@ -1,5 +1,17 @@
 //! Plays an administrator against real etcd in local mode, through the command line, and compares each result with a
 //! model of what the administrator meant. See docs/development/administrator.md.
+//!
+//! A model holds every state that the cluster had, and knows which states were backed up or recorded. After each action, the test checks that:
+//!
+//! * The cluster becomes `Ready`, and every member has the model's data.
+//! * A restore returned the model's data, or was refused because the model finds the state unreachable or the store ambiguous. In an
+//!   ambiguous store, `--timeline` must then work. A time may always be refused, because the recorder can be delayed, but the revision must then work.
+//! * A long-running client and a new client of each user can read and write with the published credentials, within 45 seconds.
+//!   Only a disk rollback restarts the long-running clients.
+//! * While `BackedUp` is True, a restore into a new directory succeeds without `--timeline`, and returns data that is at least as new as the
+//!   last stored state. The status asks for a choice only if the model has an undeclared history.
+//! * After a damaged object or a downgrade, Quorate takes a new backup by itself. A full store takes a backup once older ones have
+//!   expired, and a clock jump lets none expire.
 
 mod actions;
 mod bad_days;
