@@ -19,6 +19,7 @@ mod commands;
 mod convention;
 mod dashboard;
 mod expressions;
+mod hashes;
 mod links;
 mod manifests;
 mod monitoring;
