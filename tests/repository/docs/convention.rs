@@ -56,7 +56,7 @@ const DOCKER_BLOCKS: [(&str, &str); 6] = [
 ];
 
 /// The other languages that a block may have.
-const OTHERS: [&str; 6] = ["console", "text", "text output", "yaml", "json", "promql"];
+const OTHERS: [&str; 7] = ["console", "text", "text output", "yaml", "json", "promql", "go"];
 
 /// Returns every page of the manual.
 pub fn all_pages() -> Vec<Page> {
@@ -76,12 +76,12 @@ fn every_block_of_commands_is_run_or_says_why_not() {
     let mut wrong = Vec::new();
     for page in all_pages() {
         let path = page.path.to_string_lossy().into_owned();
+        let english = path.replace("zh-CN/", "");
         for block in page.blocks() {
             let at = format!("{path}:{}", block.line);
             match (block.info.as_str(), &block.not_run) {
                 ("sh run", None) if RUN.contains(&path.as_str()) => {}
-                ("sh run", None) if PROCEDURES.iter().any(|dir| path.starts_with(dir)) => {}
-                ("sh run", None) if GUIDES.iter().any(|dir| path.replace("zh-CN/", "").starts_with(dir)) => {}
+                ("sh run", None) if PROCEDURES.iter().chain(&GUIDES).any(|dir| english.starts_with(dir)) => {}
                 ("sh run", None) => wrong.push(format!("{at}: no test runs the blocks of this page")),
                 ("sh run", Some(_)) => {
                     wrong.push(format!("{at}: the block is run, but has a `not run` comment"))

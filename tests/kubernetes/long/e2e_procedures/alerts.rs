@@ -59,8 +59,8 @@ fn repair_a_member(site: &Site) {
     terminal.step(REPORT, "tar -x");
     site.patch("etcd: {extraArgs: null}\nimagePullPolicy: null");
     site.wait_healthy();
-    terminal.step(DOWN, "quorate replace");
-    assert!(!site.home.names().contains(&member));
+    terminal.step(DOWN, "kubectl annotate");
+    site.wait("the member is replaced", |status| status.members.iter().all(|other| other.name != member));
 }
 
 fn clear_a_corrupt_alarm(site: &Site) {
