@@ -1,4 +1,4 @@
-//! The known faults of etcd that endanger authentication or data, by version.
+//! The known faults of etcd that endanger authentication, data or availability, by version.
 //!
 //! The warnings of `quorate up`, `validate` and `inspect`, the `AtRisk` condition, the check in
 //! [`server_only`](crate::server_only) and the table in the manual are all derived from [`ADVISORIES`].
@@ -17,6 +17,8 @@ pub enum Threat {
     ExcessAccess,
     /// A member loses data, with or without authentication.
     Durability,
+    /// A client can make a member unavailable, with or without authentication.
+    Availability,
 }
 
 /// A fault that a later release of etcd fixes.
@@ -52,6 +54,12 @@ pub const ADVISORIES: &[Advisory] = &[
         effect: "a watch can read keys beyond the user's permissions",
         fixed: &[EtcdVersion::new(V3_5, 33), EtcdVersion::new(V3_6, 14), EtcdVersion::new(V3_7, 1)],
         threat: Threat::ExcessAccess,
+    },
+    Advisory {
+        ids: "CVE-2026-73500",
+        effect: "stalled TLS handshakes can exhaust a member's memory",
+        fixed: &[EtcdVersion::new(V3_5, 33), EtcdVersion::new(V3_6, 14), EtcdVersion::new(V3_7, 1)],
+        threat: Threat::Availability,
     },
     Advisory {
         ids: "etcd#22386",
@@ -96,9 +104,11 @@ pub fn release(reported: &str) -> Option<EtcdVersion> {
 }
 
 /// Describes the advisories that affect the given versions, or returns `None` if there are none. Of several affected
-/// versions, the oldest is described. Without authentication, only the threats to data count.
+/// versions, the oldest is described. Without authentication, the ways to bypass it do not count.
 pub fn warning(versions: impl IntoIterator<Item = EtcdVersion>, has_auth: bool) -> Option<String> {
-    let is_bypass = |(advisory, _): &(&Advisory, EtcdVersion)| advisory.threat != Threat::Durability;
+    let is_bypass = |(advisory, _): &(&Advisory, EtcdVersion)| {
+        matches!(advisory.threat, Threat::AnonymousAccess | Threat::ExcessAccess)
+    };
     let relevant = |version| affecting(version).filter(|found| has_auth || !is_bypass(found));
     let version = versions.into_iter().filter(|version| relevant(*version).next().is_some()).min()?;
     let found = Vec::from_iter(relevant(version));

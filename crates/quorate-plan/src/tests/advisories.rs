@@ -25,16 +25,16 @@ fn server_only_on(version: &str, members: [&str; 3]) -> World {
 #[test]
 fn each_version_reports_its_advisories_and_the_fixed_release() {
     for (version, count, safe) in [
-        ("3.5.27", 6, "3.5.37"),
-        ("3.5.28", 5, "3.5.37"),
-        ("3.5.30", 4, "3.5.37"),
+        ("3.5.27", 7, "3.5.37"),
+        ("3.5.28", 6, "3.5.37"),
+        ("3.5.30", 5, "3.5.37"),
         ("3.5.35", 3, "3.5.37"),
         ("3.5.36", 2, "3.5.37"),
-        ("3.6.8", 5, "3.6.18"),
-        ("3.6.9", 4, "3.6.18"),
-        ("3.6.11", 3, "3.6.18"),
+        ("3.6.8", 6, "3.6.18"),
+        ("3.6.9", 5, "3.6.18"),
+        ("3.6.11", 4, "3.6.18"),
         ("3.6.17", 2, "3.6.18"),
-        ("3.7.0", 3, "3.7.5"),
+        ("3.7.0", 4, "3.7.5"),
         ("3.7.4", 2, "3.7.5"),
     ] {
         let text = warning([version.parse().unwrap()], true).unwrap();
@@ -62,7 +62,8 @@ fn a_cluster_is_at_risk_on_an_affected_version() {
     }
     let text = risk(other_image, false).unwrap();
     assert!(text.starts_with("VulnerableVersion: ") && text.contains("upgrade to 3.6.18"), "{text}");
-    assert!(text.contains("defragmentation") && !text.contains("CVE"), "{text}");
+    assert!(text.contains("defragmentation") && text.contains("CVE-2026-73500"), "{text}");
+    assert!(text.matches("fixed in").count() == 2 && !text.contains("bypassed"), "{text}");
     assert_eq!(risk(["3.6.4 3.6.18"; 3], true), None, "the reported version counts");
     assert!(risk(["3.6.4 -"; 3], true).is_some());
 }
