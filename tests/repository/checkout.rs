@@ -22,8 +22,14 @@ impl Checkout {
     pub fn sh(&self, script: &str) -> Result<String, String> {
         let mut command = Command::new("bash");
         command.args(["-eo", "pipefail", "-c", script]).current_dir(&self.0).env_clear();
-        command.env("PATH", std::env::var_os("PATH").unwrap()).env("HOME", self.0.path());
+        let path = format!("{}/bin:{}", self.0.path().display(), std::env::var("PATH").unwrap());
+        command.env("PATH", path).env("HOME", self.0.path());
         tree::output_text(&command.output().unwrap())
+    }
+
+    /// Replaces a program in `PATH` with a shell script.
+    pub fn stub(&self, name: &str, script: &str) {
+        self.sh(&format!("install -D /dev/stdin bin/{name} <<'END'\n#!/bin/bash\n{script}\nEND")).unwrap();
     }
 
     /// Runs a script in the copy, and joins the lines of its output with commas.

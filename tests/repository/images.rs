@@ -15,8 +15,8 @@ fn build(arch: &str, machine: &str) -> Result<String, String> {
         for name in quorate quorate-registrator; do
           printf '\x7fELF%014d\x{machine}\x00' 0 | install -D /dev/stdin target/image/dist-static-{arch}/$name
         done
-        scripts/image images >/dev/null
-        for image in images/*.tar; do scripts/image-arch "$image"; done"#
+        scripts/image >/dev/null
+        for image in target/images/*.tar; do scripts/image-arch "$image"; done"#
     ))
 }
 
@@ -24,6 +24,21 @@ fn build(arch: &str, machine: &str) -> Result<String, String> {
 fn both_images_are_labeled_with_the_architecture_of_their_binary() {
     assert_eq!(build("amd64", "3e").unwrap(), "amd64\namd64\n");
     assert_eq!(build("arm64", "b7").unwrap(), "arm64\narm64\n");
+}
+
+#[test]
+fn dependencies_get_the_cross_linker() {
+    for (host, arch, cpu) in [("x86_64", "arm64", "aarch64"), ("aarch64", "amd64", "x86_64")] {
+        let checkout = Checkout::new("", &["compile"]);
+        checkout.stub("uname", &format!("echo {host}"));
+        checkout.stub(&format!("{cpu}-linux-gnu-gcc"), "");
+        checkout
+            .stub("cargo", &format!("printenv CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", cpu.to_uppercase()));
+        checkout.stub("install", "");
+        let linker =
+            checkout.run(&format!("TARGETARCH={arch} scripts/compile static quorate 2>&1 >/dev/null"));
+        assert_eq!(linker, format!("{cpu}-linux-gnu-gcc"));
+    }
 }
 
 #[test]
