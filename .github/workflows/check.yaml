@@ -47,8 +47,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - run: brew install etcd
+      - run: scripts/runner rust
       - run: scripts/macos build target/build/${{ matrix.arch }}/assets
         env:
           PROFILE: ${{ github.ref_type == 'tag' && 'dist' || 'dev' }}

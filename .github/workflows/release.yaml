@@ -35,7 +35,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       # The checkout belongs to another user than the container's, and the build reads its commit.
-      - run: git config --global --add safe.directory "$PWD"
+      - run: scripts/runner trust
       - run: scripts/release build
       - uses: actions/upload-artifact@v7
         with:
@@ -70,9 +70,7 @@ jobs:
           path: ${{ env.RELEASE_DIR }}/build
           merge-multiple: true
       - id: publish
-        run: |
-          scripts/release publish "ghcr.io/$GITHUB_REPOSITORY_OWNER"
-          cat "$RELEASE_DIR/outputs" >>"$GITHUB_OUTPUT"
+        run: scripts/release publish "ghcr.io/$GITHUB_REPOSITORY_OWNER"
       - run: scripts/release sign
       - uses: actions/attest-build-provenance@v3
         with:

@@ -25,7 +25,7 @@ jobs:
       # scripts/tool installs mdBook with micromamba.
       - uses: mamba-org/setup-micromamba@v3
         with: { init-shell: none }
-      - run: make site
+      - run: scripts/site
         env:
           MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
           # The page for a missing URL needs the site's path to find its style sheets.

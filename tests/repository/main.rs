@@ -22,3 +22,4 @@ mod release;
 mod results;
 mod suites;
 mod sweep;
+mod workflows;

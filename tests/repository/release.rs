@@ -17,8 +17,11 @@ fn the_charts_and_the_krew_manifest_link_to_the_repository() {
     let archive = |os: &str, arch: &str| format!("quorate-cli-{VERSION}-{os}-{arch}.tar.gz");
     for (os, arch) in PLATFORMS {
         let assets = dir.path().join(format!("build/{arch}/assets"));
-        fs::create_dir_all(&assets).unwrap();
-        fs::write(assets.join(archive(os, arch)), format!("{os} {arch}")).unwrap();
+        let (platform, file) = (format!("{os}-{arch}"), dir.path().join("placeholder"));
+        fs::write(&file, &platform).unwrap();
+        let mut pack = Command::new(tree::path("scripts/krew"));
+        pack.arg("pack").arg(assets).arg(platform).args([&file, &file]);
+        output_text(&pack.output().unwrap()).unwrap();
     }
     let mut collect = Command::new(tree::path("scripts/release"));
     collect
@@ -30,6 +33,8 @@ fn the_charts_and_the_krew_manifest_link_to_the_repository() {
 
     let krew: Value = yaml::from_str(&fs::read_to_string(asset("krew.yaml")).unwrap()).unwrap();
     let platforms = PLATFORMS.map(|(os, arch)| {
+        let files = output_text(&run("tar".as_ref(), &["-tzf", &asset(&archive(os, arch))])).unwrap();
+        assert_eq!(files, "quorate\nLICENSE\nNOTICES.txt\n", "krew's index requires a LICENSE");
         let sum = output_text(&run("sha256sum".as_ref(), &[&asset(&archive(os, arch))])).unwrap();
         json!({
             "selector": {"matchLabels": {"os": os, "arch": arch}},

@@ -11,7 +11,7 @@ runs:
       with: { go-version: stable, cache: false }
     - uses: mamba-org/setup-micromamba@v3
       with: { init-shell: none }
-    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+    - run: scripts/runner rust
       shell: bash
     - uses: actions/cache@v5
       with:
@@ -19,19 +19,13 @@ runs:
           ~/.cache/quorate
           ~/.cargo/registry
         key: quorate-${{ inputs.group }}-${{ hashFiles('Cargo.lock', 'scripts/tool', 'tests/cluster/**') }}
-    # A result from the cache must not replace a run.
-    - run: rm -rf ~/.cache/quorate/results
-      shell: bash
-    - run: sudo --preserve-env env "PATH=$PATH:/usr/sbin" "HOME=$HOME" .ci/run ${GROUP:+"$GROUP"}
+    - run: scripts/runner ci "$GROUP"
       shell: bash
       env:
         GROUP: ${{ inputs.group }}
         CLUSTER_LOGS: target/cluster-logs
         # Incremental builds would fill the runner's disk.
         CARGO_INCREMENTAL: 0
-    - run: sudo chown -R "$USER" ~/.cache ~/.cargo .
-      shell: bash
-      if: always()
     - uses: actions/upload-artifact@v7
       if: failure()
       with: { name: "cluster-logs-${{ inputs.group }}", path: target/cluster-logs, overwrite: true }
