@@ -357,7 +357,7 @@ spec:
                           rule: self.matches('^[^/ ]+/[^/ ]+$')
                       drill:
                         description: >-
-                          Marks the restore as a trial, so that a later restore ignores the backups of
+                          Marks the restore as a drill, so that a later restore ignores the backups of
                           this cluster. Otherwise, a cluster that backs up to the store and name that it was
                           restored from supersedes the history there.
                         type: boolean
@@ -729,7 +729,8 @@ spec:
                   quotaBackendBytes:
                     description: >-
                       The database size at which etcd rejects writes, in bytes. 0 selects etcd's
-                      default (2 GiB), and -1 disables the limit. etcd recommends at most 8 GiB.
+                      default (2 GiB), and -1 disables the limit. The minimum is 16 MiB, and etcd
+                      recommends at most 8 GiB.
                     format: int64
                     nullable: true
                     type: integer
@@ -737,7 +738,9 @@ spec:
                     - message: use at least 16777216 bytes (16 MiB), 0 for etcd's default or -1 for no limit
                       rule: self in [-1, 0] || self >= 16777216
                   snapshotCount:
-                    description: The number of applied raft entries after which etcd takes a raft snapshot.
+                    description: >-
+                      The number of applied raft entries after which etcd takes a raft snapshot.
+                      Defaults to 10000, and to 100000 before etcd 3.6.
                     format: int64
                     nullable: true
                     type: integer
@@ -746,8 +749,8 @@ spec:
                       rule: self >= 1
                   warningUnaryRequestDuration:
                     description: >-
-                      The request duration above which a member logs a warning, such as 1s. Defaults
-                      to 300ms. Requires etcd 3.6 or later.
+                      The request duration above which a member logs a warning, from 1ms to 1h.
+                      Defaults to 300ms. Requires etcd 3.6 or later.
                     maxLength: 16
                     nullable: true
                     type: string
@@ -758,9 +761,9 @@ spec:
                         duration(self) <= duration('1h')
                   watchProgressNotifyInterval:
                     description: >-
-                      The interval between progress notifications on an idle watch, such as 5s.
-                      Defaults to 10m. Use 5s for the etcd of a Kubernetes API server, so that watches can
-                      resume after the API server restarts.
+                      The interval between progress notifications on an idle watch, from 100ms to
+                      24h. Defaults to 10m. Use 5s for the etcd of a Kubernetes API server, so that
+                      watches can resume after the API server restarts.
                     maxLength: 16
                     nullable: true
                     type: string
@@ -1069,7 +1072,7 @@ spec:
                       caBundle:
                         description: >-
                           CAs to trust in addition to ca.crt. Needed for an issuer that does not provide
-                          ca.crt.
+                          ca.crt. Requires mode Secret or CertManager.
                         nullable: true
                         properties:
                           key:
@@ -1091,7 +1094,9 @@ spec:
                         - secretName
                         type: object
                       certificate:
-                        description: Settings for the Certificates that the operator requests from cert-manager.
+                        description: >-
+                          Settings for the Certificates that the operator requests from cert-manager.
+                          Requires mode CertManager.
                         nullable: true
                         properties:
                           commonNameSuffix:
@@ -1105,7 +1110,7 @@ spec:
                             - message: a name must be 1 to 253 characters
                               rule: size(self) > 0
                           duration:
-                            description: Lifetime of a certificate. cert-manager defaults to 2160h.
+                            description: Lifetime of a certificate, in minutes or hours. cert-manager defaults to 2160h.
                             maxLength: 16
                             nullable: true
                             type: string
@@ -1113,7 +1118,7 @@ spec:
                             - message: use 1 to 99999 minutes or hours, such as 90m or 2160h
                               rule: self.matches('^[1-9][0-9]{0,4}[mh]$')
                           keyType:
-                            description: Algorithm and size of the private keys. Defaults to ECDSA-256.
+                            description: "Algorithm and size of the private keys: ECDSA-256 (the default), ECDSA-384, RSA-2048, RSA-3072, RSA-4096 or Ed25519."
                             maxLength: 16
                             nullable: true
                             type: string
@@ -1257,7 +1262,7 @@ spec:
                       caBundle:
                         description: >-
                           CAs to trust in addition to ca.crt. Needed for an issuer that does not provide
-                          ca.crt.
+                          ca.crt. Requires mode Secret or CertManager.
                         nullable: true
                         properties:
                           key:
@@ -1279,7 +1284,9 @@ spec:
                         - secretName
                         type: object
                       certificate:
-                        description: Settings for the Certificates that the operator requests from cert-manager.
+                        description: >-
+                          Settings for the Certificates that the operator requests from cert-manager.
+                          Requires mode CertManager.
                         nullable: true
                         properties:
                           commonNameSuffix:
@@ -1293,7 +1300,7 @@ spec:
                             - message: a name must be 1 to 253 characters
                               rule: size(self) > 0
                           duration:
-                            description: Lifetime of a certificate. cert-manager defaults to 2160h.
+                            description: Lifetime of a certificate, in minutes or hours. cert-manager defaults to 2160h.
                             maxLength: 16
                             nullable: true
                             type: string
@@ -1301,7 +1308,7 @@ spec:
                             - message: use 1 to 99999 minutes or hours, such as 90m or 2160h
                               rule: self.matches('^[1-9][0-9]{0,4}[mh]$')
                           keyType:
-                            description: Algorithm and size of the private keys. Defaults to ECDSA-256.
+                            description: "Algorithm and size of the private keys: ECDSA-256 (the default), ECDSA-384, RSA-2048, RSA-3072, RSA-4096 or Ed25519."
                             maxLength: 16
                             nullable: true
                             type: string
