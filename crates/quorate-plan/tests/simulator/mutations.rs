@@ -1,13 +1,13 @@
 //! Mutations that each break one planner rule by distorting its input or output. An invariant must catch each
 //! of them.
 
+mod decisions;
 mod versions;
 
 use jiff::Timestamp;
 use quorate_plan::{
-    ClusterState, Data, Decision, Incarnation, Listed, MemberTemplate, Membership, OperationKind, ProbeError,
-    Process, Report, Scheme, Side, Sides, Step, Transport, World, certificates::Source, divergence::Outcome,
-    transport::Listen,
+    Data, Incarnation, Listed, Membership, ProbeError, Process, Report, Scheme, Side, Sides, Transport,
+    World, divergence::Outcome, transport::Listen,
 };
 
 /// Generates [`Mutation`] and [`TABLE`]. Each row has a description, the invariant that must catch the
@@ -149,13 +149,13 @@ impl Mutation {
         self != Mutation::LeavesNotRenewed
     }
 
-    /// Returns whether the checks of decisions and steps are skipped, so that only the effect on the data
-    /// counts.
     /// Returns whether the mutation shows only in the seeds that have machines.
     pub fn needs_machines(self) -> bool {
         matches!(self, Mutation::LastReportBelieved | Mutation::SilenceUnseen | Mutation::SilenceUnnamed)
     }
 
+    /// Returns whether the checks of decisions and steps are skipped, so that only the effect on the data
+    /// counts.
     pub fn unseen(self) -> bool {
         self == Mutation::GuardOffUnseen
     }
@@ -288,107 +288,6 @@ impl Mutation {
             _ => versions::before(self, world, now),
         }
     }
-
-    /// Distorts the planner's decision.
-    pub fn after(self, decision: &mut Decision, world: &World) {
-        let Decision::Act { steps, operation, .. } = decision else { return };
-        match self {
-            Mutation::NewAfterFormed => {
-                for step in steps.iter_mut() {
-                    if let Step::Admit { admission, .. } = step {
-                        admission.state = ClusterState::New;
-                    }
-                }
-            }
-            Mutation::RoundSkipped => skip_round(steps, world, Side::Peer),
-            Mutation::ClientRoundSkipped => skip_round(steps, world, Side::Client),
-            Mutation::TrustReplaced => {
-                for step in steps.iter_mut() {
-                    if let Step::Recreate { recipe: template, .. } = step
-                        && let Some(newest) = world.certificates.peer.authorities.last()
-                    {
-                        template.transport.peer.trust.retain(|id| *id == newest.id);
-                    }
-                }
-            }
-            Mutation::JoinedInNewVersion => {
-                for step in steps.iter_mut() {
-                    if let Step::Reserve { recipe: template, .. } = step {
-                        template.version = world.desired.version;
-                    }
-                }
-            }
-            Mutation::RenewSwallowed => steps.retain(|step| !matches!(step, Step::Recreate { .. })),
-            Mutation::TimesAtOnce => {
-                for step in steps.iter_mut() {
-                    if let Step::Recreate { recipe: template, .. } = step {
-                        template.options = world.desired.options.clone();
-                    }
-                }
-            }
-            Mutation::JoinedOnTheNewSpec => {
-                for step in steps.iter_mut() {
-                    if let Step::Reserve { recipe: template, .. } = step {
-                        template.options = world.desired.options.clone();
-                    }
-                }
-            }
-            Mutation::StartedOnTheNewSpec => renew_before_start(steps, world),
-            Mutation::DrainSwallowed => steps.retain(|step| !matches!(step, Step::Drain { .. })),
-            Mutation::RemoveSwallowed => steps.retain(|step| !matches!(step, Step::Remove { .. })),
-            Mutation::DiscardSwallowed => steps.retain(|step| !matches!(step, Step::Discard { .. })),
-            Mutation::RecordSwallowed => steps.retain(|step| !matches!(step, Step::RecordFormed { .. })),
-            Mutation::WipeBeforeReadBack => {
-                if let [Step::Remove { .. }] = steps.as_slice()
-                    && let Some(name) = operation.member.clone()
-                {
-                    steps.push(Step::Discard { name });
-                }
-            }
-            Mutation::AddBeforeRemove if operation.kind == OperationKind::Replace => {
-                for step in steps.iter_mut().filter(|step| matches!(step, Step::Remove { .. })) {
-                    let serial = world.record.serial + 1;
-                    let name = quorate_plan::MemberName::nth(&world.cluster, &world.uid, serial);
-                    let others = world.incarnations.first().map(|member| &member.transport);
-                    let template = template(world, others.unwrap_or(&Transport::default()));
-                    *step = Step::Reserve {
-                        name,
-                        serial,
-                        predecessor: None,
-                        recipe: Box::new(template),
-                        admission: None,
-                    };
-                }
-            }
-            Mutation::RemoveBeforePromote if operation.kind == OperationKind::Replace => {
-                let outgoing =
-                    world.incarnations.iter().find(|member| Some(&member.name) == operation.member.as_ref());
-                if let ([step @ Step::Promote { .. }], Some(report)) =
-                    (steps.as_mut_slice(), outgoing.and_then(|member| member.report.as_ref()))
-                {
-                    *step = Step::Remove { id: report.id, name: String::new() };
-                }
-            }
-            Mutation::TwoAtOnce => {
-                if let [Step::Stop { name } | Step::Drain { name }] = steps.as_slice() {
-                    let other =
-                        world.incarnations.iter().find(|member| member.name != *name && member.running());
-                    let stops: Vec<_> =
-                        other.map(|item| item.name.clone()).into_iter().chain([name.clone()]).collect();
-                    *steps = stops.into_iter().map(|name| Step::Stop { name }).collect();
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-/// Recreates a member from the current spec whenever it is restarted.
-fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
-    let [Step::Start { name, .. }] = steps.as_slice() else { return };
-    let Some(member) = world.incarnations.iter().find(|member| member.name == *name) else { return };
-    let template = Box::new(template(world, &member.transport));
-    steps.insert(0, Step::Recreate { name: name.clone(), recipe: template });
 }
 
 /// Returns `url` with the scheme and port of `scheme`.
@@ -412,15 +311,6 @@ fn pretend_plain_while_joining(world: &mut World) {
         member.transport = Transport::default();
         member.peer_url = under(&member.peer_url, Scheme::Http);
         member.second_peer_url = None;
-    }
-}
-
-/// Returns the member template for the current spec.
-fn template(world: &World, transport: &Transport) -> MemberTemplate {
-    MemberTemplate {
-        version: world.desired.version,
-        options: world.desired.options.clone(),
-        transport: transport.clone(),
     }
 }
 
@@ -486,17 +376,5 @@ fn mistake_leader(world: &mut World) {
     for report in world.incarnations.iter_mut().filter_map(|member| member.report.as_mut()) {
         let other = list.iter().find(|member| !member.learner && Some(member.id) != report.leader);
         report.leader = report.leader.and(other.map(|item| item.id));
-    }
-}
-
-/// Skips the round of a switch to TLS in which members listen on both schemes.
-fn skip_round(steps: &mut [Step], world: &World, side: Side) {
-    for step in steps {
-        if let Step::Recreate { recipe: template, .. } = step {
-            let listen = &mut template.transport.get_mut(side).listen;
-            if *listen == Listen::Both && *world.desired.tls.get(side) == Source::Managed {
-                *listen = Listen::Tls;
-            }
-        }
     }
 }
