@@ -314,7 +314,10 @@ impl Cluster {
                 Operation::Adoption => names.all(|name| name.starts_with("demo-")),
                 Operation::Move => names.all(|name| name != self.first_member_on("host2")),
                 Operation::Restore => status.cluster_id != self.before.cluster_id,
-                Operation::RollingUpdate => self.hosts.sh(1, "pgrep -ax etcd || true").contains("=4321"),
+                // A trial has the new flag before the status shows the update.
+                Operation::RollingUpdate => {
+                    self.hosts.sh(1, "pgrep -ax etcd | grep -v name=trial || true").contains("=4321")
+                }
                 Operation::CertificateChange => ca(&self.hosts.dir().join("tls")) == ca(self.new_ca.path()),
                 _ => true,
             }
