@@ -40,7 +40,18 @@ fn a_pod_template_that_is_invalid() {
     assert_reported_and_recovers(
         "quorate-template",
         "size: 3\npodTemplate: {spec: {containers: [{name: etcd, resources: {requests: {cpu: plenty}}}]}}",
-        &["Pod cannot be created", "quantities"],
+        &["Pod cannot be created", r#"requests.cpu: "plenty" is not a quantity"#],
+        "size: 3",
+        EARLY_CORRECTION,
+    );
+}
+
+#[test]
+fn a_pod_that_the_api_server_refuses() {
+    assert_reported_and_recovers(
+        "quorate-container",
+        "size: 3\npodTemplate: {spec: {containers: [{name: ectd}]}}",
+        &["Pod cannot be created", "image: Required value"],
         "size: 3",
         EARLY_CORRECTION,
     );
