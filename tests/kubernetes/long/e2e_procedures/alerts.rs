@@ -51,7 +51,9 @@ fn repair_a_member(site: &Site) {
     let member = site.home.status("demo").members.into_iter().find(|member| !member.ready).unwrap().name;
     let terminal = site.terminal.set("MEMBER", &member);
     terminal.run(DOWN);
-    for alert in ["EtcdMemberDown", "EtcdMembersMissing", "EtcdDegraded", "EtcdSpecNotApplied"] {
+    // This diagnosis also prints the spec, so the flag's name alone would prove nothing.
+    terminal.diagnose("EtcdMemberDown", "not defined: -max-txn-opps");
+    for alert in ["EtcdMembersMissing", "EtcdDegraded", "EtcdSpecNotApplied"] {
         terminal.diagnose(alert, "max-txn-opps");
     }
     assert!(terminal.step("troubleshooting/README#a-change-is-stuck", "explain").contains(&member));
