@@ -31,7 +31,7 @@ fn dependencies_get_the_cross_linker() {
     for (host, arch, cpu) in [("x86_64", "arm64", "aarch64"), ("aarch64", "amd64", "x86_64")] {
         let checkout = Checkout::new("", &["compile"]);
         checkout.stub("uname", &format!("echo {host}"));
-        checkout.stub(&format!("{cpu}-linux-gnu-gcc"), "");
+        checkout.stub(&format!("{cpu}-linux-gnu-gcc"), "echo /dev/null");
         checkout
             .stub("cargo", &format!("printenv CARGO_TARGET_{}_UNKNOWN_LINUX_GNU_LINKER", cpu.to_uppercase()));
         checkout.stub("install", "");
