@@ -1,4 +1,5 @@
 //! The long suites.
 
+mod arm64;
 mod macos;
 mod scenarios;
