@@ -44,3 +44,10 @@ fn an_adoption_needs_reachable_peer_urls_and_room() {
         status.is("Ready") && status.members.iter().any(|member| !members.contains(&member.name))
     });
 }
+
+#[test]
+fn an_adoption_moves_no_member_to_a_spare() {
+    let hosts = Hosts::prepare(4);
+    hosts.start_unmanaged(&[1, 2, 4]);
+    assert_refused(&hosts.apply(&hosts.manifest(ADOPT, 4), &[]), 3, "on host4 would move to host3");
+}

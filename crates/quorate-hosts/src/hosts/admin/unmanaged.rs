@@ -17,6 +17,7 @@ use quorate_etcd::{Endpoint, MemberClient, http::Http, patient};
 use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
     Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
+    hosts::{Host, choose},
     maintenance::DEFAULT_QUOTA,
     status::amount,
     transport::{Channel, Listen},
@@ -103,6 +104,9 @@ pub async fn adopt_with(
         }
     }
     let members = place_members(&old, &running)?;
+    if usize::try_from(cluster.spec.size).is_ok_and(|size| hosts.len() > size) {
+        check_spares(hosts, &members)?;
+    }
     // Without TLS, the checks above cover everything, and this machine need not resolve the peer URLs.
     if (old.tls.peer || old.tls.client) && !old.obstacles.is_empty() {
         return Err(refused(format!(
@@ -179,6 +183,28 @@ fn place_members(old: &Inspection, running: &[Running<'_>]) -> Result<Vec<(Liste
         members.push((listed.clone(), host.name.clone()));
     }
     Ok(members)
+}
+
+/// Checks that no spare is preferred to the host that a member vacates, whose clients would lose their endpoint.
+fn check_spares(hosts: &[HostSpec], members: &[(Listed, String)]) -> Result<()> {
+    for (_, vacated) in members {
+        let after_removal = |host: &HostSpec| Host {
+            name: host.name.clone(),
+            zone: host.zone.clone().unwrap_or_default(),
+            occupied: host.name != *vacated && members.iter().any(|(_, name)| *name == host.name),
+            ..Host::default()
+        };
+        let after: Vec<_> = hosts.iter().map(after_removal).collect();
+        if let Ok(Host { name: spare, .. }) = choose(&after)
+            && spare != vacated
+        {
+            return Err(refused(format!(
+                "the member on {vacated} would move to {spare}, away from its clients: remove {spare} from the \
+                 manifest, and add it after the adoption"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether a URL leads every machine to itself.
