@@ -36,8 +36,9 @@ const PROCEDURE_TESTS: [&str; 6] = [
 pub const GUIDES: [&str; 2] = ["docs/guides", "docs/clients"];
 
 /// The tests that run the guides, besides [`PROCEDURE_TESTS`].
-const GUIDE_TESTS: [&str; 6] = [
+const GUIDE_TESTS: [&str; 7] = [
     "crates/quorate-test/src/kubernetes/reader.rs",
+    "tests/hosts/long/hosts/from_v2.rs",
     "tests/kubernetes/long/e2e_charts/operator_chart.rs",
     "tests/kubernetes/long/e2e_cloud/production.rs",
     "tests/kubernetes/long/e2e_procedures/guides.rs",

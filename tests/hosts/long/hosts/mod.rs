@@ -7,6 +7,7 @@ mod data;
 mod disks;
 mod engine;
 mod exit_codes;
+mod from_v2;
 mod keys;
 mod manifests;
 mod network;
