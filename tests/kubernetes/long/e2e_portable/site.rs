@@ -172,6 +172,10 @@ impl Platform for Site {
         self.namespace.after_recovery(survivor, output);
     }
 
+    fn logs(&self) -> String {
+        self.namespace.logs()
+    }
+
     fn diagnostics(&self) -> String {
         self.namespace.diagnostics()
     }
