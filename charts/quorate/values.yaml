@@ -89,7 +89,7 @@ extraArgs: []
 # -- Additional environment variables for the operator's container, in the format of a container's `env`.
 extraEnv: []
 
-# -- The operator's resource requests and limits.
+# -- The operator's resource requests and limits. It uses about 30 MiB, plus 11 MiB and 20m of CPU per 100 idle clusters. Raise both above 700 clusters.
 resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 128Mi}
