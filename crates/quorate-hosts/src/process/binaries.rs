@@ -194,7 +194,7 @@ fn stamp(path: &Path) -> io::Result<FileStamp> {
 }
 
 /// Returns the version of a binary, from the cache if the file has not changed.
-fn version_of(path: &Path) -> Option<EtcdVersion> {
+pub(super) fn version_of(path: &Path) -> Option<EtcdVersion> {
     let file = stamp(path).ok()?;
     let holds = |probe: &&Probe| {
         probe.file == file && (probe.version.is_some() || probe.at.elapsed() < RETRY_INTERVAL)

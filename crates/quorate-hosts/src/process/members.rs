@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use super::{
     Names, ProcessError,
-    binaries::Binaries,
+    binaries::{Binaries, version_of},
     cluster_dir::{ClusterDir, MemberDir},
     network::Site,
     observe::{self, running},
@@ -127,7 +127,10 @@ impl Members {
         let process = running(name, &self.dir.member(name)).ok()??;
         let path = fs::read_link(format!("/proc/{}/exe", process.pid)).ok()?;
         let replaced = path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from);
-        Some(replaced.unwrap_or(path))
+        let path = replaced.unwrap_or(path);
+        // Under QEMU or Rosetta, the executable of the process is the emulator.
+        let recorded = || files::read(&self.dir.member(name).binary()).ok().flatten().map(PathBuf::from);
+        Some(if version_of(&path).is_some() { path } else { recorded().unwrap_or(path) })
     }
 
     /// Stops all members and keeps their data. The leader stops last, so that leadership moves at most once.
