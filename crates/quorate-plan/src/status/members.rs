@@ -59,8 +59,7 @@ fn listed(view: &View<'_>, entry: &ListedMember<'_>, confirmed: bool, leads: boo
             ..MemberStatus::default()
         },
     };
-    // A member may have started since the list was read.
-    let unstarted = entry.listed.name.is_empty() && !entry.serving(world);
+    let unstarted = entry.listed.name.is_empty();
     let role = match (leads, entry.listed.learner, unstarted) {
         (true, ..) => Role::Leader,
         (_, _, true) => Role::Unstarted,
