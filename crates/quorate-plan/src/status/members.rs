@@ -59,7 +59,8 @@ fn listed(view: &View<'_>, entry: &ListedMember<'_>, confirmed: bool, leads: boo
             ..MemberStatus::default()
         },
     };
-    let unstarted = entry.listed.name.is_empty();
+    // A member may have started since the list was read.
+    let unstarted = entry.listed.name.is_empty() && !entry.serving(world);
     let role = match (leads, entry.listed.learner, unstarted) {
         (true, ..) => Role::Leader,
         (_, _, true) => Role::Unstarted,
