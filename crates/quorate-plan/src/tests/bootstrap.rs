@@ -153,10 +153,10 @@ fn each_attempt_has_its_own_token_and_one_initial_cluster() {
 
 #[test]
 fn a_member_that_serves_is_not_shown_as_unstarted() {
-    let world = cluster(3, 3).with(|world| {
-        world.list()[2].name.clear();
-        world.list()[2].peer_urls = vec![world.incarnations[2].peer_url.clone()];
-    });
-    assert_eq!(world.status().members[2].role, "voter");
-    assert_eq!(world.dead(3).status().members[2].role, "unstarted");
+    let role = |world: &World| {
+        world.status().members.into_iter().find(|member| member.name == name(3).0).unwrap().role
+    };
+    let world = cluster(3, 3).with(|world| world.list()[2].name.clear());
+    assert_eq!(role(&world), "voter");
+    assert_eq!(role(&world.dead(3)), "unstarted");
 }
