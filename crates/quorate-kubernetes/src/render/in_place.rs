@@ -159,7 +159,14 @@ pub fn fixed_part(template: Option<&Value>) -> Value {
             fields.remove("resources");
         }
     }
-    remove_empty(rest)
+    // Any other name adds a container to the Pod, even without further fields.
+    remove_empty(rest, |name| name == labels::CONTAINER)
+}
+
+/// Returns the part of a template that a Pod's fingerprint covers. Running Pods have stored that fingerprint, so a
+/// change to this function restarts members.
+pub(super) fn fingerprinted_part(template: Option<&Value>) -> Value {
+    remove_empty(fixed_part(template), |_| true)
 }
 
 /// Returns whether two templates differ, and only in fields that can be changed in place. If other fields
@@ -186,10 +193,12 @@ fn resizable(container: &Value) -> Option<&Value> {
     resources.as_object()?.iter().all(plain).then_some(resources)
 }
 
-/// Removes the objects and containers that are empty after the in-place fields were removed.
-fn remove_empty(mut template: Value) -> Value {
+/// Removes the empty objects, and the containers that have only a name for which `is_ignored` holds.
+fn remove_empty(mut template: Value, is_ignored: fn(&Value) -> bool) -> Value {
     let named_only = |container: &Value| {
-        container.as_object().is_some_and(|fields| fields.keys().all(|field| field == "name"))
+        container
+            .as_object()
+            .is_some_and(|fields| fields.iter().all(|(field, name)| field == "name" && is_ignored(name)))
     };
     if let Some(spec) = template.get_mut("spec").and_then(Value::as_object_mut)
         && let Some(list) = spec.get_mut("containers").and_then(Value::as_array_mut)
@@ -250,6 +259,15 @@ mod tests {
             fixed_part(Some(&template("{metadata: {labels: {a: b}}}"))),
             "the fixed part is empty"
         );
+    }
+
+    #[test]
+    fn a_mistyped_container_needs_a_new_pod_but_keeps_the_stored_fingerprint() {
+        for fields in ["", ", resources: {limits: {memory: 1Gi}}"] {
+            let mistyped = format!("{{spec: {{containers: [{{name: ectd{fields}}}]}}}}");
+            assert!(!same_pod("{}", &mistyped), "{mistyped}");
+            assert_eq!(fingerprinted_part(Some(&template(&mistyped))), Value::Null);
+        }
     }
 
     #[test]

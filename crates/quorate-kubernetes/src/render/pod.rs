@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{
     ImagePull, RenderContext,
-    in_place::{InPlaceFields, fixed_part},
+    in_place::{InPlaceFields, fingerprinted_part},
     merge, meta,
     names::{
         BINARY_VOLUME, CERTIFICATES_MODE, CERTIFICATES_VOLUME, CLIENT, CLIENT_TLS, DATA, PEER, PEER_TLS,
@@ -120,7 +120,7 @@ pub fn pod_fingerprint(member: &EtcdMember) -> String {
         "imagePullPolicy": spec.image_pull_policy,
         "options": spec.options,
         "storage": spec.storage.as_ref().map(|storage| &storage.empty_dir),
-        "podTemplate": fixed_part(spec.pod_template.as_ref()),
+        "podTemplate": fingerprinted_part(spec.pod_template.as_ref()),
     });
     // Omitted by default, so that members without TLS keep the fingerprint that earlier releases gave them.
     if let Some(fields) = value.as_object_mut().filter(|_| !spec.transport.is_default()) {

@@ -25,6 +25,12 @@ fn an_update_waits_for_its_secrets_its_configmaps_admission_and_quota() {
         wait_for(&namespace, "SpecApplied", &["RolloutStopped", cause]);
         assert_eq!(namespace.pod_uids(), pods);
     };
+    // The label alone would be applied in place, and the members would store a template that yields no Pod.
+    namespace.apply(
+        "demo",
+        "size: 3\npodTemplate: {metadata: {labels: {a: b}}, spec: {containers: [{name: ectd}]}}",
+    );
+    stops("image: Required value");
     let policy = Policy::refusing(&namespace, "true");
     kubectl("create quota team --hard=pods=3,requests.cpu=89m");
     namespace.apply("demo", WITH_SETTINGS);
