@@ -138,6 +138,16 @@ impl Markers {
     /// Describes a failed access to the volume, with its owner if permission was denied. Kubernetes does not
     /// change the ownership of some volume types, such as hostPath and NFS.
     pub fn refusal(&self, error: &FileError) -> String {
+        // A container that starts on a read-only mount keeps that flag after the node has remounted the volume.
+        if let FileError::Io { doing, path, source } = error
+            && source.kind() == ErrorKind::ReadOnlyFilesystem
+        {
+            return format!(
+                "{doing} {} failed: {source}; repair the volume on its node; a PVC may then stay read-only until you \
+                 delete the Pod",
+                path.display()
+            );
+        }
         let denied =
             matches!(error, FileError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
         // The mount point may belong to root although the data belongs to the user who ran etcd.
@@ -181,6 +191,17 @@ mod tests {
     use quorate_plan::{ClusterState, MemberName};
 
     use super::*;
+
+    #[test]
+    fn the_advice_for_a_read_only_volume_applies_to_a_pod() {
+        let volume = Path::new("/volume");
+        let error = FileError::io("opening", volume, rustix::io::Errno::ROFS.into());
+        let message = Markers::new(volume, volume).refusal(&error);
+        assert!(
+            message.contains("Read-only file system") && message.ends_with("delete the Pod"),
+            "{message}"
+        );
+    }
 
     #[test]
     fn markers_are_written_read_and_removed() {

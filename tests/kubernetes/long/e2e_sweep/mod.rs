@@ -343,7 +343,13 @@ impl Subject for Cluster {
 
     fn remove_fault(&mut self) {
         self.thaw();
+        // The status advises deleting these Pods, whose containers keep the read-only mount.
+        let mut read_only = self.namespace.pods();
+        read_only.retain(|pod| self.cell.fault == Fault::ReadOnlyDisk && self.processes(pod).is_none());
         self.broken.iter().for_each(|dir| faults::remove(self.cell.fault, dir));
+        read_only
+            .iter()
+            .for_each(|pod| self.kubectl(&format!("delete pod {pod} --ignore-not-found --wait=false")));
         // No provisioner replaces the volumes of members that were given up during the fault.
         for number in self.dirs.len()..MAX_VOLUMES {
             self.volumes.add(number, None);
