@@ -40,7 +40,7 @@ const TAKEOVER: Duration = Duration::from_secs(30);
 const CORRUPT: &str = "CORRUPT";
 
 /// `was_applied` is whether the previous status reported this generation of the spec as applied, and
-/// `was_stopped` whether it reported a stop on request.
+/// `was_stopped` whether it reported a stop on request or preceded a restore.
 pub(super) fn all(
     view: &View<'_>,
     confirmed: bool,

@@ -304,8 +304,12 @@ pub fn describe(
     let was_applied = previous.is_some_and(|previous| {
         previous.observed_generation == generation && previous.holds(ConditionType::SpecApplied)
     });
-    let was_stopped =
-        previous.is_some_and(|previous| previous.reason(ConditionType::QuorumLost) == Some(Reason::Asleep));
+    // A restore leaves its member stopped, and `quorate up` may follow much later.
+    let was_restored =
+        world.restored.is_some() && previous.is_none_or(|previous| previous.cluster_id != status.cluster_id);
+    let was_stopped = was_restored
+        || previous
+            .is_some_and(|previous| previous.reason(ConditionType::QuorumLost) == Some(Reason::Asleep));
     status.conditions = conditions::all(&view, confirmed, decision, &status, was_applied, was_stopped, now)
         .into_iter()
         .map(|fact| fact.into_condition(generation, previous, now))

@@ -100,3 +100,12 @@ fn the_start_of_a_stopped_cluster_loses_no_quorum_unless_it_fails() {
     assert!(after(exited(1), &stopped.status()).is("QuorumLost"), "the members crashed");
     assert!(after(exited(0), &cluster(3, 3).status()).is("QuorumLost"), "no stop was requested");
 }
+
+#[test]
+fn the_first_start_of_restored_data_loses_no_quorum_however_late_it_is() {
+    let world = cluster(1, 3).no_quorum().with(|world| world.restored = Some("a backup".into()));
+    let world = world.change(1, |member| member.created = ago(3600)).exited(1, 0, 60, "");
+    assert_eq!(verdict(&world, "QuorumLost"), "False Forming");
+    let next = describe(&world, &world.decide(), None, Some(&world.status()), second(NOW));
+    assert!(next.is("QuorumLost"), "the start had no effect");
+}
