@@ -48,7 +48,7 @@ pub struct Checked {
     /// What the status shows.
     #[serde(flatten)]
     pub status: StoreCheck,
-    /// Whether a restore would fail, and would work after a new backup.
+    /// Whether a restore would fail or is unverified, and a new backup would fix that.
     pub needs_backup: bool,
 }
 
@@ -134,8 +134,10 @@ fn judge(
     // Before its first backup, a restored cluster has no `BackedUp` condition.
     let is_reported = lost.is_some() || own.is_some_and(|own| !own.is_empty());
     let curable = lost.or(damage).or(refusal).map(|problem| format!("{problem}; {ADVICE}"));
+    // The recorder also builds on a backup whose verification was interrupted.
+    let is_unverified = newest.is_none() && own.is_some_and(|own| !own.log.segments.is_empty());
     // A backup of a superseded cluster would make the restore of its successor ambiguous.
-    let needs_backup = curable.is_some() && choice.is_none();
+    let needs_backup = (curable.is_some() || is_unverified) && choice.is_none();
     let problem = choice.or(curable).filter(|_| is_reported);
     Checked { status: StoreCheck { expected: request.expected.clone(), newest, problem }, needs_backup }
 }

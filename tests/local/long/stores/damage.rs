@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use quorate_plan::version::Minor;
@@ -98,6 +99,18 @@ fn a_backup_that_expires_during_its_check_is_no_failure() {
     let etcd = new.binary.path.to_str().unwrap();
     let output = new.succeed(&["backup", "verify", "--store", "s3://backups/etcd", "--etcd", etcd]);
     assert!(is_deleted.load(SeqCst) && !output.contains("2020"), "{output}");
+}
+
+/// A restart of the recorder during the verification leaves such a backup too.
+#[test]
+fn an_unverified_base_backup_is_followed_by_a_verified_one() {
+    let (store, up) = (tempfile::tempdir().unwrap(), Up::start(&binary(Minor::V3_6), 3));
+    up.wait_ready(3);
+    up.succeed(&["backup", "--to", store.path().to_str().unwrap(), "--skip-verification"]);
+    with(&up, &policy(store.path()));
+    wait_recorded(store.path(), put(&up, "key"));
+    assert_eq!(manifests(store.path()).len(), 1);
+    up.wait("a verified backup", Duration::from_secs(180), |status| status.is("BackedUp"));
 }
 
 #[test]

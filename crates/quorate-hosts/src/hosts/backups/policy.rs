@@ -348,9 +348,9 @@ impl<'b, C: BackupAccess> Backups<'b, C> {
     async fn take_for_repair(&self, spec: &EtcdBackupSpec) {
         match self.back_up(spec, None).await {
             Ok(Outcome { place: location, .. }) => {
-                info!(location, "created and verified a backup, because a restore would have failed");
+                info!(location, "created and verified a backup, because a restore might have failed");
             }
-            Err(error) => error!(%error, "a restore would fail, and so did a new backup"),
+            Err(error) => error!(%error, "a restore might fail, and a new backup has failed"),
         }
         self.repair.send_modify(Repair::begin);
     }
