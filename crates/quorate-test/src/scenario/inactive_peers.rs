@@ -51,9 +51,10 @@ fn followers(scenario: &Scenario<'_>) -> [MemberStatus; 2] {
     members.try_into().unwrap()
 }
 
-/// Makes the first member of each pair mark the second as inactive.
+/// Makes the first member of each pair mark the second as inactive. The first pair starts with the leader.
 fn mark_inactive(scenario: &Scenario<'_>, pairs: [(&MemberStatus, &MemberStatus); 2]) {
-    let messages = pairs.map(|(from, to)| hold_message(scenario, from, to));
+    let leader = pairs[0].0;
+    let messages = pairs.map(|(from, to)| hold_message(scenario, leader, from, to));
     // etcd rejects a change for 5 s after any new connection. A later rejection proves the mark.
     sleep(SECONDS(7));
     drop(messages);
@@ -69,15 +70,19 @@ fn mark_inactive(scenario: &Scenario<'_>, pairs: [(&MemberStatus, &MemberStatus)
 
 /// Returns the connection of a message that fails when the connection is dropped. etcd sends a message in a request of its own
 /// while the streams are down, and tries a plaintext peer URL first.
-fn hold_message(scenario: &Scenario<'_>, from: &MemberStatus, to: &MemberStatus) -> TcpStream {
+fn hold_message(
+    scenario: &Scenario<'_>,
+    leader: &MemberStatus,
+    from: &MemberStatus,
+    to: &MemberStatus,
+) -> TcpStream {
     let endpoint = scenario.platform.endpoint(from);
     let route = UdpSocket::bind("0.0.0.0:0").unwrap();
     route.connect(endpoint.url.trim_start_matches("https://")).unwrap();
     let listener = TcpListener::bind((route.local_addr().unwrap().ip(), 0)).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let id = u64::from_str_radix(to.id.as_ref().unwrap(), 16).unwrap();
     let set_urls = |urls: Vec<String>| {
-        scenario.admin.call(&endpoint, async |client| client.member_update(id, urls).await)
+        scenario.admin.call(&endpoint, async |client| client.member_update(id(to), urls).await)
     };
     let is_message = |connection: &mut TcpStream| {
         let mut head = [0; 1024];
@@ -87,6 +92,7 @@ fn hold_message(scenario: &Scenario<'_>, from: &MemberStatus, to: &MemberStatus)
         head.starts_with("POST /raft ") && head.contains(from.id.as_ref().unwrap())
     };
     let message = eventually("a message is sent to the listener", || {
+        restore_leader(scenario, leader)?;
         set_urls(vec![format!("http://{}", listener.local_addr().unwrap()), to.peer_url.clone()])?;
         Etcd::of(from).interrupt_streams(from.peer_url.rsplit_once(':').unwrap().1);
         let mut connections = listener.incoming().map_while(Result::ok);
@@ -94,7 +100,21 @@ fn hold_message(scenario: &Scenario<'_>, from: &MemberStatus, to: &MemberStatus)
     });
     drop(listener);
     eventually("the peer URL is restored", || set_urls(vec![to.peer_url.clone()]));
+    eventually("the leader is restored", || restore_leader(scenario, leader));
     message
+}
+
+/// On a busy machine, interrupted streams can cause an election, and followers send no messages to each other.
+fn restore_leader(scenario: &Scenario<'_>, leader: &MemberStatus) -> Result<(), String> {
+    let transfers = |member| {
+        let endpoint = scenario.platform.endpoint(member);
+        scenario.admin.call(&endpoint, async |client| client.move_leader(id(leader)).await).is_ok()
+    };
+    scenario.status.members.iter().any(transfers).then_some(()).ok_or("no member transfers leadership".into())
+}
+
+fn id(member: &MemberStatus) -> u64 {
+    u64::from_str_radix(member.id.as_ref().unwrap(), 16).unwrap()
 }
 
 /// A member's process as this machine sees it, also in a Pod or on a test host.
@@ -116,7 +136,7 @@ impl Etcd {
         found.expect("the member runs")
     }
 
-    /// Resets the connections to the peer port for a few heartbeats, which is too short for an election.
+    /// Resets the connections to the peer port for a few heartbeats.
     fn interrupt_streams(&self, port: &str) {
         let script = format!(
             "for _ in $(seq 8); do ss --kill --tcp state established sport = :{port}; sleep 0.03; done"
