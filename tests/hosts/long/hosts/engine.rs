@@ -18,7 +18,7 @@ const HALT: &str = r#"setsid -f nice -n -20 sh -c 'tail -n 0 -s 0.005 -f /var/lo
   [ -e "/srv/$step" ] && read -r pid </run/quorate-agent.pid && kill -STOP $pid && echo $step >/run/halted && break
 done' >/dev/null 2>&1"#;
 
-/// Power-cycles the leading agent's host once after each of the given kinds of step.
+/// Power-cycles the leading agent's host after each of the given kinds of step.
 fn power_cycle_after(
     hosts: &Hosts,
     count: usize,
@@ -38,9 +38,11 @@ fn power_cycle_after(
         sleep(MILLIS(500));
         for host in 1..=count {
             let step = hosts.sh(host, "cat /run/halted || true");
-            if left.remove(&*step) {
+            // The next leading agent may be suspended at the same step before the step's file is removed.
+            if !step.is_empty() {
+                left.remove(&*step);
                 ["off", "on"].iter().for_each(|verb| hosts.switch(verb, &[host]));
-                on_all(&format!("rm /srv/{step}"));
+                on_all(&format!("rm -f /srv/{step}"));
                 hosts.sh(host, HALT);
             }
         }
