@@ -7,7 +7,8 @@ use std::{env, error::Error, fs, path::Path, time::Duration};
 
 use futures::future::join_all;
 use quorate_backup::{
-    ClientAccess, EtcdBinaries, KeyError, RestoreError, Restored, Seed, SelectError, Source, SourceError,
+    ClientAccess, EtcdBinaries, KeyError, RestoreError, Restored, SalvageError, Seed, SelectError, Source,
+    SourceError,
     credentials_pod::select_in_pod,
     in_pod, pod, progress_text,
     store::StoreError,
@@ -25,6 +26,8 @@ use super::{
 
 /// The back-off after a failed restore.
 const RETRY_INTERVAL: Duration = Duration::from_secs(20);
+/// How often to check whether etcd has released the data directory that is being recovered.
+const LOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for finding the former members, and for querying them.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -33,7 +36,7 @@ impl Guard {
     /// optional and the store has nothing of the cluster.
     pub(super) async fn restore(&self, source: &Source) -> bool {
         loop {
-            let (code, reason) = match self.try_restore(source).await {
+            let (code, reason, delay) = match self.try_restore(source).await {
                 Ok(Some(restored)) => {
                     tracing::info!("{}", restored.message());
                     return true;
@@ -46,12 +49,24 @@ impl Guard {
                     return false;
                 }
                 Err(error) if is_refusal(&*error) => {
-                    (ReasonCode::RestoreRefused, format!("{}{error}", pod::REFUSED))
+                    (ReasonCode::RestoreRefused, format!("{}{error}", pod::REFUSED), RETRY_INTERVAL)
                 }
-                Err(error) => (ReasonCode::Other, format!("cannot restore the backup: {error}; retrying")),
+                Err(error) => match error.downcast_ref() {
+                    // In a recovery, this Pod may start while the survivor's Pod is terminating.
+                    Some(RestoreError::Salvage(SalvageError::Runs(data))) => {
+                        let reason =
+                            format!("waiting until the etcd that uses {} is stopped", data.display());
+                        (ReasonCode::Restoring, reason, LOCK_INTERVAL)
+                    }
+                    _ => (
+                        ReasonCode::Other,
+                        format!("cannot restore the backup: {error}; retrying"),
+                        RETRY_INTERVAL,
+                    ),
+                },
             };
             self.state.set_phase_with_code(Phase::Waiting, Some(reason), code);
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(delay).await;
         }
     }
 

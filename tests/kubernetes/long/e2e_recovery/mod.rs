@@ -2,7 +2,7 @@
 
 mod other_site;
 
-use std::process::Command;
+use std::{fs::File, process::Command, thread};
 
 use quorate_test::{
     SECONDS,
@@ -13,6 +13,7 @@ use quorate_test::{
 use crate::{
     adoption::{etcdctl, until},
     long::e2e_nodes::{follow, reported},
+    storage::volume_dir,
 };
 
 /// Runs `quorate`, and returns its exit code and its standard error.
@@ -25,7 +26,7 @@ pub fn run(namespace: &TestNamespace, args: &[&str]) -> (Option<i32>, String) {
 /// Waits until `quorate recover` prints each of `expected`, and asserts that it does not proceed without `--yes`.
 pub fn wait_for_prompt(namespace: &TestNamespace, expected: &[&str]) -> String {
     let prompt = || {
-        std::thread::sleep(SECONDS(1));
+        thread::sleep(SECONDS(1));
         run(namespace, &["recover"])
     };
     let (code, text) =
@@ -40,9 +41,13 @@ fn limit(namespace: &TestNamespace, resource: &str, count: u32) {
     namespace.kubectl.must(&["wait", "resourcequota/team", &enforced, TIMEOUT_FLAG], "");
 }
 
-fn follow_advice(namespace: &TestNamespace, command: &str) {
+fn wait_for_reason(namespace: &TestNamespace, expected: &str) -> String {
     let reason = || namespace.status("demo").operation.map(|operation| operation.reason).unwrap_or_default();
-    follow(namespace, &until("the status names the command", reason, |reason| reason.contains(command)));
+    until(&format!("the status says {expected:?}"), reason, |reason| reason.contains(expected))
+}
+
+fn follow_advice(namespace: &TestNamespace, command: &str) {
+    follow(namespace, &wait_for_reason(namespace, command));
 }
 
 #[test]
@@ -72,7 +77,15 @@ fn a_stopped_survivor_is_compared_and_its_volume_can_be_deleted_afterward() {
     wait_for_prompt(&namespace, &[&compared[0], &compared[1]]);
 
     namespace.scale(3);
-    let (code, progress) = run(&namespace, &["recover", "--yes", "--timeout=5m"]);
+    // The test takes over the lock of the survivor's etcd, as if etcd were slow to stop.
+    let database = File::open(volume_dir(&namespace, ahead).join("data/member/snap/db")).unwrap();
+    let lock = thread::spawn(move || database.lock().map(|()| database));
+    let (code, progress) = thread::scope(|scope| {
+        let recovery = scope.spawn(|| run(&namespace, &["recover", "--yes", "--timeout=5m"]));
+        wait_for_reason(&namespace, "it is waiting until the etcd that uses");
+        drop(lock.join().unwrap().unwrap());
+        recovery.join().unwrap()
+    });
     assert_eq!(code, Some(0), "{progress}");
     // On a slow machine, a stage that was normal at first may be reported as a problem later.
     assert!(!progress.split("is starting: ").next().unwrap().contains("it cannot start"), "{progress}");
