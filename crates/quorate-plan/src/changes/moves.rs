@@ -203,7 +203,7 @@ fn room_on_hosts<'a>(view: &View<'a>, outgoing: Outgoing<'a>) -> Room<'a> {
     let world = view.world;
     let is_reusable = world.host_of(outgoing.member).is_some_and(|own| !own.leaving && own.trouble.is_none());
     if is_reusable && outgoing.member.keeps_address {
-        return Room::TakenBy(outgoing, "its successor takes over its address".into());
+        return Room::TakenBy(outgoing, "a successor would need its address".into());
     }
     let mut after = hosts::vacating(&world.hosts, &outgoing.member.node);
     let spare = match hosts::choose(&after) {

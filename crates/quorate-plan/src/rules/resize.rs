@@ -193,7 +193,7 @@ pub fn delete_removed(view: &View<'_>) -> Option<Decision> {
                 _ if outgoing::is_on_drained_node(view.world, first) => "its node is being drained",
                 (None, None) => "it is outdated or no longer needed",
             };
-            format!("deleting {}, which was never added to the cluster: {reason}", first.name)
+            format!("deleting {}, which is not in the member list: {reason}", first.name)
         }
     };
     let steps = gone.iter().map(|member| Step::Discard { name: member.name.clone() }).collect();
