@@ -117,8 +117,11 @@ impl EtcdBinaries {
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
-        let output = String::from_utf8_lossy(&output.stderr);
-        Err(ToolError::Refused(self.etcdutl.clone(), error_line(&output)))
+        let cause = match String::from_utf8_lossy(&output.stderr).trim() {
+            "" => output.status.to_string(),
+            errors => error_line(errors),
+        };
+        Err(ToolError::Refused(self.etcdutl.clone(), cause))
     }
 }
 
@@ -315,6 +318,13 @@ pub fn reserve_port() -> io::Result<(u16, TcpSocket)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_failure_without_output_has_the_exit_status() {
+        let binaries = EtcdBinaries { etcd: PathBuf::new(), etcdutl: "/bin/sh".into() };
+        let error = binaries.etcdutl(&["-c".into(), "kill -s KILL $$".into()], None).await.unwrap_err();
+        assert!(error.to_string().contains("SIGKILL"), "{error}");
+    }
 
     #[test]
     fn a_reserved_port_is_taken_but_etcd_can_listen_on_it() {

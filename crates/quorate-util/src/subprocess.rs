@@ -2,6 +2,7 @@
 
 use std::{path::Path, process::Stdio};
 
+use rustix::process::{Pid, setpgid};
 use tokio::process::{Child, Command};
 
 /// The only variables that [`command`] passes on. A wrapper script needs the first two, and the others cannot make
@@ -54,7 +55,11 @@ impl Watchdog {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", "read -r line; kill -s KILL 0"]).env_clear().current_dir("/").process_group(0);
         let shell = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
-        command.process_group(i32::try_from(shell.id()?).ok()?);
+        let group = i32::try_from(shell.id()?).ok()?;
+        // Under QEMU, `spawn` can return before the shell has created its group, so the parent creates it too. The
+        // call fails if the shell is already running, and then the group exists.
+        let _ = setpgid(Pid::from_raw(group), None);
+        command.process_group(group);
         Some(Self { _shell: shell })
     }
 }
@@ -64,4 +69,19 @@ pub fn quoted(text: impl ToString) -> String {
     let text = text.to_string();
     let plain = !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,@".contains(c));
     if plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The suite `arm64` runs this test under QEMU.
+    #[tokio::test]
+    async fn a_program_always_starts_under_a_watchdog() {
+        for _ in 0..200 {
+            let mut program = command(Path::new("/bin/sh"), &[]);
+            let _watchdog = Watchdog::over(&mut program).unwrap();
+            assert_eq!(program.status().await.unwrap().code(), Some(0));
+        }
+    }
 }

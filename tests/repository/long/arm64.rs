@@ -16,6 +16,23 @@ fn the_package_scales_backs_up_restores_and_registers() {
     tree::output_text(&tree::run(&tree::path("scripts/arm64"), &["run", "deb"])).unwrap();
 }
 
+/// QEMU emulates `vfork` with `fork`, so a parent does not wait until its child has started.
+#[test]
+fn a_program_always_starts_under_an_emulated_watchdog() {
+    let arguments = [
+        "test",
+        "--locked",
+        "--package=quorate-util",
+        "--lib",
+        "--target=aarch64-unknown-linux-gnu",
+        "--config=target.aarch64-unknown-linux-gnu.linker='aarch64-linux-gnu-gcc'",
+        "--config=target.aarch64-unknown-linux-gnu.runner='qemu-aarch64-static -L /usr/aarch64-linux-gnu'",
+        "a_program_always_starts_under_a_watchdog",
+    ];
+    let output = tree::output_text(&tree::run(Path::new(env!("CARGO")), &arguments)).unwrap();
+    assert!(output.contains(" 1 passed"), "{output}");
+}
+
 /// An arm64 machine has amd64's C library only from libc6-dev-amd64-cross, so the test hides this machine's libm.
 #[test]
 fn a_static_binary_for_amd64_links_with_the_cross_libraries() {
