@@ -1,4 +1,6 @@
 //! The cases of [`crate::backup::restorable`] that run in the suite `restores`.
+//!
+//! The store is healthy between two faults, because Quorate takes a new backup after two failed checks in a row.
 
 use std::fs;
 
@@ -25,16 +27,20 @@ fn a_damaged_segment_shows_in_the_status() {
     up.wait("the recorder has stopped", HANG_TIMEOUT, |status| status.condition("Recording").is_none());
     let segment = log(store.path()).remove(0).key();
     let intact = fs::read(&segment).unwrap();
+    let repair = || {
+        fs::write(&segment, &intact).unwrap();
+        up.succeed(&["backup", "verify", "--latest"]);
+        wait_for(&up, "BackedUp", "True", &[]);
+    };
     fs::write(&segment, "").unwrap();
     let status = wait_for(&up, "BackedUp", "False", &["the change log lacks"]);
     assert_eq!(restorable_until(&status), Some(revision - 1));
+    repair();
 
     fs::write(&segment, &intact[1..]).unwrap();
     assert_exit_code(&up.command(&["backup", "verify", "--latest"]), 1);
     assert_eq!(restorable_until(&wait_for(&up, "BackedUp", "False", &["found damage"])), None);
-    fs::write(&segment, intact).unwrap();
-    up.succeed(&["backup", "verify", "--latest"]);
-    wait_for(&up, "BackedUp", "True", &[]);
+    repair();
 }
 
 #[test]
@@ -49,9 +55,10 @@ fn a_backup_in_another_store_does_not_count() {
     wait_for(&up, "BackedUp", "True", &[]);
     use_store(&up, &empty);
     wait_for(&up, "BackedUp", "False", &["has no verified backup"]);
+    use_store(&up, &store);
+    wait_for(&up, "BackedUp", "True", &[]);
 
     fs::remove_dir_all(&store).unwrap();
     up.succeed(&["backup", "--store", elsewhere.to_str().unwrap()]);
-    use_store(&up, &store);
     wait_for(&up, "BackedUp", "False", &["is missing from the backup store"]);
 }
