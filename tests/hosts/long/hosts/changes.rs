@@ -1,5 +1,6 @@
 //! Planned changes: adding and removing hosts, address changes, CA rotation and agent restarts.
 
+use quorate_plan::status::ClusterStatus;
 use quorate_test::hosts::{Hosts, MEMBERS, assert_refused};
 
 use crate::{RATE, finish_planned_load};
@@ -54,7 +55,7 @@ fn cas_are_rotated() {
     assert!(
         hosts.succeed(&["rotate-certificates", "--wait", "--timeout", "5m"]).contains("clients have 5 s")
     );
-    let (_, status) = hosts.leader_status().unwrap();
+    let status: ClusterStatus = serde_json::from_str(&hosts.succeed(&["status", "-o", "json"])).unwrap();
     assert_eq!(status.condition("CertificatesReady").unwrap().reason, "AsExpected");
     finish_planned_load(&hosts, "rotation");
     let after = keys(1);
