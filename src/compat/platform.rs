@@ -3,11 +3,11 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use quorate_engine::{self as engine, compat::Observed};
-use quorate_hosts::process::ProcessPlatform;
+use quorate_hosts::process::{ProcessError, ProcessPlatform};
 use quorate_kubernetes::platform::cluster::KubernetesPlatform;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, Blocker, ClusterId, MemberName, MemberTemplate, Side, Transport,
+    Admission, Blocker, ClusterId, MemberConfig, MemberName, MemberTemplate, Side, Transport,
     auth::AuthStore,
     compat::{self, Step, World},
     join::Join,
@@ -23,18 +23,12 @@ macro_rules! with_operations {
         $define! {
             /// Records the first start of members.
             record_starts(members: &[MemberName]) -> ();
-            /// Persists `serial`, then allocates the resources of a new member.
-            reserve(name: &MemberName, serial: u64, recipe: &MemberTemplate, admission: Option<&Admission>) -> ();
-            /// Creates a member on a volume left by a former cluster with this name.
-            adopt(name: &MemberName, alone: bool, transport: &Transport) -> ();
             /// Records the bootstrap settings with which a member joins the cluster.
             admit(name: &MemberName, admission: &Admission) -> ();
             /// Starts a member's process. Must fail if the member has lost its data.
             start(name: &MemberName, check: bool) -> ();
             /// Stops a member's process and keeps its data.
             stop(name: &MemberName) -> ();
-            /// Recreates a member from another member template and keeps its data.
-            recreate(name: &MemberName, recipe: &MemberTemplate) -> ();
             /// Starts saving a snapshot from a member.
             snapshot(name: &MemberName, to: Minor) -> ();
             /// Creates a CA for the cluster.
@@ -87,6 +81,27 @@ pub trait Platform {
 
     with_operations!(declare);
 
+    /// Persists `serial`, then allocates the resources of a new member.
+    fn reserve(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        recipe: &MemberTemplate,
+        admission: Option<&Admission>,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Creates a member on a volume left by a former cluster with this name.
+    fn adopt(
+        &self,
+        name: &MemberName,
+        alone: bool,
+        transport: &Transport,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Recreates a member from another member template and keeps its data.
+    fn recreate(
+        &self,
+        name: &MemberName,
+        recipe: &MemberTemplate,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Creates or repairs the cluster-wide resources. Returns the parts of the spec that were not applied.
     fn ensure(&self) -> impl Future<Output = Result<Vec<String>, Self::Error>>;
     /// Publishes the status of the cluster.
@@ -120,6 +135,24 @@ impl<P: Platform> engine::Platform for Adapter<P> {
     type Error = P::Error;
 
     with_operations!(call_released);
+
+    async fn reserve(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        config: &MemberConfig,
+        admission: Option<&Admission>,
+    ) -> Result<(), Self::Error> {
+        self.0.reserve(name, serial, config, admission).await
+    }
+
+    async fn adopt(&self, name: &MemberName, alone: bool, config: &MemberConfig) -> Result<(), Self::Error> {
+        self.0.adopt(name, alone, &config.transport).await
+    }
+
+    async fn recreate(&self, name: &MemberName, config: &MemberConfig) -> Result<(), Self::Error> {
+        self.0.recreate(name, config).await
+    }
 
     async fn ensure(&self) -> Result<Vec<String>, Self::Error> {
         self.0.ensure().await
@@ -168,11 +201,35 @@ impl<P: Platform> engine::Platform for Adapter<P> {
 }
 
 macro_rules! implement_released {
-    ($Platform:ty, $ensure:path, $rotation_window:path) => {
+    ($Platform:ty, $ensure:path, $adopt:path, $rotation_window:path) => {
         impl Platform for $Platform {
             type Error = <Self as engine::Platform>::Error;
 
             with_operations!(call_current);
+
+            async fn reserve(
+                &self,
+                name: &MemberName,
+                serial: u64,
+                recipe: &MemberTemplate,
+                admission: Option<&Admission>,
+            ) -> Result<(), Self::Error> {
+                let config = compat::member_config(recipe.clone());
+                engine::Platform::reserve(self, name, serial, &config, admission).await
+            }
+
+            async fn adopt(
+                &self,
+                name: &MemberName,
+                alone: bool,
+                transport: &Transport,
+            ) -> Result<(), Self::Error> {
+                $adopt(self, name, alone, transport).await
+            }
+
+            async fn recreate(&self, name: &MemberName, recipe: &MemberTemplate) -> Result<(), Self::Error> {
+                engine::Platform::recreate(self, name, &compat::member_config(recipe.clone())).await
+            }
 
             async fn ensure(&self) -> Result<Vec<String>, Self::Error> {
                 $ensure(self).await
@@ -212,9 +269,25 @@ macro_rules! implement_released {
         }
     };
 }
-implement_released!(ProcessPlatform, engine::Platform::ensure, quorate_hosts::compat::rotation_window);
+implement_released!(
+    ProcessPlatform,
+    engine::Platform::ensure,
+    adopt_locally,
+    quorate_hosts::compat::rotation_window
+);
 implement_released!(
     KubernetesPlatform,
     quorate_kubernetes::compat::ensure,
+    quorate_kubernetes::compat::adopt,
     quorate_kubernetes::compat::rotation_window
 );
+
+/// Always fails, because local mode has no orphaned volumes.
+async fn adopt_locally(
+    _: &ProcessPlatform,
+    name: &MemberName,
+    _: bool,
+    _: &Transport,
+) -> Result<(), ProcessError> {
+    Err(ProcessError::NoSuchMember(name.clone()))
+}

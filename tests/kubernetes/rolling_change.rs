@@ -24,8 +24,9 @@ podTemplate:
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}";
 
 /// Applies a spec that cannot work and checks that the rolling update stops at one member, with that member's
-/// name and `expected` in the condition. Then reverts the spec.
-fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expected: &[&str]) {
+/// name and `expected` in the condition. Then reverts the spec. With `returns`, the member must first come
+/// back by itself.
+fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expected: &[&str], returns: bool) {
     let previous = namespace.pod_uids();
     let untouched =
         || namespace.pod_uids().iter().filter(|uid| uid.is_some() && previous.contains(uid)).count();
@@ -53,6 +54,19 @@ fn stops_at_one(namespace: &TestNamespace, description: &str, spec: &str, expect
     for word in expected.iter().copied().chain([at.as_str()]) {
         assert!(output.contains(word), "{description}: {word:?} is not in {output:?}");
     }
+
+    if returns {
+        namespace.wait_up_to(
+            "demo",
+            &format!("{description}: the member returned"),
+            ROLLOUT_TIMEOUT,
+            |status| {
+                let applied = &status.condition("SpecApplied").unwrap().message;
+                status.members_are_ready() && expected.iter().all(|fragment| applied.contains(fragment))
+            },
+        );
+    }
+
     namespace.apply("demo", "size: 3");
     let recovered = namespace.wait("demo", &format!("{description}: recovered"), |status| {
         status.is("Ready") && status.is("SpecApplied") && status.ready_members == 3
@@ -91,9 +105,9 @@ fn members_restart_one_at_a_time_and_a_bad_update_stops_at_one_member() {
 
     // With another Pod template, the running Pod cannot try the flag.
     let crashes = "size: 3\netcd: {extraArgs: {auth-token: nonsense}}\npodTemplate: {spec: {terminationGracePeriodSeconds: 31}}";
-    stops_at_one(&namespace, "a flag that makes etcd exit", crashes, &["auth: invalid auth options"]);
+    stops_at_one(&namespace, "a flag that makes etcd exit", crashes, &["auth: invalid auth options"], true);
     let nowhere = "size: 3\nimage: localhost:1/etcd:v0.0.0";
-    stops_at_one(&namespace, "a wrong image", nowhere, &["localhost:1/etcd:v0.0.0"]);
-    // etcd itself keeps serving in this Pod.
-    stops_at_one(&namespace, "a sidecar image that cannot be pulled", BAD_SIDECAR, &["[beside]"]);
+    stops_at_one(&namespace, "a wrong image", nowhere, &["localhost:1/etcd:v0.0.0"], true);
+    // etcd itself keeps serving in this Pod, so the member has ten minutes to become ready.
+    stops_at_one(&namespace, "a sidecar image that cannot be pulled", BAD_SIDECAR, &["[beside]"], false);
 }

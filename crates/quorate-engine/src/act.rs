@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_etcd::{Class, Failure, IdleStream, MemberClient};
-use quorate_plan::{MemberId, MemberName, Membership, Step, World, maintenance::NOSPACE};
+use quorate_plan::{MemberId, MemberName, Membership, Step, World, configuration, maintenance::NOSPACE};
 
 use super::{
     auth::{AuthCache, password_for},
@@ -66,19 +66,20 @@ pub(super) async fn run_step<P: Platform>(
         platform.confirm(step).await.map_err(refused)?;
     }
     let done_by_platform = match step {
-        Step::Reserve { name, serial, recipe: template, admission, predecessor } => {
+        Step::Reserve { name, serial, recipe: config, admission, predecessor } => {
             match world.incarnations.iter().find(|member| Some(&member.name) == predecessor.as_ref()) {
-                Some(predecessor) => platform.reserve_successor(name, *serial, template, predecessor).await,
-                None => platform.reserve(name, *serial, template, admission.as_ref()).await,
+                Some(predecessor) => platform.reserve_successor(name, *serial, config, predecessor).await,
+                None => platform.reserve(name, *serial, config, admission.as_ref()).await,
             }
         }
         Step::Adopt { name, alone: is_sole_volume, transport } => {
-            platform.adopt(name, *is_sole_volume, transport).await
+            let config = configuration::for_volume(world, name, transport.clone());
+            platform.adopt(name, *is_sole_volume, &config).await
         }
         Step::Admit { name, admission } => platform.admit(name, admission).await,
         Step::Start { name, check } => platform.start(name, *check).await,
         Step::Stop { name } => platform.stop(name).await,
-        Step::Recreate { name, recipe: template } => platform.recreate(name, template).await,
+        Step::Recreate { name, recipe: config } => platform.recreate(name, config).await,
         // Trials change nothing, and run during the next observation.
         Step::Try { .. } => Ok(()),
         Step::UpdateInPlace { name } => platform.update_in_place(name).await,

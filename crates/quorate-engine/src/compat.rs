@@ -44,6 +44,7 @@ quorate_plan::released! {
         successor: Option<Successor> = observed.successor.as_ref().map(Into::into),
     }
     to_current(observed) {
+        configurations: Default::default(),
         platform: platform(observed.domain.as_ref(), &observed.hosts),
         desired: (&observed.desired).into(),
         record: observed.record.clone(),

@@ -66,7 +66,11 @@ impl<P: Platform> Engine<P> {
         unapplied: &[String],
     ) -> Result<Option<Decided>, P::Error> {
         let mut observation = self.observe_with(trust_kubelet, unapplied).await?;
+
+        let recorded = observation.world.configurations.clone();
         let decided = Box::pin(self.trials.decide(&mut observation.world, &self.platform)).await;
+        self.configurations.update(&recorded, &observation.world.configurations);
+
         Ok(decided.map(|(now, ruling)| (observation, now, ruling)))
     }
 
@@ -77,6 +81,7 @@ impl<P: Platform> Engine<P> {
     ) -> Result<Observation, P::Error> {
         let mut observed = self.platform.observe().await?;
         observed.desired.not_applied.extend(unapplied.iter().cloned());
+        self.configurations.complete(&mut observed.configurations);
         // An edit is likely to need a step, for which the cluster would be observed again.
         let trust_kubelet = trust_kubelet && observed.generation == self.generation;
         if !trust_kubelet {

@@ -22,6 +22,7 @@
 //! #   snapshots: Vec::new(), orphaned_volumes: Vec::new(), successor: None, backups: None, restored: None,
 //! #   domain: None, hosts: Vec::new(), credentials: Default::default(), endpoints: Default::default(),
 //! #   ready_by_kubelet: Default::default(), first_starts: Vec::new(), user_cas: Default::default(),
+//! #   configurations: Default::default(),
 //! };
 //! let world = observe_world(observed, &mut Clients::new(Default::default()), Policy::default(), None).await;
 //! assert!(!decide(&world, jiff::Timestamp::now()).steps().is_empty());
@@ -34,6 +35,7 @@ mod auth;
 mod bootstrap;
 mod compare;
 pub mod compat;
+mod configurations;
 mod connection_limit;
 mod decide;
 mod deferral;
@@ -66,15 +68,16 @@ pub use self::{
     run::{Driver, PassError, Retries, Turn},
 };
 use quorate_plan::{
-    self as plan, Attempts, Decision, MemberName, Policy, Step, World,
+    self as plan, Attempts, Decision, Desired, MemberName, Policy, Step, World,
     divergence::Divergence,
     status::{AddedStatus, ClusterStatus, Status},
 };
 use quorate_telemetry::{last_error::LastError, metrics::Metrics};
 
 use self::{
-    auth::AuthCache, connection_limit::Connections, decide::Observation, deferral::Deferred, links::Links,
-    maintenance::Maintenance, poll_interval::PollInterval, server_only::ServerOnlyGate, trials::Trials,
+    auth::AuthCache, configurations::Configurations, connection_limit::Connections, decide::Observation,
+    deferral::Deferred, links::Links, maintenance::Maintenance, poll_interval::PollInterval,
+    server_only::ServerOnlyGate, trials::Trials,
 };
 
 /// The reconciler of one cluster.
@@ -92,6 +95,7 @@ pub struct Engine<P> {
     /// The generation of the spec that `trials` and `attempts` belong to.
     generation: Option<i64>,
     trials: Trials,
+    configurations: Configurations,
     links: Links,
     attempts: Option<Attempts>,
     published: Option<Status>,
@@ -138,6 +142,11 @@ fn shown(decision: &Decision, outcomes: &[Outcome], delay: Duration) -> Decision
     }
 }
 
+/// Returns the desired state without the options of a rejected edit.
+fn desired_in_effect(world: &World) -> Desired {
+    Desired { options: plan::configuration::options_in_effect(world), ..world.desired.clone() }
+}
+
 impl<P: Platform> Engine<P> {
     /// Creates a reconciler. `published` is the last published status, if known. It preserves the transition
     /// times of conditions and never affects a decision.
@@ -155,6 +164,7 @@ impl<P: Platform> Engine<P> {
             maintenance: Maintenance::default(),
             generation: None,
             trials: Trials::default(),
+            configurations: Configurations::default(),
             links: Links::default(),
             attempts: None,
             published,
@@ -236,6 +246,7 @@ impl<P: Platform> Engine<P> {
         let (observation, now, ruling) = self.ensure_and_decide().await?;
         let Observation { mut world, generation, first_starts, .. } = observation;
         self.record_starts(&first_starts).await;
+        Box::pin(self.configurations.store(&self.platform)).await;
         self.attempts = plan::retries::after(&world, &ruling.decision, now);
         let (outcomes, idle_time) = self.act(&world, &ruling.decision).await;
         let has_drained = routing::add_drains(&mut world, &outcomes, now);
@@ -248,7 +259,7 @@ impl<P: Platform> Engine<P> {
         if let Some(store) = &world.auth {
             self.platform.distribute_credentials(store, &world);
         }
-        self.metrics.record_pass(started.elapsed(), &world.desired, &status);
+        self.metrics.record_pass(started.elapsed(), &desired_in_effect(&world), &status);
         self.metrics.record_backlog(self.platform.backlog());
         self.platform.complete_status(&world, &mut status.added).await;
         let visible = match &self.published {

@@ -222,6 +222,7 @@ pub async fn observe_world(
     World {
         cluster: observed.cluster,
         uid: observed.uid,
+        configurations: observed.configurations,
         platform: observed.platform,
         user_cas: observed.user_cas,
         desired: observed.desired,

@@ -10,8 +10,8 @@ use std::{
 use quorate_etcd::{Credentials, Endpoint, IdleStream, MemberClient};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, Change, ClusterId, Desired, Incarnation, MemberName, MemberTemplate, PeerDomain, PlatformKind,
-    Record, Side, Sides, Snapshot, Step, Successor, Transport, TrialError, World,
+    Admission, Change, ClusterId, ConfigurationRecord, Desired, Incarnation, MemberConfig, MemberName,
+    PeerDomain, PlatformKind, Record, Side, Sides, Snapshot, Step, Successor, TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::Backups,
@@ -39,6 +39,8 @@ pub struct Observed {
     pub desired: Desired,
     /// The persisted facts that cannot be observed again.
     pub record: Record,
+    /// What [`Platform::record_configurations`] has stored, or else the default.
+    pub configurations: ConfigurationRecord,
     /// The members that exist.
     pub incarnations: Vec<Incarnation>,
     /// The state of the peer and client certificates.
@@ -99,12 +101,19 @@ pub trait Platform {
     }
     /// Records the first start of members. From then on, an empty volume means that data was lost.
     fn record_starts(&self, members: &[MemberName]) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Persists `serial`, then allocates the resources of a new member from the member template `recipe`.
+    /// Stores the record where it survives the reconciler and the quorum. By default, only the reconciler remembers it.
+    fn record_configurations(
+        &self,
+        _record: &ConfigurationRecord,
+    ) -> impl Future<Output = Result<(), Self::Error>> {
+        async { Ok(()) }
+    }
+    /// Persists `serial`, then allocates the resources of a new member.
     fn reserve(
         &self,
         name: &MemberName,
         serial: u64,
-        template: &MemberTemplate,
+        config: &MemberConfig,
         admission: Option<&Admission>,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Like [`Self::reserve`], for a member that is going to replace `predecessor`. It is placed as if that member
@@ -113,10 +122,10 @@ pub trait Platform {
         &self,
         name: &MemberName,
         serial: u64,
-        template: &MemberTemplate,
+        config: &MemberConfig,
         _predecessor: &Incarnation,
     ) -> impl Future<Output = Result<(), Self::Error>> {
-        self.reserve(name, serial, template, None)
+        self.reserve(name, serial, config, None)
     }
     /// Creates a member on a volume left by a former cluster with this name. `alone` is set if no other
     /// volume is left.
@@ -124,7 +133,7 @@ pub trait Platform {
         &self,
         name: &MemberName,
         is_sole_volume: bool,
-        transport: &Transport,
+        config: &MemberConfig,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Records the bootstrap settings with which a member joins the cluster.
     fn admit(
@@ -147,11 +156,11 @@ pub trait Platform {
     }
     /// Stops a member's process and keeps its data.
     fn stop(&self, name: &MemberName) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Recreates a member from another member template and keeps its data. A running process is stopped.
+    /// Recreates a member from another configuration and keeps its data. A running process is stopped.
     fn recreate(
         &self,
         name: &MemberName,
-        template: &MemberTemplate,
+        config: &MemberConfig,
     ) -> impl Future<Output = Result<(), Self::Error>>;
     /// Applies the change that [`Incarnation::in_place`] reports as due. A platform that reports none needs no
     /// implementation.

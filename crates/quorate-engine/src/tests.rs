@@ -7,7 +7,7 @@ use std::{
 use quorate_api::{EtcdClusterSpec, validate};
 use quorate_etcd::{Credentials, Endpoint};
 use quorate_plan::{
-    Admission, ClusterId, MemberName, MemberTemplate, PlatformKind, Record, Side, Sides, Transport,
+    Admission, ClusterId, MemberConfig, MemberName, PlatformKind, Record, Side, Sides,
     certificates::Certificates, transport::AuthorityId, version::Minor,
 };
 
@@ -47,6 +47,7 @@ impl Platform for EmptyPlatform {
             return std::future::pending().await;
         }
         Ok(Observed {
+            configurations: Default::default(),
             platform: PlatformKind::Local,
             user_cas: Default::default(),
             cluster: "demo".into(),
@@ -72,12 +73,12 @@ impl Platform for EmptyPlatform {
 
     does_nothing! {
         record_starts(&[MemberName]);
-        reserve(&MemberName, u64, &MemberTemplate, Option<&Admission>);
-        adopt(&MemberName, bool, &Transport);
+        reserve(&MemberName, u64, &MemberConfig, Option<&Admission>);
+        adopt(&MemberName, bool, &MemberConfig);
         admit(&MemberName, &Admission);
         start(&MemberName, bool);
         stop(&MemberName);
-        recreate(&MemberName, &MemberTemplate);
+        recreate(&MemberName, &MemberConfig);
         snapshot(&MemberName, Minor);
         add_authority(Side);
         use_authority(Side, &AuthorityId);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 use quorate_plan::{
-    Change, Incarnation, MemberName, Ruling, Side, Sides, Step, Trial, TrialError, World, apply_rules,
-    transport::AuthorityId,
+    Change, Incarnation, MemberName, Review, Ruling, Side, Sides, Step, Trial, TrialError, World,
+    apply_rules, review, transport::AuthorityId,
 };
 use tokio::time::{Instant, timeout};
 
@@ -76,7 +76,7 @@ impl Trials {
         self.recent.retain(|recent| Instant::now() < recent.expires);
     }
 
-    /// Calls the planner until it has all the results that it needs. Returns its ruling with the time of the call, or
+    /// Reviews the configurations and calls the planner until it has all the results that it needs. Returns its ruling with the time of the call, or
     /// `None` if the observation has become outdated in the meantime.
     pub(super) async fn decide(
         &mut self,
@@ -92,14 +92,26 @@ impl Trials {
         while start.elapsed() <= SLOW {
             world.trials.finished = self.recent.iter().map(|recent| recent.trial.clone()).collect();
             let now = Timestamp::now();
-            let ruling = apply_rules(world, now);
-            let requested = ruling.decision.steps().iter().filter_map(|step| match step {
+
+            let (steps, ruling) = match review(world, now) {
+                Review::Record(record) => {
+                    world.configurations = record;
+                    continue;
+                }
+                Review::Try(trial) => (vec![trial], None),
+                Review::Done => {
+                    let ruling = apply_rules(world, now);
+                    (ruling.decision.steps().to_vec(), Some(ruling))
+                }
+            };
+
+            let requested = steps.iter().filter_map(|step| match step {
                 Step::Try { name, change } => Some(run(platform, find(world, name)?, change)),
                 _ => None,
             });
             let finished = join_all(requested).await;
             if finished.is_empty() {
-                return Some((now, ruling));
+                return Some((now, ruling?));
             }
             self.recent.extend(finished);
         }
@@ -118,7 +130,7 @@ async fn run(platform: &impl Platform, member: &Incarnation, change: &Change) ->
     });
     let validity = match result {
         // A command gives up on a rejection that lasts, so a rejection must not outlive its cause for long.
-        Err(TrialError::Rejected(_)) => VALIDITY,
+        Err(TrialError::Rejected(_) | TrialError::NoRoom(_)) => VALIDITY,
         // Slow trials leave most of the time to the other work of the reconciler.
         _ => VALIDITY.max(start.elapsed() * 4),
     };

@@ -121,3 +121,17 @@ pub fn restore_notes(description: &str) -> Vec<(Option<&str>, String)> {
     }
     notes
 }
+
+/// Adopts a volume as the released `Platform::adopt` does.
+///
+/// # Errors
+/// Returns the error of the API server.
+pub async fn adopt(
+    platform: &KubernetesPlatform,
+    name: &quorate_plan::MemberName,
+    is_sole_volume: bool,
+    transport: &quorate_plan::Transport,
+) -> Result<(), KubernetesError> {
+    quorate_engine::Platform::adopt(platform, name, is_sole_volume, &platform.released_adoption(transport)?)
+        .await
+}

@@ -28,6 +28,8 @@ pub const TRANSPORT: &str = "quorate.dev/transport";
 /// Annotation on an EtcdCluster: its UID and the etcd cluster ID, written when the cluster forms. It survives
 /// the loss of the status.
 pub const FORMED: &str = "quorate.dev/formed";
+/// On an EtcdCluster: `<uid>/<json>` with the known-good configuration, and what is known about the spec's.
+pub(crate) const CONFIGURATIONS: &str = "quorate.dev/configurations";
 /// Annotation on an EtcdMember: the time at which a restart was requested.
 pub const RESTART: &str = "quorate.dev/restart-requested";
 /// Annotation on an EtcdCluster: the time at which a rolling restart was requested, like the annotation that

@@ -27,6 +27,7 @@ pub mod certificates;
 mod changes;
 pub mod comparison;
 pub mod compat;
+pub mod configuration;
 mod decision;
 pub mod defragmentation;
 pub mod divergence;
@@ -47,12 +48,16 @@ mod quorum;
 mod reason;
 pub mod restore;
 pub mod retries;
+mod review;
 mod rules;
 pub mod server_only;
 mod space;
 pub mod status;
 mod step;
+mod timing;
+mod tls_migration;
 pub mod transport;
+mod trust;
 pub mod version;
 mod view;
 mod voters;
@@ -66,7 +71,6 @@ mod tests;
 
 use jiff::Timestamp;
 
-pub use changes::timing::joining;
 pub use decision::{Decision, Operation, OperationKind, WaitingOn};
 pub use gate::may_take_down;
 pub use name::{CLUSTER_NAME_LIMIT, ClusterId, MemberId, MemberName};
@@ -75,16 +79,19 @@ pub use policy::Policy;
 pub use presence::Presence;
 pub use probe_errors::{MissingRole, OPERATOR, ProbeError};
 pub use quorum::{ClusterSize, SizeError, quorum};
+pub use review::{Review, review};
 pub use rules::{Phase, RULES, Rule, Ruling, apply_rules, auth::changes as auth_changes};
 pub use space::VOLUME_OVERHEAD;
 pub use step::Step;
+pub use timing::joining;
 pub use transport::{PeerDomain, Scheme, Side, Sides, Transport};
 pub use version::EtcdVersion;
 pub use world::{
-    Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Contents, Data, Deferral, Desired,
-    Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace, InPlaceChange, Incarnation,
-    Listed, MemberTemplate, Membership, OldMember, Peer, PlatformKind, Process, Record, Report, Resources,
-    Shortage, Snapshot, SnapshotState, Space, Stall, Successor, Trial, TrialError, Trials, World, elapsed,
+    Admission, Attempts, Blocker, CLOCKS_DIFFER, Change, ClusterState, Configuration, ConfigurationRecord,
+    Contents, Data, Deferral, Desired, Draining, Drift, DriftCause, Eviction, FailedMember, Failure, InPlace,
+    InPlaceChange, Incarnation, Listed, MemberConfig, MemberTemplate, Membership, OldMember, Peer,
+    PlatformKind, PodSettings, Process, Record, Report, Resources, Shortage, Snapshot, SnapshotState, Space,
+    Stall, Successor, Trial, TrialError, Trials, World, elapsed,
 };
 
 /// Returns the next action for a cluster. At most one step of the decision takes a voter down, and only if

@@ -5,6 +5,7 @@
 
 use crate::{
     advisories::{anonymous_access, release},
+    changes::template,
     version::EtcdVersion,
     world::{Incarnation, World},
 };
@@ -88,7 +89,8 @@ fn verdict(world: &World) -> Verdict {
     }
     // Once the rolling update has begun, one member after the other is down.
     let is_safe = |member: &Incarnation| {
-        member.drift.is_none() && reported(member).map_or(open > 0, |version| !is_affected(version))
+        template::drift(world, member).is_none()
+            && reported(member).map_or(open > 0, |version| !is_affected(version))
     };
     if members().all(is_safe) { Verdict::Allow } else { Verdict::Defer }
 }

@@ -7,7 +7,7 @@ use super::{
     restore::Withdrawal,
     transport::{AuthorityId, Side, Transport},
     version::Minor,
-    world::{Admission, Change, MemberTemplate},
+    world::{Admission, Change, MemberConfig},
 };
 
 /// A single effect on the platform or on etcd. A decision has no other effects.
@@ -19,8 +19,8 @@ pub enum Step {
         name: MemberName,
         /// The serial of the name. It is recorded first, so that the name is never reused.
         serial: u64,
-        /// The member template.
-        recipe: Box<MemberTemplate>,
+        /// What the member is built from.
+        recipe: Box<MemberConfig>,
         /// The bootstrap configuration, on platforms where member addresses are known in advance.
         admission: Option<Admission>,
         /// The voter that the member is going to replace. The platform places the member as if that voter were gone.
@@ -78,8 +78,8 @@ pub enum Step {
     /// Recreate a member from a new template and keep its data. A running process is stopped.
     Recreate {
         name: MemberName,
-        /// The new member template.
-        recipe: Box<MemberTemplate>,
+        /// What the member is built from.
+        recipe: Box<MemberConfig>,
     },
     /// Try what would follow if a member went down, without disturbing the member.
     Try { name: MemberName, change: Box<Change> },

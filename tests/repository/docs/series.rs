@@ -135,6 +135,7 @@ fn count_into(metrics: &Arc<telemetry::metrics::Metrics>) {
         not_applied: Vec::new(),
         warnings: Vec::new(),
         unfit: Vec::new(),
+        pod: None,
     };
     metrics.step("Start", "done");
     metrics.record_pass(Duration::ZERO, &desired, &status("a"));

@@ -122,6 +122,7 @@ pub fn check(name: &str, spec: &EtcdClusterSpec) -> Result<Desired, Vec<Problem>
             not_applied: Vec::new(),
             warnings: Vec::from_iter(sample_key_warning(spec.backup.as_ref())),
             unfit: Vec::new(),
+            pod: None,
         }),
         _ => Err(problems.0),
     }

@@ -41,6 +41,7 @@ quorate_plan::released! {
         successor: Option<Successor> = observed.successor.as_ref().map(Into::into),
     }
     to_current(observed) {
+        configurations: Default::default(),
         incarnations: observed.incarnations.iter().map(Into::into).collect(),
         successor: observed.successor.as_ref().map(Into::into),
     }

@@ -10,8 +10,8 @@ use quorate_etcd::{IdleStream, MemberClient};
 use quorate_member::guard::protocol::Phase;
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, TrialError,
-    World,
+    Admission, Change, ClusterId, ConfigurationRecord, Incarnation, MemberConfig, MemberName, Side, Step,
+    TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     join::Join,
@@ -23,7 +23,7 @@ use quorate_plan::{
 use serde_json::json;
 use tracing::warn;
 
-use super::{cluster::KubernetesPlatform, compat, formed, idle::Facts};
+use super::{cluster::KubernetesPlatform, compat, formed, idle::Facts, prepare::classify};
 use crate::{
     api_server::patch,
     cache::{
@@ -82,34 +82,40 @@ impl Platform for KubernetesPlatform {
         Ok(())
     }
 
+    async fn record_configurations(&self, record: &ConfigurationRecord) -> Result<(), KubernetesError> {
+        let cluster = Identity::of(&self.objects.cluster()?.metadata);
+        let value = format!("{}/{}", self.objects.uid, json!(record));
+        Ok(self.objects.writer.annotate_cluster(&cluster, labels::CONFIGURATIONS, &value).await?)
+    }
+
     async fn reserve(
         &self,
         name: &MemberName,
         serial: u64,
-        member_template: &MemberTemplate,
+        config: &MemberConfig,
         admission: Option<&Admission>,
     ) -> Result<(), KubernetesError> {
-        self.create_member(name, serial, member_template, admission, None).await
+        self.create_member(name, serial, config, admission, None).await
     }
 
     async fn reserve_successor(
         &self,
         name: &MemberName,
         serial: u64,
-        member_template: &MemberTemplate,
+        config: &MemberConfig,
         predecessor: &Incarnation,
     ) -> Result<(), KubernetesError> {
-        self.create_member(name, serial, member_template, None, Some(&predecessor.name)).await
+        self.create_member(name, serial, config, None, Some(&predecessor.name)).await
     }
 
     async fn adopt(
         &self,
         name: &MemberName,
         is_sole_volume: bool,
-        transport: &Transport,
+        config: &MemberConfig,
     ) -> Result<(), KubernetesError> {
         let parsed = self.parsed()?;
-        let over = AdoptedVolume { desired: &parsed.desired, is_sole_volume, transport };
+        let over = AdoptedVolume { template: config, pod: &self.pod_settings(config)?, is_sole_volume };
         adopt(&self.objects, &self.shared.secrets, &parsed.cluster, name, over).await
     }
 
@@ -123,7 +129,7 @@ impl Platform for KubernetesPlatform {
     async fn start(&self, name: &MemberName, _check: bool) -> Result<(), KubernetesError> {
         let Some(member) = self.objects.member(name) else {
             let transport = self.objects.pvc(&name.0).map(|pvc| pvc.transport.clone()).unwrap_or_default();
-            return self.adopt(name, false, &transport).await;
+            return self.adopt(name, false, &self.released_adoption(&transport)?).await;
         };
         // The member controller creates a missing Pod.
         let Some(pod) = self.objects.pod(&name.0) else { return Ok(()) };
@@ -136,7 +142,12 @@ impl Platform for KubernetesPlatform {
     }
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
-        Box::pin(self.try_change(member, change)).await.map_err(super::prepare::classify)
+        Box::pin(self.try_change(member, change)).await.map_err(classify)?;
+
+        match Box::pin(self.lack_of_room(member, change)).await.map_err(classify)? {
+            Some(cause) => Err(TrialError::NoRoom(cause)),
+            None => Ok(()),
+        }
     }
 
     /// Deletes the Pod. The member controller creates a new one from the same EtcdMember.
@@ -153,16 +164,12 @@ impl Platform for KubernetesPlatform {
 
     /// Updates the EtcdMember, then deletes the Pod. A crash or a lost response in between leaves a Pod whose
     /// fingerprint does not match its EtcdMember, which the next pass detects.
-    async fn recreate(
-        &self,
-        name: &MemberName,
-        member_template: &MemberTemplate,
-    ) -> Result<(), KubernetesError> {
+    async fn recreate(&self, name: &MemberName, config: &MemberConfig) -> Result<(), KubernetesError> {
         let cluster = Arc::clone(&self.parsed()?.cluster);
         let member = self.objects.existing_member(name)?;
         let spec = &member.object.spec;
         let serial = spec.serial.cast_unsigned();
-        let fresh = render::member_spec(&cluster, name, serial, member_template, None);
+        let fresh = render::new_member(&cluster, name, serial, config, &self.pod_settings(config)?, None);
         let fields = |spec: &EtcdMemberSpec| {
             json!({
                 "version": spec.version,
@@ -174,11 +181,10 @@ impl Platform for KubernetesPlatform {
             })
         };
         let (old, new) = (fields(spec), fields(&fresh.spec));
-        let moves = spec.version != member_template.version || spec.transport != member_template.transport;
+        let moves = spec.version != config.version || spec.transport != config.transport;
         if let Some(pvc) = self.objects.pvc(&name.0).filter(|_| moves) {
-            let transport = render::transport_annotation(&member_template.transport);
-            let annotations =
-                json!({ labels::VERSION: member_template.version, labels::TRANSPORT: transport });
+            let transport = render::transport_annotation(&config.transport);
+            let annotations = json!({ labels::VERSION: config.version, labels::TRANSPORT: transport });
             let change = json!({ "metadata": { "annotations": annotations } });
             self.objects.writer.change::<PersistentVolumeClaim>(&pvc.identity, change).await?;
         }
@@ -412,13 +418,14 @@ impl KubernetesPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        member_template: &MemberTemplate,
+        config: &MemberConfig,
         admission: Option<&Admission>,
         predecessor: Option<&MemberName>,
     ) -> Result<(), KubernetesError> {
         let parsed = self.parsed()?;
         let cluster = &parsed.cluster;
-        let mut member = render::member_spec(cluster, name, serial, member_template, admission.cloned());
+        let pod = self.pod_settings(config)?;
+        let mut member = render::new_member(cluster, name, serial, config, &pod, admission.cloned());
         let restored_over = if member.spec.restores.is_some() { parsed.record.cluster_id } else { None };
         for (annotation, value) in [
             (labels::REPLACES, restored_over.map(|id| id.to_string())),
@@ -430,7 +437,7 @@ impl KubernetesPlatform {
         self.objects.resource_defaults().mark(&mut member);
         let member = render::with_added_fields(member, cluster, &parsed.added);
         if admission.is_none() {
-            Box::pin(self.try_reservation(&member, cluster)).await?;
+            Box::pin(self.try_reservation(&member, &pod)).await?;
         }
         Ok(self.objects.writer.create_member(&member).await?)
     }

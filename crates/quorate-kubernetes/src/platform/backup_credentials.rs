@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
 use quorate_api::{BackupPolicy, EtcdCluster};
 use quorate_backup::ClusterCredentials;
-use quorate_plan::{Desired, MemberName, Transport};
+use quorate_plan::{Desired, MemberName, Transport, configuration};
 use tracing::{info, warn};
 
 use super::{cluster::KubernetesPlatform, credentials_fetch::Fetch, formed::formed};
@@ -112,7 +112,9 @@ impl KubernetesPlatform {
         cluster: &EtcdCluster,
         desired: &Desired,
     ) -> Result<Pod, String> {
-        let (name, template) = (MemberName(cluster.name_any()), desired.template(Transport::default()));
+        // The Pod runs before any member exists, and needs only the image and the Pod template.
+        let name = MemberName(cluster.name_any());
+        let template = configuration::assumed(desired, &Default::default(), Transport::default());
         let mut member = render::member_spec(cluster, &name, 0, &template, None);
         member.spec.restores = render::first_data(cluster);
         member.metadata.creation_timestamp = Some(Time(Timestamp::now()));

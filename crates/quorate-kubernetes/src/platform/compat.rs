@@ -9,13 +9,17 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use quorate_api::EtcdCluster;
 use quorate_plan::{
-    MemberName, OperationKind, elapsed,
+    MemberConfig, MemberName, MemberTemplate, OperationKind, PodSettings, Transport,
+    compat::member_config,
+    elapsed, joining,
     status::{RestorePhase, Status, StepStatus},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::{api_server::cluster::ClusterObjects, cache::store::Identity, error::KubernetesError, labels};
+use crate::{
+    api_server::cluster::ClusterObjects, cache::store::Identity, error::KubernetesError, labels, render,
+};
 
 /// For this long, the decisions that create a cluster are not copied, because each would cost a write.
 const CREATION: Duration = Duration::from_secs(60);
@@ -86,8 +90,29 @@ pub(super) async fn annotate(objects: &ClusterObjects, status: &Status) -> Resul
 }
 
 impl super::cluster::KubernetesPlatform {
+    /// Returns the Pod settings that the planner has chosen. A released step has none, and gets those of a valid spec.
+    pub(super) fn pod_settings(&self, config: &MemberConfig) -> Result<PodSettings, KubernetesError> {
+        if let Some(pod) = config.pod() {
+            return Ok(pod.clone());
+        }
+
+        let parsed = self.parsed()?;
+        Ok(match self.objects.members().iter().find(|member| member.votes()) {
+            Some(voter) if !parsed.desired.unfit.is_empty() => render::member_pod(&voter.object.spec),
+            _ => render::desired_pod(&parsed.cluster, config.version),
+        })
+    }
+
+    /// Returns what a member gets in an adoption by a released step, which names only the transport.
+    pub(crate) fn released_adoption(&self, transport: &Transport) -> Result<MemberConfig, KubernetesError> {
+        let desired = &self.parsed()?.desired;
+        let members = self.objects.members();
+        let options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
+        Ok(member_config(MemberTemplate { version: desired.version, options, transport: transport.clone() }))
+    }
+
     /// Updates every Pod in place, for a reconciler whose released steps cannot express that.
-    pub(crate) async fn update_all_in_place(&self) -> Result<(), crate::error::KubernetesError> {
+    pub(crate) async fn update_all_in_place(&self) -> Result<(), KubernetesError> {
         let cluster = super::effective::Effective::of(&self.objects)?.cluster;
         let context = self.shared.render_context(&self.objects.namespace);
         for member in self.objects.members() {

@@ -9,7 +9,7 @@ use quorate_member as member;
 use quorate_plan::{Admission, Desired, Record, Side, Sides, certificates::Source};
 
 use super::{
-    effective::{Effective, check_added_fields, core_spec},
+    effective::{Effective, check_added_fields},
     formed::{formed, parse_own_annotation, record},
     parsed::ParsedCluster,
 };
@@ -40,6 +40,7 @@ impl ParsedCluster {
             desired: desired(objects, &effective, &record, request.as_ref().err())?,
             added: effective.added,
             record,
+            configurations: parse_own_annotation(&cluster, labels::CONFIGURATIONS).unwrap_or_default(),
             request: request.ok().flatten(),
             provenance: render::lineage(&cluster),
             cluster,
@@ -55,7 +56,7 @@ fn desired(
     request_error: Option<&serde_json::Error>,
 ) -> Result<Desired, KubernetesError> {
     let cluster = &*effective.cluster;
-    let spec = core_spec(objects, cluster);
+    let spec = effective.valid_spec(objects);
     let mut desired = validate::check(&objects.name, &spec).map_err(|problems| {
         let reason = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         KubernetesError::Refused { name: objects.name.clone(), why: reason }
@@ -81,9 +82,9 @@ fn desired(
     if let Some(join) = record.open_join() {
         desired.hold_for(join);
     }
+    desired.pod = Some(render::desired_pod(cluster, desired.version));
     desired.unfit = member::incompatibilities(&desired.options, desired.version);
-    if let Some(options) = &effective.retained_options {
-        desired.options.clone_from(options);
+    if effective.has_invalid_configuration {
         desired.unfit.push("the members keep their settings until the spec is corrected".into());
     }
     desired.not_applied.extend(desired.unfit.iter().cloned());

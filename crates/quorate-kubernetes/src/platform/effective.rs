@@ -5,61 +5,59 @@
 //! section:
 //!
 //! * `backup` and `services` are optional. The planner never sees them, and their own code refuses what is invalid.
-//! * If the member template is invalid, a formed cluster keeps the settings of its members, also for new members.
+//! * If the member template is invalid, the planner rejects it, and keeps the known-good configuration.
 //! * `bootstrap` has no effect on a formed cluster. Until then, an invalid source stops the bootstrap.
 //! * Nothing is assumed in place of any other section, such as `tls` or `auth`. The reconcile pass fails, while
 //!   Pods are still recreated and stay in the Service.
 
 use std::sync::Arc;
 
-use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, EtcdMember, PinnedDefaults, added, validate};
-use quorate_plan::EtcdOptions;
+use kube::ResourceExt;
+use quorate_api::{Bootstrap, EtcdCluster, EtcdClusterSpec, PinnedDefaults, added, validate};
 
 use super::formed::{formed, record};
 use crate::{api_server::cluster::ClusterObjects, error::KubernetesError, render};
 
 /// An EtcdCluster with the spec that is in effect.
 pub(crate) struct Effective {
-    /// The EtcdCluster that members are rendered from.
+    /// The EtcdCluster.
     pub cluster: Arc<EtcdCluster>,
     /// The added fields of the spec.
     pub added: added::ClusterSpec,
     /// One message for each part of the user's spec that is not applied.
     pub not_applied: Vec<String>,
-    /// The etcd options of the members, if they stay in effect because the member template is invalid.
-    pub retained_options: Option<EtcdOptions>,
+    /// Whether the version, the image, the etcd options or the Pod template of a formed cluster are invalid.
+    pub has_invalid_configuration: bool,
 }
 
 impl Effective {
     /// Returns the cached EtcdCluster with the spec that is in effect.
     pub fn of(objects: &ClusterObjects) -> Result<Self, KubernetesError> {
-        let (cluster, added) = (objects.cluster()?, objects.added().spec);
-        let model = formed(&cluster).and_then(|_| {
-            let is_ready = |name: &str| objects.pod(name).is_some_and(|pod| pod.ready.is);
-            let members = objects.members().into_iter().filter(|member| member.votes());
-            // A new member gets the lowest version, and a ready Pod proves that its template works.
-            members.min_by_key(|member| {
-                (member.object.spec.version, !is_ready(&member.identity.name), member.object.spec.serial)
-            })
-        });
+        let cluster = objects.cluster()?;
         let core = core_spec(objects, &cluster);
-        Ok(Self::isolating(cluster, added, &core, model.as_ref().map(|member| &member.object)))
+        let is_formed = formed(&cluster).is_some();
+        Ok(Self::isolating(cluster, objects.added().spec, &core, is_formed))
     }
 
-    /// Replaces the invalid sections of `cluster`. `model` is the member whose settings stand in for the member
-    /// template, once the cluster has formed.
+    /// Sets the invalid sections of `cluster` aside, once the cluster has formed.
     fn isolating(
         mut cluster: Arc<EtcdCluster>,
         added: added::ClusterSpec,
         core: &EtcdClusterSpec,
-        model: Option<&EtcdMember>,
+        is_formed: bool,
     ) -> Self {
         let mut not_applied = render::not_applied(&cluster.spec);
-        let Some(model) = model else { return Self { cluster, added, not_applied, retained_options: None } };
-        let mut holds = core.pod_template.as_ref().is_some_and(|template| render::check(template).is_err());
-        for problem in validate::check(&model.spec.cluster, core).err().unwrap_or_default() {
+        if !is_formed {
+            return Self { cluster, added, not_applied, has_invalid_configuration: false };
+        }
+
+        let mut has_invalid_configuration =
+            core.pod_template.as_ref().is_some_and(|template| render::check(template).is_err());
+        for problem in validate::check(&cluster.name_any(), core).err().unwrap_or_default() {
             match problem.field.split('.').nth(1) {
-                Some("version" | "image" | "imagePullPolicy" | "etcd" | "podTemplate") => holds = true,
+                Some("version" | "image" | "imagePullPolicy" | "etcd" | "podTemplate") => {
+                    has_invalid_configuration = true;
+                }
                 Some("bootstrap") => {
                     let token = core.token().map(str::to_owned);
                     Arc::make_mut(&mut cluster).spec.bootstrap =
@@ -69,20 +67,26 @@ impl Effective {
             }
             not_applied.push(problem.to_string());
         }
-        if holds {
-            let (spec, applied) = (&mut Arc::make_mut(&mut cluster).spec, &model.spec);
-            spec.version = Some(applied.version.to_string());
-            spec.image = Some(applied.image.clone());
-            spec.image_pull_policy.clone_from(&applied.image_pull_policy);
-            spec.pod_template.clone_from(&applied.pod_template);
-            spec.etcd = None;
+
+        Self { cluster, added, not_applied, has_invalid_configuration }
+    }
+
+    /// Returns the [core spec](core_spec) without an invalid configuration, so that the rest can be validated.
+    pub fn valid_spec(&self, objects: &ClusterObjects) -> EtcdClusterSpec {
+        if !self.has_invalid_configuration {
+            return core_spec(objects, &self.cluster);
         }
-        Self {
-            cluster,
-            added,
-            not_applied,
-            retained_options: holds.then(|| model.spec.options.clone().split_server_only().0),
-        }
+
+        let mut cluster = EtcdCluster::clone(&self.cluster);
+        cluster.spec = EtcdClusterSpec {
+            version: None,
+            image: None,
+            image_pull_policy: None,
+            etcd: None,
+            pod_template: None,
+            ..cluster.spec
+        };
+        core_spec(objects, &cluster)
     }
 }
 
@@ -132,33 +136,25 @@ mod tests {
 
     use super::*;
 
-    /// Returns the spec in effect, as JSON, and whether rolling updates are held.
+    /// Returns the spec in effect, as JSON, and whether its configuration is invalid.
     fn in_effect(spec: Value, is_formed: bool) -> (Value, bool) {
-        let cluster: EtcdCluster = serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap();
-        let member = json!({
-            "cluster": "demo", "clusterUid": "c", "serial": 1, "version": "3.5.35", "image": "etcd",
-            "podTemplate": { "spec": { "priorityClassName": "high" } },
-        });
-        let model = EtcdMember::new("demo-a", serde_json::from_value(member).unwrap());
-        let core = cluster.spec.completed(PinnedDefaults::of_members("3.5.35", &EtcdOptions::default()));
-        let effective =
-            Effective::isolating(Arc::new(cluster), Default::default(), &core, is_formed.then_some(&model));
+        let cluster: EtcdCluster =
+            serde_json::from_value(json!({ "metadata": { "name": "demo" }, "spec": spec })).unwrap();
+        let core = cluster.spec.completed(PinnedDefaults::of_members("3.5.35", &Default::default()));
+        let effective = Effective::isolating(Arc::new(cluster), Default::default(), &core, is_formed);
         let is_changed = json!(effective.cluster.spec) != spec;
         assert!(!is_changed || !effective.not_applied.is_empty(), "{spec} was replaced silently");
-        (json!(effective.cluster.spec), effective.retained_options.is_some())
+        (json!(effective.cluster.spec), effective.has_invalid_configuration)
     }
 
     #[test]
-    fn an_invalid_member_template_falls_back_to_the_settings_of_the_members() {
-        let applied = json!({
-            "size": 5, "version": "3.5.35", "image": "etcd", "podTemplate": { "spec": { "priorityClassName": "high" } },
-        });
+    fn an_invalid_configuration_is_left_to_the_planner() {
         for spec in [
             json!({ "size": 5, "podTemplate": { "spec": { "nodeSelektor": {} } } }),
             json!({ "size": 5, "version": "3.6.16", "etcd": { "heartbeatInterval": 900 } }),
             json!({ "size": 5, "image": "two words" }),
         ] {
-            assert_eq!(in_effect(spec.clone(), true), (applied.clone(), true));
+            assert_eq!(in_effect(spec.clone(), true), (spec.clone(), true));
             assert_eq!(
                 in_effect(spec.clone(), false),
                 (spec, false),

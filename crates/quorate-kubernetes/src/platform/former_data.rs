@@ -49,7 +49,7 @@ impl KubernetesPlatform {
             let Some(observed) = incarnations.iter_mut().find(|item| item.name.0 == *name) else { continue };
             if let Some((_, pvc)) = held.filter(|(holder, _)| *holder == name) {
                 let message = format!("its Pod has to release PVC {pvc}");
-                observed.drift.get_or_insert(Drift::new(DriftCause::RestoreSource, message));
+                observed.drift = Some(Drift::new(DriftCause::RestoreSource, message));
             }
             let quota = self.shared.exceeded_quotas.lock().get(&member.identity.key()).cloned();
             let (Some(quota), Process::Blocked { why, .. }, None) =

@@ -69,7 +69,7 @@ impl KubernetesPlatform {
         let observations = join_all(
             members
                 .iter()
-                .map(|member| self.observe_member(member, &cluster, clients, &domain, &volumes.misplaced)),
+                .map(|member| self.observe_member(member, &parsed, clients, &domain, &volumes.misplaced)),
         )
         .await;
         desired.not_applied.extend(self.in_place.failure());
@@ -102,7 +102,7 @@ impl KubernetesPlatform {
         });
         let mut orphaned = BTreeSet::new();
         if record.cluster_id.is_some() {
-            incarnations.extend(without_member.map(|pvc| self.orphan(pvc, &domain, &desired)));
+            incarnations.extend(without_member.map(|pvc| self.orphan(pvc, &domain, &parsed)));
             orphaned.extend(Box::pin(self.former_pvcs(&parsed)).await);
         } else {
             let former = former.iter().filter(|pvc| !pvc.identity.deleting).chain(without_member);
@@ -132,6 +132,7 @@ impl KubernetesPlatform {
             generation: cluster.metadata.generation,
             desired,
             record: Record { serial: serial(&cluster, &members, &owned), ..record },
+            configurations: parsed.configurations.clone(),
             incarnations,
             certificates: known.certificates,
             credentials,

@@ -10,8 +10,8 @@ use quorate_member::guard::protocol::{
     ResourceReport,
 };
 use quorate_plan::{
-    Admission, ClusterState, Contents, Data, Desired, Drift, DriftCause, Incarnation, MemberName,
-    MemberTemplate, PeerDomain, Process, Scheme, Snapshot, elapsed, hosts::Host, transport::Listen,
+    Admission, ClusterState, Contents, Data, Drift, DriftCause, Incarnation, MemberName, MemberTemplate,
+    PeerDomain, Process, Scheme, Snapshot, configuration, elapsed, hosts::Host, transport::Listen,
 };
 
 use super::{
@@ -20,6 +20,7 @@ use super::{
     formed::formed_with,
     guards,
     incarnation::{self, Facts},
+    parsed::ParsedCluster,
     velero,
     volumes::{VolumeLocation, fit},
 };
@@ -68,7 +69,7 @@ fn stale(member: &MemberView, pod: Option<&PodView>, formed: bool) -> Option<Dri
         pod.filter(|pod| !pod.identity.deleting && pod.owner.is_some())?.fingerprint.as_ref()?;
     let message = "its Pod was created before the last change to its EtcdMember";
     (*fingerprint != render::pod_fingerprint(&member.object))
-        .then(|| Drift::new(DriftCause::Pod(fingerprint.clone()), message))
+        .then(|| Drift::new(DriftCause::StalePod(fingerprint.clone()), message))
 }
 
 /// Returns a Pod that is being deleted as a Pod that is running, but that no Service routes clients to.
@@ -120,11 +121,12 @@ impl KubernetesPlatform {
     pub(crate) async fn observe_member(
         &self,
         member: &MemberView,
-        cluster: &EtcdCluster,
+        parsed: &ParsedCluster,
         clients: Scheme,
         domain: &PeerDomain,
         misplaced: &BTreeMap<String, String>,
     ) -> ObservedMember {
+        let cluster = &*parsed.cluster;
         let name = &member.identity.name;
         let (pod, pvc) = (self.objects.pod(name), self.objects.pvc(name));
         let VolumeLocation { lost_reason: volume_gone, node: volume_node } =
@@ -164,7 +166,7 @@ impl KubernetesPlatform {
             volume_gone: volume_gone.as_deref(),
             pod_wait,
             setback: creation_error.as_deref(),
-            drift: self.drift(member, pod.as_deref(), cluster, &measured),
+            drift: self.drift(member, pod.as_deref(), parsed, &measured),
             restart_all: annotation(cluster, labels::RESTART_ALL),
             misplaced: match formed {
                 Some(_) if member.object.spec.admission.is_some() => misplaced.get(name).cloned(),
@@ -180,6 +182,7 @@ impl KubernetesPlatform {
         let mut incarnation = Incarnation {
             resources: self.resources(member, pod.as_deref(), cluster, measured, space),
             in_place: self.in_place.observe(&self.objects, cluster, member, creation_error.is_some()),
+            pod: Some(render::member_pod(&member.object.spec)),
             on_cloud_node: node.as_deref().is_some_and(|node| self.nodes.is_in_cloud(node)),
             node: node.unwrap_or_default(),
             ..incarnation::incarnation(&facts)
@@ -206,20 +209,23 @@ impl KubernetesPlatform {
         &self,
         member: &MemberView,
         pod: Option<&PodView>,
-        cluster: &EtcdCluster,
+        parsed: &ParsedCluster,
         measured: &ResourceReport,
     ) -> Option<Drift> {
-        let template = || DriftCause::Pod(render::pod_fingerprint(&member.object));
-        render::difference(&member.object, cluster)
-            .map(|message| Drift::new(template(), message))
-            .or_else(|| stale(member, pod, formed_with(cluster, &member.object).is_some()))
-            .or_else(|| {
-                let restart = measured
-                    .needs_restart
-                    .then(|| "etcd follows its new memory limit only after a restart".to_owned());
-                let message = self.in_place.unchangeable(&self.objects, member, pod?, cluster).or(restart)?;
-                Some(Drift::new(DriftCause::InPlaceUpdate, message))
-            })
+        // This comes first, because the planner ignores a difference from a spec that it has rejected.
+        let is_formed = formed_with(&parsed.cluster, &member.object).is_some();
+        if let Some(stale) = stale(member, pod, is_formed) {
+            return Some(stale);
+        }
+        if let Some(message) = render::pod_difference(&member.object.spec, parsed.desired.pod.as_ref()?) {
+            return Some(Drift::new(DriftCause::Pod(render::pod_fingerprint(&member.object)), message));
+        }
+
+        let restart = measured
+            .needs_restart
+            .then(|| "etcd follows its new memory limit only after a restart".to_owned());
+        let message = self.in_place.unchangeable(&self.objects, member, pod?, &parsed.cluster).or(restart)?;
+        Some(Drift::new(DriftCause::InPlaceUpdate, message))
     }
 
     /// Returns the response of a member's guard, and the state of its node. The guard of a Pod that is being
@@ -250,11 +256,12 @@ impl KubernetesPlatform {
     }
 
     /// Describes a member of a formed cluster whose EtcdMember was deleted externally, but whose PVC remains.
-    pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, desired: &Desired) -> Incarnation {
+    pub(crate) fn orphan(&self, pvc: &PvcView, domain: &PeerDomain, parsed: &ParsedCluster) -> Incarnation {
         let name = MemberName(pvc.identity.name.clone());
         let (peer_url, second_peer_url) = domain.peer_urls(&name, pvc.transport.peer.listen);
-        let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
-        let member_template = MemberTemplate { version, ..desired.template(pvc.transport.clone()) };
+        let assumed = configuration::assumed(&parsed.desired, &parsed.configurations, pvc.transport.clone());
+        let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(assumed.version);
+        let member_template = MemberTemplate { version, ..assumed };
         let created = pvc.created.unwrap_or(Timestamp::UNIX_EPOCH);
         let namespace = &self.objects.namespace;
         let reason = format!(
@@ -265,6 +272,7 @@ impl KubernetesPlatform {
         Incarnation {
             peer_url,
             second_peer_url,
+            has_unknown_template: true,
             admission: Some(Admission::over_data()),
             ..Incarnation::new(name, member_template, created, process, data)
         }

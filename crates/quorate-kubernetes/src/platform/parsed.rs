@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_api::{EtcdCluster, added};
 use quorate_backup::timeline::Provenance;
-use quorate_plan::{Desired, Record};
+use quorate_plan::{ConfigurationRecord, Desired, Record};
 
 use crate::render::RestoreRequest;
 
@@ -17,6 +17,8 @@ pub(crate) struct ParsedCluster {
     pub desired: Desired,
     /// The cluster ID and the migration state.
     pub record: Record,
+    /// The known-good configuration, and what is known about the spec's.
+    pub configurations: ConfigurationRecord,
     /// The request to replace the data. `desired` reports an invalid request.
     pub request: Option<RestoreRequest>,
     /// Where the current data came from.

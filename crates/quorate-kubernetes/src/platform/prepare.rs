@@ -3,11 +3,11 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use quorate_api::{
-    EtcdCluster, EtcdMember, EtcdMemberSpec,
+    EtcdMember, EtcdMemberSpec,
     added::{self, Extended},
 };
 use quorate_member::guard::protocol::TryOptions;
-use quorate_plan::{Change, Incarnation, TrialError};
+use quorate_plan::{Change, Incarnation, PodSettings, TrialError};
 
 use super::{
     cluster::KubernetesPlatform,
@@ -18,7 +18,7 @@ use crate::{
     cache::cached::MemberView,
     error::{GuardError, KubernetesError, unworkable},
     labels, render,
-    resources::{references, update_in_place::missing_room},
+    resources::references,
 };
 
 /// Returns what the error of a trial proves.
@@ -39,14 +39,14 @@ impl KubernetesPlatform {
         change: &Change,
     ) -> Result<(), KubernetesError> {
         let (name, parsed, writer) = (&observed.name, self.parsed()?, &self.objects.writer);
-        let (template, successor) = match change {
-            Change::Restart(template) => (template, None),
-            Change::Replace(template) => {
+        let (config, successor) = match change {
+            Change::Restart(config) => (config, None),
+            Change::Replace(config) => {
                 let successor = self.objects.members().into_iter().find(|other| {
                     other.object.spec.admission.is_none()
                         && other.object.annotations().get(labels::SUCCEEDS) == Some(&name.0)
                 });
-                (template, successor)
+                (config, successor)
             }
         };
         // A second Pod of the successor would count toward the quotas twice.
@@ -54,18 +54,18 @@ impl KubernetesPlatform {
             successor.as_ref().is_some_and(|member| self.objects.pod(&member.identity.name).is_some());
         let member = successor.map_or_else(|| self.objects.existing_member(name), Ok)?;
         let EtcdMemberSpec { serial, admission, storage, .. } = member.object.spec.clone();
-        let fresh = render::member_spec(&parsed.cluster, name, serial.cast_unsigned(), template, admission);
+        let settings = self.pod_settings(config)?;
+        let fresh =
+            render::new_member(&parsed.cluster, name, serial.cast_unsigned(), config, &settings, admission);
         let next = EtcdMember { spec: EtcdMemberSpec { storage, ..fresh.spec }, ..member.object.clone() };
         let pod = render::pod(&next, true, &self.shared.render_context(&self.objects.namespace))?;
-        Box::pin(
-            self.shared.certificates(&parsed.cluster).prepare_member_secret(&member, &template.transport),
-        )
-        .await?;
+        Box::pin(self.shared.certificates(&parsed.cluster).prepare_member_secret(&member, &config.transport))
+            .await?;
         references::check(writer, &pod).await?;
         // A member that does not serve may lack the CPU for a trial, and has nothing to lose.
         if matches!(change, Change::Restart(_)) && observed.report.as_ref().is_some_and(|report| report.ready)
         {
-            Box::pin(self.try_in_pod(&member, &next, &parsed.cluster)).await?;
+            Box::pin(self.try_in_pod(&member, &next, &settings)).await?;
         }
         if has_pod {
             return Ok(());
@@ -84,26 +84,45 @@ impl KubernetesPlatform {
         Err(refusal.into())
     }
 
-    /// Runs the checks for which a member's current Pod can stand in for its next Pod. That requires the same image,
-    /// volumes and placement.
+    /// Returns why the spec's CPU and memory do not fit on the only node that a member's next Pod could use.
+    pub(super) async fn lack_of_room(
+        &self,
+        observed: &Incarnation,
+        change: &Change,
+    ) -> Result<Option<String>, KubernetesError> {
+        let parsed = self.parsed()?;
+        let name = &observed.name;
+        let follows_spec =
+            matches!(change, Change::Restart(config) if config.pod() == parsed.desired.pod.as_ref());
+        if !follows_spec || !observed.report.as_ref().is_some_and(|report| report.ready) {
+            return Ok(None);
+        }
+
+        let member = self.objects.existing_member(name)?;
+        let Some((pod, pvc)) = self.objects.pod(&name.0).zip(self.objects.pvc(&name.0)) else {
+            return Ok(None);
+        };
+        let Some(cause) = self.in_place.missing_room(&member, &pod, &parsed.cluster) else { return Ok(None) };
+        if !volumes::is_local(&self.objects.writer, &pvc).await? {
+            return Ok(None);
+        }
+
+        Ok(Some(format!(
+            "its volume binds it to a node without room ({cause}); free room there, or run `quorate replace {name}`"
+        )))
+    }
+
+    /// Tries a member's next options in its current Pod. That requires the same image, volumes and environment.
     async fn try_in_pod(
         &self,
         member: &MemberView,
         next: &EtcdMember,
-        cluster: &EtcdCluster,
+        settings: &PodSettings,
     ) -> Result<(), KubernetesError> {
         let (name, current) = (&member.identity.name, &member.object.spec);
         let Some(pod) = self.objects.pod(name) else { return Ok(()) };
-        if render::difference(&member.object, cluster).is_some() {
+        if render::pod_difference(current, settings).is_some() {
             return Ok(());
-        }
-        if let (Some(cause), Some(pvc)) = (missing_room(&pod, cluster), self.objects.pvc(name))
-            && volumes::is_local(&self.objects.writer, &pvc).await?
-        {
-            let cause = format!(
-                "its volume binds it to a node without room ({cause}); free room there, or run `quorate replace {name}`"
-            );
-            return Err(unworkable(format!("Pod {name}"), cause));
         }
         if current.version != next.spec.version || current.options == next.spec.options {
             return Ok(());
@@ -123,7 +142,7 @@ impl KubernetesPlatform {
     pub(super) async fn try_reservation(
         &self,
         member: &Extended<EtcdMember, added::Member>,
-        cluster: &EtcdCluster,
+        settings: &PodSettings,
     ) -> Result<(), KubernetesError> {
         let stored = match self.objects.writer.try_member(member).await {
             Err(error) if error.already_exists() => return Ok(()),
@@ -139,7 +158,7 @@ impl KubernetesPlatform {
             ("options", moves && kept.options != sent.options),
         ];
         let altered = fields.into_iter().find_map(|(field, differs)| differs.then(|| field.to_owned()));
-        let Some(altered) = altered.or_else(|| render::difference(&stored, cluster)) else { return Ok(()) };
+        let Some(altered) = altered.or_else(|| render::pod_difference(kept, settings)) else { return Ok(()) };
         Err(unworkable(
             format!("EtcdMember {}", member.name_any()),
             format!(

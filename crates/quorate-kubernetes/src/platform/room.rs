@@ -13,7 +13,7 @@ use super::{cluster::KubernetesPlatform, volumes};
 use crate::{
     cache::cached::{MemberView, PvcView},
     error::{ExceededQuota, QuotaUsage},
-    labels,
+    labels, render,
 };
 
 /// Why the scheduler finds no node for a Pod.
@@ -86,7 +86,9 @@ impl KubernetesPlatform {
 
     async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> Option<bool> {
         // Only an identical Pod is certain to fit into the same room.
-        if predecessor.drift.is_some() || predecessor.resources.pending_resize.is_some() {
+        let has_same_pod = predecessor.pod == Some(render::member_pod(&successor.object.spec));
+        let has_own_drift = predecessor.drift.as_ref().is_some_and(|drift| !drift.is_from_spec());
+        if !has_same_pod || has_own_drift || predecessor.resources.pending_resize.is_some() {
             return None;
         }
         let (writer, name) = (&self.objects.writer, &successor.identity.name);

@@ -5,7 +5,7 @@ use quorate_api::{
     EtcdCluster, EtcdMember, EtcdMemberSpec,
     added::{self, Extended},
 };
-use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, MemberTemplate};
+use quorate_plan::{Admission, ClusterState, EtcdVersion, MemberName, MemberTemplate, PodSettings};
 use serde_json::Value;
 
 use super::{
@@ -22,15 +22,63 @@ const MAX_PATHS: usize = 3;
 
 /// Returns `spec.image`, or the default etcd image for `version`.
 pub fn image(cluster: &EtcdCluster, version: EtcdVersion) -> String {
-    cluster.spec.image.clone().unwrap_or_else(|| format!("{REPOSITORY}:v{version}"))
+    cluster.spec.image.clone().unwrap_or_else(|| default_image(version))
 }
 
-/// Renders a new EtcdMember, with the default resources of a new cluster.
+fn default_image(version: EtcdVersion) -> String {
+    format!("{REPOSITORY}:v{version}")
+}
+
+/// Returns the Pod settings that the spec asks for. Only the planner decides whether a member gets them.
+pub(crate) fn desired_pod(cluster: &EtcdCluster, version: EtcdVersion) -> PodSettings {
+    let spec = &cluster.spec;
+    PodSettings {
+        image: spec.image.clone().filter(|image| *image != default_image(version)),
+        image_pull_policy: spec.image_pull_policy.clone(),
+        template: spec.pod_template.as_ref().map(Value::to_string),
+    }
+}
+
+/// Returns the Pod settings that a member was built from.
+pub(crate) fn member_pod(spec: &EtcdMemberSpec) -> PodSettings {
+    PodSettings {
+        image: Some(spec.image.clone()).filter(|image| *image != default_image(spec.version)),
+        image_pull_policy: spec.image_pull_policy.clone(),
+        template: spec.pod_template.as_ref().map(Value::to_string),
+    }
+}
+
+/// Text that is not JSON stays a string, from which no Pod is rendered.
+fn pod_template(pod: &PodSettings) -> Option<Value> {
+    let text = pod.template.as_deref()?;
+    Some(serde_json::from_str(text).unwrap_or_else(|_| text.into()))
+}
+
+/// Renders a new EtcdMember with the spec's Pod settings, for the released library.
 pub fn member_spec(
     cluster: &EtcdCluster,
     name: &MemberName,
     serial: u64,
     member_template: &MemberTemplate,
+    admission: Option<Admission>,
+) -> EtcdMember {
+    new_member(
+        cluster,
+        name,
+        serial,
+        member_template,
+        &desired_pod(cluster, member_template.version),
+        admission,
+    )
+}
+
+/// Renders a new EtcdMember, with the default resources of a new cluster.
+pub(crate) fn new_member(
+    cluster: &EtcdCluster,
+    name: &MemberName,
+    serial: u64,
+    member_template: &MemberTemplate,
+    pod: &PodSettings,
     admission: Option<Admission>,
 ) -> EtcdMember {
     // Only an initial member restores from a backup. Later members get the data from their peers.
@@ -41,13 +89,13 @@ pub fn member_spec(
         cluster_uid: meta::uid(cluster),
         serial: i64::try_from(serial).unwrap_or(i64::MAX),
         version: member_template.version,
-        image: image(cluster, member_template.version),
-        image_pull_policy: cluster.spec.image_pull_policy.clone(),
+        image: pod.image.clone().unwrap_or_else(|| default_image(member_template.version)),
+        image_pull_policy: pod.image_pull_policy.clone(),
         options: member_template.options.clone(),
         transport: member_template.transport.clone(),
         storage: cluster.spec.storage.clone(),
         deletion_policy: cluster.spec.deletion_policy.clone(),
-        pod_template: cluster.spec.pod_template.clone(),
+        pod_template: pod_template(pod),
         seen_revision: restores.as_ref().and(cluster.status.as_ref()).and_then(|status| status.revision),
         restores,
         admission,
@@ -84,9 +132,13 @@ pub fn with_added_fields(
 /// The planner compares the version and the etcd options. Storage is fixed for the life of a member, and
 /// fields that can be changed in place do not count as differences.
 pub fn difference(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> {
-    let (old, new) = (&member.spec, &cluster.spec);
+    pod_difference(&member.spec, &desired_pod(cluster, member.spec.version))
+}
+
+/// Like [`difference`], for any Pod settings.
+pub(crate) fn pod_difference(old: &EtcdMemberSpec, new: &PodSettings) -> Option<String> {
     let mut found = Vec::new();
-    let desired = image(cluster, old.version);
+    let desired = new.image.clone().unwrap_or_else(|| default_image(old.version));
     if old.image != desired {
         found.push(format!("image: {} → {desired}", old.image));
     }
@@ -99,7 +151,7 @@ pub fn difference(member: &EtcdMember, cluster: &EtcdCluster) -> Option<String> 
         ));
     }
     let mut paths = Vec::new();
-    let (old, new) = (fixed_part(old.pod_template.as_ref()), fixed_part(new.pod_template.as_ref()));
+    let (old, new) = (fixed_part(old.pod_template.as_ref()), fixed_part(pod_template(new).as_ref()));
     compare("podTemplate", &old, &new, &mut paths);
     let more = paths.len() > MAX_PATHS;
     found.extend(paths.into_iter().take(MAX_PATHS));

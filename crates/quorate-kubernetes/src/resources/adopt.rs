@@ -5,7 +5,7 @@
 
 use kube::ResourceExt;
 use quorate_api::{EtcdCluster, EtcdMember};
-use quorate_plan::{Admission, Desired, MemberName, MemberTemplate, Transport, joining};
+use quorate_plan::{Admission, MemberName, MemberTemplate, PodSettings};
 use serde_json::json;
 
 use crate::{
@@ -28,12 +28,12 @@ pub(crate) fn is_restored(objects: &ClusterObjects, member: &MemberView) -> bool
 
 /// The settings for a member that is created on an orphaned volume.
 pub(crate) struct AdoptedVolume<'d> {
-    /// The desired state of the adopting cluster.
-    pub(crate) desired: &'d Desired,
+    /// The member's template. The version that the PVC records takes precedence.
+    pub(crate) template: &'d MemberTemplate,
     /// Whether this is the only remaining volume.
     pub(crate) is_sole_volume: bool,
-    /// The member's TLS settings and trusted CAs.
-    pub(crate) transport: &'d Transport,
+    /// The member's Pod settings.
+    pub(crate) pod: &'d PodSettings,
 }
 
 /// Adopts the remaining objects of a member. The PVC is labeled last. Until then it counts as orphaned, so an
@@ -74,17 +74,14 @@ async fn create_on_pvc(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
     pvc: &PvcView,
-    AdoptedVolume { desired, is_sole_volume, transport }: AdoptedVolume<'_>,
+    AdoptedVolume { template, is_sole_volume, pod }: AdoptedVolume<'_>,
 ) -> Result<(), KubernetesError> {
     let name = MemberName(pvc.identity.name.clone());
-    let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(desired.version);
+    let version = pvc.version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(template.version);
     let serial = pvc.serial.unwrap_or_default();
-    let members = objects.members();
-    let options = joining(members.iter().map(|member| &member.object.spec.options), &desired.options);
-    // `serverOnly` stays off, because authentication may be disabled in the adopted data.
-    let member_template = MemberTemplate { version, options, transport: transport.clone() };
+    let member_template = MemberTemplate { version, ..template.clone() };
     let mut member =
-        render::member_spec(cluster, &name, serial, &member_template, Some(Admission::over_data()));
+        render::new_member(cluster, &name, serial, &member_template, pod, Some(Admission::over_data()));
     objects.resource_defaults().mark(&mut member);
     if is_sole_volume {
         member

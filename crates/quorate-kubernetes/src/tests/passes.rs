@@ -145,7 +145,7 @@ async fn a_new_member_gets_the_observed_spec() {
     api.edit(&json!({ "spec": { "imagePullPolicy": "Never" } }));
     api.deliver();
     let name = MemberName("demo-b".into());
-    platform.reserve(&name, 2, &template, None).await.unwrap();
+    platform.reserve(&name, 2, &quorate_plan::compat::member_config(template), None).await.unwrap();
     assert_eq!(platform.objects.member(&name).unwrap().object.spec.image_pull_policy, None);
 }
 

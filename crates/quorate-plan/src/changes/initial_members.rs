@@ -1,11 +1,12 @@
 //! The initial members of a cluster: their names, member template and bootstrap configuration.
 
-use super::{timing, tls_migration};
 use crate::{
+    configuration::{self, Subject},
     name::MemberName,
     step::Step,
+    timing, tls_migration,
     transport::{Listen, PeerDomain, Scheme},
-    world::{Admission, ClusterState, MemberTemplate, Peer, World},
+    world::{Admission, ClusterState, MemberConfig, Peer, World},
 };
 
 /// Returns the number of initial members.
@@ -17,7 +18,7 @@ pub fn initial_size(world: &World) -> usize {
 /// platforms where member addresses are known in advance.
 pub fn found(world: &World, domain: &PeerDomain) -> Vec<Step> {
     let initial_members: Vec<_> = names(world).take(initial_size(world)).collect();
-    let scheme = match member_template(world).transport.peer.listen {
+    let scheme = match member_config(world).transport.peer.listen {
         Listen::Plain => Scheme::Http,
         Listen::Both | Listen::Tls => Scheme::Https,
     };
@@ -47,23 +48,25 @@ pub fn reserve(world: &World, (serial, name): (u64, MemberName), admission: Opti
     Step::Reserve {
         name,
         serial,
-        recipe: member_template(world),
+        recipe: member_config(world),
         admission: admission.cloned(),
         predecessor: None,
     }
 }
 
-/// Returns the template of an initial member. It follows the spec, except that its heartbeat interval and
+/// Returns what an initial member is built from. Its heartbeat interval and
 /// election timeout must be compatible with those of members that already exist.
-fn member_template(world: &World) -> Box<MemberTemplate> {
+fn member_config(world: &World) -> Box<MemberConfig> {
     let others = world.incarnations.iter().map(|member| &member.options);
-    let options = timing::joining(others, &world.desired.options);
+    let mut chosen = configuration::choose(world, Subject::Founding).configuration;
+    chosen.options = timing::joining(others, &chosen.options);
+
     // If the certificates disappeared after the first member was reserved, copy that member's transport.
     let transport = tls_migration::initial_transport(world)
         .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
         .unwrap_or_default();
     // `serverOnly` stays off, because authentication may be disabled in restored data.
-    Box::new(MemberTemplate::new(world.desired.version, options, transport, false))
+    Box::new(configuration::build(world, chosen, transport, false))
 }
 
 /// Returns a cluster token that is unique to this bootstrap attempt. etcd derives IDs from the token, so a

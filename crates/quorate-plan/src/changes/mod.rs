@@ -15,7 +15,4 @@ pub mod stall;
 pub mod start;
 pub mod surplus;
 pub mod template;
-pub mod timing;
-pub mod tls_migration;
-pub mod trust;
 pub mod upgrade;

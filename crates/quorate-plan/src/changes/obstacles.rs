@@ -3,7 +3,6 @@
 use super::{reservation, roll, template};
 use crate::{
     decision::Decision,
-    options,
     step::Step,
     view::{ListedMember, View},
     world::{Change, Contents, Incarnation, TrialError, World},
@@ -31,21 +30,10 @@ pub fn trial(world: &World, member: &Incarnation, change: Change) -> Option<Step
     is_missing.then(|| Step::Try { name: member.name.clone(), change: Box::new(change) })
 }
 
-/// Returns the healthy voter whose trial decides whether a new or stopped member gets the desired options. On Kubernetes,
-/// options can be tried only beside a member that serves. Returns `None` once a healthy voter runs with them.
-pub fn stand_in<'a>(view: &View<'a>) -> Option<&'a Incarnation> {
-    let world = view.world;
-    let healthy = || view.healthy().filter_map(|entry| entry.incarnation);
-    if healthy().any(|member| options::difference(&member.options, &world.desired.options).is_none()) {
-        return None;
-    }
-    healthy().filter(|member| template::next(world, member).is_some()).min_by_key(|member| member.created)
-}
-
 /// Describes the failed trial of a member's next start.
 pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
     Some(match restart_error(world, member)? {
-        TrialError::Rejected(cause) => would_fail(member, cause),
+        TrialError::Rejected(cause) | TrialError::NoRoom(cause) => would_fail(member, cause),
         TrialError::Unknown(cause) => {
             format!("the trial for {} was inconclusive and will be repeated: {cause}", member.name)
         }
@@ -55,7 +43,7 @@ pub fn failed_restart(world: &World, member: &Incarnation) -> Option<String> {
 /// Like [`to_restart`], but only if a trial has proven that the change would fail.
 pub fn rejection(view: &View<'_>, entry: &ListedMember<'_>) -> Option<String> {
     to_try(view, entry, entry.incarnation?).find_map(|member| match restart_error(view.world, member)? {
-        TrialError::Rejected(cause) => Some(would_fail(member, cause)),
+        TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Some(would_fail(member, cause)),
         TrialError::Unknown(_) => None,
     })
 }
@@ -68,7 +56,9 @@ fn restart_error<'w>(world: &'w World, member: &Incarnation) -> Option<&'w Trial
 pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
     if let Some(Err(error)) = view.world.trials.result(&member.name, &replacement(view.world)) {
         return Some(match error {
-            TrialError::Rejected(cause) => format!("its successor could not start: {cause}"),
+            TrialError::Rejected(cause) | TrialError::NoRoom(cause) => {
+                format!("its successor could not start: {cause}")
+            }
             TrialError::Unknown(cause) => format!("the trial for its successor was inconclusive: {cause}"),
         });
     }
@@ -77,12 +67,12 @@ pub fn to_removal(view: &View<'_>, member: &Incarnation) -> Option<String> {
 
 /// Returns what follows the removal of a voter.
 pub fn replacement(world: &World) -> Change {
-    Change::Replace(reservation::member_template(world, None))
+    Change::Replace(reservation::member_config(world, None))
 }
 
 /// Returns what follows the stop of a member.
 pub fn restart(world: &World, member: &Incarnation) -> Change {
-    Change::Restart(template::next(world, member).unwrap_or_else(|| member.template()))
+    Change::Restart(template::next(world, member).unwrap_or_else(|| member.config()))
 }
 
 /// Returns the members whose trials must pass before `member` stops. An update does not continue if it cannot finish, so

@@ -8,7 +8,7 @@ use super::template::{self, changes, difference};
 use crate::{
     decision::{Decision, Operation, OperationKind},
     step::Step,
-    world::{Blocker, Contents, Incarnation, MemberTemplate, Process, World, waited},
+    world::{Blocker, Contents, Incarnation, MemberConfig, Process, World, waited},
 };
 
 /// How long to wait before recreating a stopped member that the platform restarts on its own. Its image may
@@ -22,24 +22,23 @@ const SUPERVISED_TIMEOUT: Duration = Duration::from_secs(2);
 /// transport until that cluster is back.
 pub fn before_formed(world: &World, now: Timestamp) -> Option<Decision> {
     let renewed = |member: &Incarnation| {
-        let desired = template::next(world, member)?;
-        let template = match member.is_adopted() {
-            true => {
-                MemberTemplate { version: member.version, transport: member.transport.clone(), ..desired }
-            }
-            false => desired,
-        };
-        changes(&template, member).then(|| step(member, template))
+        let mut config = template::next(world, member)?;
+        if member.is_adopted() {
+            config.template.version = member.version;
+            config.template.transport = member.transport.clone();
+        }
+        changes(world, &config, member).then(|| step(member, config))
     };
+
     let admission = world.incarnations.iter().filter(|member| member.admission.is_some());
     let steps: Vec<_> = admission.filter(|member| stays_down(member, now)).filter_map(renewed).collect();
     let reason = "the spec changed; recreating the members that fail to start";
     (!steps.is_empty()).then(|| Decision::act(Operation::on_cluster(OperationKind::Bootstrap), steps, reason))
 }
 
-/// Returns the step that recreates a member from `template`.
-pub fn step(member: &Incarnation, template: MemberTemplate) -> Step {
-    Step::Recreate { name: member.name.clone(), recipe: Box::new(template) }
+/// Returns the step that recreates a member from `config`.
+pub fn step(member: &Incarnation, config: MemberConfig) -> Step {
+    Step::Recreate { name: member.name.clone(), recipe: Box::new(config) }
 }
 
 /// Returns whether recreating the member would destroy its data. If so, the other voters must form a quorum
@@ -74,7 +73,7 @@ pub fn stays_down(member: &Incarnation, now: Timestamp) -> bool {
 /// Returns the step that updates or restarts a member once it is safe to take down.
 pub fn change(world: &World, member: &Incarnation) -> Step {
     match template::next(world, member) {
-        Some(template) => step(member, template),
+        Some(config) => step(member, config),
         None => Step::Stop { name: member.name.clone() },
     }
 }

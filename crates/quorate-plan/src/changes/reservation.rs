@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use super::{initial_members::names, outgoing, timing, tls_migration};
+use super::{initial_members::names, outgoing};
 use crate::{
+    configuration::{self, Subject},
     retries,
     step::Step,
+    timing, tls_migration,
     view::View,
-    world::{Blocker, Failure, Incarnation, MemberTemplate, PlatformKind, Process, World, elapsed},
+    world::{Blocker, Failure, Incarnation, MemberConfig, PlatformKind, Process, World, elapsed},
 };
 
 /// How long provisioning a member may take before it is reported as a problem. Every new Pod is blocked at
@@ -16,19 +18,16 @@ const PROVISIONING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a step for each member that is needed but not reserved yet.
 pub fn missing(view: &View<'_>) -> Vec<Step> {
-    missing_like(view, None)
-}
-
-/// Like [`missing`], but with the options of `model`, if given, instead of the desired options.
-pub fn missing_like(view: &View<'_>, model: Option<&Incarnation>) -> Vec<Step> {
     let reserve = |(serial, name)| Step::Reserve {
         name,
         serial,
-        recipe: Box::new(template_like(view.world, None, model)),
+        recipe: Box::new(member_config(view.world, None)),
         admission: None,
         predecessor: outgoing::awaiting_successor(view).map(|voter| voter.member.name.clone()),
     };
-    names(view.world).take(needed(view).saturating_sub(usable(view).len())).map(reserve).collect()
+
+    let at_once = if configuration::is_unproven(view.world) { needed(view).min(1) } else { needed(view) };
+    names(view.world).take(at_once.saturating_sub(usable(view).len())).map(reserve).collect()
 }
 
 /// Returns the step that adds a reserved member to etcd.
@@ -64,8 +63,7 @@ fn may_join(view: &View<'_>, member: &Incarnation) -> bool {
     if let Some(failure) = failure(view, member) {
         return retries::hold(world, member, failure, view.now).is_some();
     }
-    // An outdated member is not reused, because the spec change may be the fix for its failure to get ready.
-    let up_to_date = member.drift.is_none() && member.misplaced.is_none();
+    let up_to_date = configuration::is_usable_reservation(world, member) && member.misplaced.is_none();
     // The member has no data yet, so there is no reason to wait for its machine.
     let desired = !member.replace_requested && world.silence(member).is_none();
     // If the platform does not supervise members, the learner timeout counts from the reservation. A member
@@ -103,7 +101,7 @@ fn is_current_successor(view: &View<'_>, successor: &Incarnation) -> bool {
     }
     // A successor that waits keeps its predecessor from being removed, also while that member restarts.
     view.unhealthy_managed().next().is_some()
-        || successor.template() == member_template(view.world, Some(successor))
+        || successor.template() == member_config(view.world, Some(successor)).template
 }
 
 /// Returns why a reserved member is not provisioned yet. It is added to etcd only afterward, so that an
@@ -124,29 +122,11 @@ pub fn is_overdue(view: &View<'_>, member: &Incarnation) -> bool {
     elapsed(member.created, view.now) >= PROVISIONING_TIMEOUT
 }
 
-/// Returns the template for a new member, or the template that `reserved` would get now.
-///
-/// The member gets the version that the cluster runs, because versions change only through a rolling upgrade.
-/// If the desired options are for another version or would keep etcd from starting, it copies the options of
-/// an existing member. Its timing is compatible with all other members, at any stage of a rolling update.
-pub fn member_template(world: &World, reserved: Option<&Incarnation>) -> MemberTemplate {
-    template_like(world, reserved, None)
-}
+/// Returns what a new member is built from, or what `reserved` would be built from now. Its timing is compatible with
+/// all other members, at any stage of a rolling update.
+pub fn member_config(world: &World, reserved: Option<&Incarnation>) -> MemberConfig {
+    let mut chosen = configuration::choose(world, Subject::Joining(reserved)).configuration;
+    chosen.options = timing::joining(world.others(reserved).map(|member| &member.options), &chosen.options);
 
-fn template_like(
-    world: &World,
-    reserved: Option<&Incarnation>,
-    model: Option<&Incarnation>,
-) -> MemberTemplate {
-    let others =
-        || world.incarnations.iter().filter(|member| reserved.is_none_or(|own| own.name != member.name));
-    let oldest = others().min_by_key(|member| (member.version, member.created));
-    let version = oldest.map_or(world.desired.version, |member| member.version);
-    let fit = version == world.desired.version && world.desired.unfit.is_empty();
-    let (options, server_only) = match oldest.filter(|_| !fit).or(model) {
-        Some(member) => (&member.options, member.server_only),
-        None => (&world.desired.options, world.desired.server_only),
-    };
-    let options = timing::joining(others().map(|member| &member.options), options);
-    MemberTemplate::new(version, options, tls_migration::joining(world), server_only)
+    configuration::build(world, chosen, tls_migration::joining(world), world.desired.server_only)
 }

@@ -5,6 +5,7 @@ use super::{
     template::{self, difference},
 };
 use crate::{
+    configuration,
     decision::Operation,
     view::{ListedMember, View},
     world::Incarnation,
@@ -23,6 +24,10 @@ pub fn progress(view: &View<'_>) -> String {
 /// Returns the decision reason for recreating a member.
 pub fn recreate_reason(view: &View<'_>, member: &Incarnation) -> String {
     let difference = difference(view.world, member).unwrap_or_default();
+    if template::is_returning(view.world, member) {
+        return format!("returning {} to the known-good configuration ({difference})", member.name);
+    }
+
     format!("recreating {} to apply the spec ({difference}; {})", member.name, progress(view))
 }
 
@@ -38,8 +43,16 @@ pub fn is_unproven(view: &View<'_>, member: &Incarnation) -> bool {
     !view.healthy().any(|entry| entry.incarnation.is_some_and(same))
 }
 
-/// Returns whether `entry` may be updated next, because no other updated voter is still unhealthy.
+/// Returns whether `entry` may be updated next, because no other updated member is still unhealthy.
 pub fn may_update_next(view: &View<'_>, entry: &ListedMember<'_>) -> bool {
+    let mut learners = view.learners.iter().filter(|other| other.listed.id != entry.listed.id);
+    let is_testing = |member| configuration::is_testing_candidate(view.world, member);
+    if configuration::is_unproven(view.world)
+        && learners.any(|other| other.incarnation.is_some_and(is_testing))
+    {
+        return false;
+    }
+
     let out = |other: &&ListedMember<'_>| {
         let touched = other.incarnation.is_some_and(|member| touched(view.world, member));
         !other.healthy(view.world) && other.data_loss_evidence().is_none() && touched

@@ -7,10 +7,9 @@ use super::{
     roll::progress,
     start,
     template::{self, difference},
-    timing,
 };
 use crate::{
-    evidence, space,
+    evidence, space, timing,
     view::{ListedMember, View},
     world::{Blocker, Incarnation, Process, elapsed},
 };

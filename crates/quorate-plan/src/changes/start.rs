@@ -53,14 +53,21 @@ pub fn decide(world: &World, members: &[&Incarnation], now: Timestamp) -> Option
     };
     let kind = if are_new { OperationKind::ScaleOut } else { return_kind(world, first) };
     Some(Decision::Act {
-        steps: due
-            .iter()
-            .map(|member| Step::Start { name: member.name.clone(), check: can_check(world, member) })
-            .collect(),
+        steps: due.iter().map(|member| step(world, member)).collect(),
         operation: Operation { kind, member: Some(first.name.clone()), since: None },
         reason,
         gives_up: None,
     })
+}
+
+/// On Kubernetes, a PVC that has lost its EtcdMember needs a new EtcdMember to start.
+fn step(world: &World, member: &Incarnation) -> Step {
+    let name = member.name.clone();
+    if member.has_unknown_template && member.is_adopted() && world.platform == PlatformKind::Kubernetes {
+        return Step::Adopt { name, alone: false, transport: member.transport.clone() };
+    }
+
+    Step::Start { name, check: can_check(world, member) }
 }
 
 /// Returns whether Quorate has taken a member down, and its return shows no sign of a failure. Such a member stays

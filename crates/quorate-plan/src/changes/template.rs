@@ -1,67 +1,73 @@
-//! Compares a member's template with the current spec.
+//! Compares a member with the [configuration](crate::configuration) and the TLS settings that it should have.
 
 use std::cmp::Ordering;
 
-use super::{timing, tls_migration};
 use crate::{
+    configuration::{self, Choice, Subject},
     decision::OperationKind,
-    options,
-    version::{self, EtcdVersion, TransitionError},
-    world::{Incarnation, MemberTemplate, World},
+    options, tls_migration,
+    world::{Drift, Incarnation, MemberConfig, World},
 };
 
-/// Returns the etcd version to update members to.
-///
-/// # Errors
-/// Returns an error if any member cannot move to the version in the spec. No member changes its version then.
-pub fn target(world: &World) -> Result<EtcdVersion, TransitionError> {
-    let desired = world.desired.version;
-    let admitted = world.incarnations.iter().filter(|member| member.admission.is_some());
-    for member in admitted {
-        version::transition(member.version, desired)?;
-    }
-    Ok(desired)
-}
-
-/// Describes the first difference between a member and the current spec, or returns `None` if they match.
+/// Describes the first change that a member has yet to receive. A rejected edit is no such change.
 pub fn difference(world: &World, member: &Incarnation) -> Option<String> {
-    let version = version_of(world, member);
+    let goal = configuration::goal(world, member);
+    let version = goal.configuration.version;
     if member.version != version {
         return Some(format!("version: {} → {version}", member.version));
     }
-    let (from, to) = (member.server_only, world.desired.server_only);
-    member
-        .drift
-        .as_ref()
-        .map(|drift| drift.message.clone())
-        .or_else(|| options::difference(&member.options, &world.desired.options))
-        .or_else(|| (from != to).then(|| format!("serverOnly: {from} → {to}")))
-        .or_else(|| tls_migration::difference(&member.transport, &tls_migration::next(world, member)))
+    if let Some(drift) = drift_from(&goal, member) {
+        return Some(drift.message.clone());
+    }
+    if let Some(option) = options::difference(&member.options, &goal.configuration.options) {
+        return Some(option);
+    }
+    if returns_to_other_pod(&goal, member) {
+        return Some("the image or the Pod template".into());
+    }
+    if member.server_only != world.desired.server_only {
+        return Some(format!("serverOnly: {} → {}", member.server_only, world.desired.server_only));
+    }
+
+    tls_migration::difference(&member.transport, &tls_migration::next(world, member))
 }
 
-/// Returns the desired version of a member. That is its current version while the version in the spec is
-/// rejected.
-fn version_of(world: &World, member: &Incarnation) -> EtcdVersion {
-    target(world).unwrap_or(member.version)
+/// Returns the member's drift, unless it is only a difference from a rejected edit.
+pub fn drift<'m>(world: &World, member: &'m Incarnation) -> Option<&'m Drift> {
+    drift_from(&configuration::goal(world, member), member)
 }
 
-/// Returns the next template for a member. Returns `None` if the member is up to date, if it must wait for
-/// other members to be updated, or if etcd is known not to start with the spec.
-pub fn next(world: &World, member: &Incarnation) -> Option<MemberTemplate> {
-    difference(world, member).filter(|_| world.desired.unfit.is_empty())?;
-    // Include members that are only reserved, because they will start with the options they were created
-    // with.
-    let others = world.incarnations.iter().filter(|other| other.name != member.name);
-    let options = timing::next(&member.options, others.map(|other| &other.options), &world.desired.options);
-    let transport = tls_migration::next(world, member);
-    let template =
-        MemberTemplate::new(version_of(world, member), options, transport, world.desired.server_only);
-    changes(&template, member).then_some(template)
+/// Returns what a member is recreated from next. Returns `None` if the member is up to date, or if it must wait for
+/// a trial or for other members.
+pub fn next(world: &World, member: &Incarnation) -> Option<MemberConfig> {
+    difference(world, member)?;
+
+    let chosen = configuration::choose(world, Subject::Existing(member)).configuration;
+    let config = configuration::for_restart(world, member, chosen);
+    changes(world, &config, member).then_some(config)
 }
 
-/// Returns whether recreating the member from `template` would change it.
-pub fn changes(template: &MemberTemplate, member: &Incarnation) -> bool {
-    *template != member.template() || member.drift.is_some()
+/// Returns whether recreating the member from `config` would change it.
+pub fn changes(world: &World, config: &MemberConfig, member: &Incarnation) -> bool {
+    let choice = configuration::choose(world, Subject::Existing(member));
+    config.template != member.template()
+        || drift_from(&choice, member).is_some()
+        || returns_to_other_pod(&choice, member)
+}
+
+/// Returns whether a member is due to go back to the known-good configuration, although the spec differs.
+pub fn is_returning(world: &World, member: &Incarnation) -> bool {
+    let goal = configuration::goal(world, member);
+    !goal.follows_spec && goal.configuration != member.configuration()
+}
+
+fn drift_from<'m>(choice: &Choice, member: &'m Incarnation) -> Option<&'m Drift> {
+    member.drift.as_ref().filter(|drift| choice.follows_spec || !drift.is_from_spec())
+}
+
+/// Only the spec's Pod settings can be applied in place. The platform reports a drift if they cannot.
+fn returns_to_other_pod(choice: &Choice, member: &Incarnation) -> bool {
+    !choice.follows_spec && choice.configuration.pod != member.pod
 }
 
 /// Returns the kind of operation that the status shows for the update of a member.
@@ -69,7 +75,8 @@ pub fn kind(world: &World, member: Option<&Incarnation>) -> OperationKind {
     let Some(member) = member.filter(|member| difference(world, member).is_some()) else {
         return OperationKind::Restart;
     };
-    match version_of(world, member).cmp(&member.version) {
+
+    match configuration::goal(world, member).configuration.version.cmp(&member.version) {
         Ordering::Greater => OperationKind::Upgrade,
         Ordering::Less => OperationKind::Downgrade,
         Ordering::Equal => OperationKind::Roll,

@@ -12,9 +12,9 @@ use jiff::Timestamp;
 use super::{
     moves::{self, Move},
     outgoing::{self, Cause},
-    template::target,
 };
 use crate::{
+    configuration,
     decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     version::{EtcdVersion, Minor},
@@ -39,7 +39,7 @@ const MAX_PADDING_ENTRIES: i64 = 100_000;
 /// Returns why `spec.version` is rejected, or `None` if it is accepted.
 pub fn refusal(world: &World) -> Option<String> {
     world.record.cluster_id?;
-    let refused = target(world).err()?;
+    let refused = world.target_version().err()?;
     Some(format!("spec.version is not applied to any member: {refused}"))
 }
 
@@ -71,7 +71,7 @@ pub fn prepare(view: &View<'_>, entry: &ListedMember<'_>, to: EtcdVersion) -> Op
 pub fn finish(view: &View<'_>) -> Option<Decision> {
     let here = || view.voters.iter().filter_map(|entry| entry.incarnation);
     // While `spec.version` is rejected, the members' current version is the target.
-    let desired = target(view.world).ok().or_else(|| here().next().map(|member| member.version))?.minor();
+    let desired = configuration::goal(view.world, here().next()?).configuration.version.minor();
     if here().any(|member| member.version.minor() != desired) {
         return None;
     }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use crate::{
-    ClusterSize, EtcdOptions, EtcdVersion, Sides,
+    ClusterSize, EtcdOptions, EtcdVersion, MemberTemplate, Sides, Transport,
     auth::Users,
     certificates::Source,
     join::{Join, JoinRequest},
@@ -41,10 +41,18 @@ crate::released! {
     to_current(desired) {
         options: desired.options.clone().with_server_only(false),
         server_only: desired.options.is_server_only(),
+        pod: None,
         rotation_window: None,
         awaited_credentials: None,
         rejected: Vec::new(),
         ca_changes: Default::default(),
+    }
+}
+
+impl crate::Desired {
+    /// Returns the template of a member that matches the spec and has this transport.
+    pub fn template(&self, transport: Transport) -> MemberTemplate {
+        MemberTemplate::new(self.version, self.options.clone(), transport, self.server_only)
     }
 }
 

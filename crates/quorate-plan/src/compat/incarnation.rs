@@ -55,6 +55,8 @@ crate::released! {
         awaits_service: false,
         active_peers: None,
         on_cloud_node: false,
+        pod: None,
+        has_unknown_template: false,
         blocker: match &member.process {
             Process::Blocked { why, .. } => blocker(why),
             _ => None,

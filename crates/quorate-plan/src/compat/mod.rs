@@ -17,7 +17,7 @@ pub use self::{
     decision::{Decision, Ruling, apply_rules},
     desired::Desired,
     incarnation::{Data, Incarnation, blocker, drift},
-    step::{Step, step},
+    step::{Step, member_config, step},
     world::{Successor, World, platform, record_with_user_cas},
 };
 

@@ -1,9 +1,14 @@
 //! The released shape of [`crate::Step`].
 
 use crate::{
-    Admission, ClusterId, MemberId, MemberName, MemberTemplate, Side, Transport, auth::AuthChange,
-    join::Join, transport::AuthorityId, version::Minor,
+    Admission, ClusterId, MemberConfig, MemberId, MemberName, MemberTemplate, Side, Transport,
+    auth::AuthChange, join::Join, transport::AuthorityId, version::Minor,
 };
+
+/// Converts the template of a released step, which has no Pod settings.
+pub fn member_config(template: MemberTemplate) -> MemberConfig {
+    MemberConfig { template, pod: None }
+}
 
 /// Defines the copy and its conversions, from the variants that are the same in both enums.
 macro_rules! steps {
@@ -16,6 +21,7 @@ macro_rules! steps {
         #[expect(missing_docs, reason = "the current type documents the variants")]
         pub enum Step {
             Reserve { name: MemberName, serial: u64, recipe: Box<MemberTemplate>, admission: Option<Admission> },
+            Recreate { name: MemberName, recipe: Box<MemberTemplate> },
             $($Member { name: MemberName $(, $extra: $Extra)* },)*
             $($Other $({ $($field: $Field),* })? $(($Value))?,)*
         }
@@ -24,8 +30,9 @@ macro_rules! steps {
         pub fn step(step: &crate::Step) -> Option<Step> {
             Some(match step.clone() {
                 crate::Step::Reserve { name, serial, recipe, admission, .. } => {
-                    Step::Reserve { name, serial, recipe, admission }
+                    Step::Reserve { name, serial, recipe: Box::new(recipe.template), admission }
                 }
+                crate::Step::Recreate { name, recipe } => Step::Recreate { name, recipe: Box::new(recipe.template) },
                 $(crate::Step::$Member { name $(, $extra)* } => Step::$Member { name $(, $extra)* },)*
                 $(crate::Step::$Other $({ $($field),* })? $(($value))? => Step::$Other $({ $($field),* })? $(($value))?,)*
                 _ => return None,
@@ -36,8 +43,10 @@ macro_rules! steps {
             fn from(step: &Step) -> Self {
                 match step.clone() {
                     Step::Reserve { name, serial, recipe, admission } => {
+                        let recipe = Box::new(member_config(*recipe));
                         Self::Reserve { name, serial, recipe, admission, predecessor: None }
                     }
+                    Step::Recreate { name, recipe } => Self::Recreate { name, recipe: Box::new(member_config(*recipe)) },
                     $(Step::$Member { name $(, $extra)* } => Self::$Member { name $(, $extra)* },)*
                     $(Step::$Other $({ $($field),* })? $(($value))? => Self::$Other $({ $($field),* })? $(($value))?,)*
                 }
@@ -53,7 +62,7 @@ macro_rules! steps {
             /// Returns the name of the affected member, or an empty string if the step affects the whole cluster.
             pub fn member(&self) -> &str {
                 match self {
-                    Step::Reserve { name, .. } | Step::MoveLeader { to_name: name, .. } => &name.0,
+                    Step::Reserve { name, .. } | Step::Recreate { name, .. } | Step::MoveLeader { to_name: name, .. } => &name.0,
                     $(Step::$Member { name, .. } => &name.0,)*
                     Step::Remove { name, .. } | Step::Retire { name, .. } => name,
                     _ => "",
@@ -73,7 +82,6 @@ steps! {
         Drain { name: MemberName },
         Undrain { name: MemberName },
         Stop { name: MemberName },
-        Recreate { name: MemberName, recipe: Box<MemberTemplate> },
         Snapshot { name: MemberName, to: Minor },
         UpdatePeerUrl { name: MemberName, id: MemberId, peer_url: String },
         Defragment { name: MemberName },

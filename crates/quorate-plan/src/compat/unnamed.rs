@@ -51,6 +51,7 @@ crate::released! {
     to_current(world) {
         incarnations: world.incarnations.iter().map(Into::into).collect(),
         successor: world.successor.as_ref().map(Into::into),
+        configurations: Default::default(),
         attempts: None,
         failed_switch: Default::default(),
         trials: crate::Trials::waived(),
@@ -118,6 +119,8 @@ crate::released! {
         awaits_service: false,
         active_peers: None,
         on_cloud_node: false,
+        pod: None,
+        has_unknown_template: false,
     }
 }
 

@@ -55,6 +55,7 @@ crate::released! {
         desired: (&world.desired).into(),
         record: world.record.clone(),
         user_cas: BTreeSet::new(),
+        configurations: Default::default(),
         attempts: None,
         failed_switch: Default::default(),
         trials: crate::Trials::waived(),

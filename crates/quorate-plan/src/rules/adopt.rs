@@ -6,11 +6,12 @@
 use jiff::Timestamp;
 
 use crate::{
-    changes::{recreate, start, tls_migration},
+    changes::{recreate, start},
     decision::{Decision, Operation, OperationKind, WaitingOn},
     name::{ClusterId, MemberName},
     quorum::quorum,
     step::Step,
+    tls_migration,
     world::{Incarnation, World},
 };
 

@@ -15,10 +15,11 @@ use jiff::Timestamp;
 use crate::{
     auth::{AuthChange, CLIENT, ROOT, role_of},
     certificates::{Authority, CaChange, Certificates, Source, awaited, renewal},
-    changes::trust::{obstacle, trust},
+    changes::template,
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     step::Step,
     transport::{Listen, Side},
+    trust::{obstacle, trust},
     view::View,
     world::{Incarnation, World, waited},
 };
@@ -118,7 +119,9 @@ fn change(world: &World, side: Side) -> Option<CaChange> {
 /// Lets the new CA issue certificates, once members and clients accept them.
 fn switch(view: &View<'_>, side: Side, change: &CaChange) -> Decision {
     let (certificates, id) = (view.world.certificates.get(side), &change.issuer);
-    if let Some(member) = listening(view, side).find(|member| !trusts_all(member, side, certificates)) {
+    if let Some(member) =
+        listening(view, side).find(|member| !trusts_all(view.world, member, side, certificates))
+    {
         return waiting(
             format!("waiting for {} to trust the new {side} CA {id}", member.name),
             RECHECK_INTERVAL,
@@ -245,8 +248,9 @@ fn listening<'v>(view: &'v View<'_>, side: Side) -> impl Iterator<Item = &'v Inc
 }
 
 /// Returns whether the member was started with all CAs that it should trust.
-fn trusts_all(member: &Incarnation, side: Side, certificates: &Certificates) -> bool {
-    member.drift.is_none() && member.transport.get(side).trust.is_superset(&certificates.trusted())
+fn trusts_all(world: &World, member: &Incarnation, side: Side, certificates: &Certificates) -> bool {
+    template::drift(world, member).is_none()
+        && member.transport.get(side).trust.is_superset(&certificates.trusted())
 }
 
 /// The progress of a CA rotation.
@@ -263,7 +267,9 @@ pub fn rotation(view: &View<'_>, side: Side) -> Option<Rotation> {
     let (source, members) = (*view.world.desired.tls.get(side), listening(view, side).count());
     if let Some(CaChange { issuer, retiring, is_switched, .. }) = change(view.world, side) {
         if !is_switched {
-            let ready = listening(view, side).filter(|member| trusts_all(member, side, certificates)).count();
+            let ready = listening(view, side)
+                .filter(|member| trusts_all(view.world, member, side, certificates))
+                .count();
             let message = format!("{ready} of {members} members trust the new {side} CA {issuer}");
             return Some(Rotation { step: "Trust", message });
         }

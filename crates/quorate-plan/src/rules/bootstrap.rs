@@ -14,13 +14,14 @@ use jiff::Timestamp;
 use crate::{
     changes::{
         initial_members::{found, initial_size, names, reserve, token},
-        recreate, start, timing, tls_migration,
+        recreate, start,
     },
     decision::{Decision, Operation, OperationKind, WaitingOn},
     name::{ClusterId, MemberName},
     probe_errors::ProbeError,
     retries,
     step::Step,
+    timing, tls_migration,
     transport::Side,
     world::{Admission, ClusterState, Failure, Incarnation, Peer, Process, World, elapsed},
 };

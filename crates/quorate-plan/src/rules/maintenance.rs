@@ -9,6 +9,7 @@ use crate::{
         recreate,
         roll::lagging,
     },
+    configuration::options_in_effect,
     decision::{Decision, Operation, OperationKind, WaitingOn},
     defragmentation::{free, is_fragmented, is_near_quota, may_reclaim_space},
     step::Step,
@@ -48,7 +49,7 @@ pub fn reclaim_space(view: &View<'_>) -> Option<Decision> {
         ));
     }
     let newest = members(view).map(|(.., report)| report.revision).min()?;
-    let expendable = world.findings.compactable_revision(&world.desired.options, newest, view.now);
+    let expendable = world.findings.compactable_revision(&options_in_effect(world), newest, view.now);
     if let Some((revision, compacted)) = expendable.zip(world.findings.compacted)
         && revision > compacted.max(0)
         && !view.voters.iter().any(ListedMember::is_drained)

@@ -2,9 +2,10 @@
 //! changes.
 
 use crate::{
-    changes::tls_migration::peer_scheme,
+    changes::template,
     decision::{Decision, Operation, OperationKind},
     step::Step,
+    tls_migration::peer_scheme,
     transport::Scheme,
     view::View,
     world::{Incarnation, Membership, World},
@@ -30,7 +31,9 @@ pub fn follow_address(view: &View<'_>) -> Option<Decision> {
 /// back before the next.
 pub fn update(view: &View<'_>) -> Option<Decision> {
     let scheme = peer_scheme(view.world)?;
-    let listens = |member: &Incarnation| member.transport.peer.listen.has(scheme) && member.drift.is_none();
+    let listens = |member: &Incarnation| {
+        member.transport.peer.listen.has(scheme) && template::drift(view.world, member).is_none()
+    };
     let all = view.listed_members().all(|entry| entry.incarnation.is_some_and(listens));
     if !all || view.healthy().count() < view.voters.len() {
         return None;

@@ -1,4 +1,4 @@
-//! Recreates stopped members from the current spec, which takes no running member down.
+//! Recreates stopped members from the configuration that they should have, which takes no running member down.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use crate::{
         template::{self, changes, difference},
         upgrade,
     },
+    configuration,
     decision::{Decision, Operation},
     quorum::quorum,
-    view::View,
-    world::{Incarnation, MemberTemplate, Process, World, elapsed},
+    view::{ListedMember, View},
+    world::{Incarnation, MemberConfig, Process, World, elapsed},
 };
 
 /// How long a process must run before it no longer counts as crash looping.
@@ -27,90 +28,135 @@ const LASTING_FAILURES: u32 = 6;
 /// The same for the time during which a member cannot start.
 const LASTING_BLOCK: Duration = Duration::from_secs(300);
 
-/// Recreates a stopped member from the current spec, if the other voters form a quorum without it or if it is
-/// failing with its current template anyway.
+/// Recreates a stopped member, if the other voters form a quorum without it or if it is failing anyway.
 pub fn stopped(view: &View<'_>) -> Option<Decision> {
-    let (entry, member, template) = view.listed_members().find_map(|entry| {
-        let member = entry
-            .incarnation
-            .filter(|member| stays_down(member, view.now) && view.world.silence(member).is_none())?;
-        let fit = member.admission.is_some()
-            && member.data_loss_evidence().is_none()
-            && roll::may_update_next(view, entry);
-        let free =
-            entry.listed.learner || fails(member) && !loses_data(member) || view.may_lose(entry).is_ok();
-        let template = template::next(view.world, member).filter(|_| fit && free)?;
-        let blocked = upgrade::needs_preparation(view.world, member, template.version);
-        let template = if blocked { within_minor(template, member)? } else { template };
-        let is_refused =
-            to_try(view, member).any(|tried| obstacles::failed_restart(view.world, tried).is_some());
-        (!is_refused).then_some((entry, member, template))
-    })?;
-    let request = |tried| obstacles::trial(view.world, tried, obstacles::restart(view.world, tried));
-    if let Some(trial) = to_try(view, member).find_map(request) {
-        return Some(Decision::trials(roll::operation(view, entry), vec![trial]));
+    let world = view.world;
+    let (entry, config) = view.listed_members().find_map(|entry| Some((entry, next_config(view, entry)?)))?;
+    let member = entry.incarnation?;
+    let operation = roll::operation(view, entry);
+
+    if would_serve_again(member)
+        && let Some(trial) = obstacles::trial(world, member, obstacles::restart(world, member))
+    {
+        return Some(Decision::trials(operation, vec![trial]));
     }
+
     let cause = start::cause(member).unwrap_or_else(|| "it has not started yet".into());
     let reason = format!("{}: {cause}", roll::recreate_reason(view, member));
-    Some(Decision::act(roll::operation(view, entry), vec![step(member, template)], reason))
+    Some(Decision::act(operation, vec![step(member, config)], reason))
 }
 
-/// Returns the members whose trials must pass before a stopped member is recreated. A member that crash loops or has
-/// drifted does not wait for another member's trial: the spec may be its fix, and that trial may fail for another reason.
-fn to_try<'a>(view: &View<'a>, member: &'a Incarnation) -> impl Iterator<Item = &'a Incarnation> {
-    let can_wait = member.crash_loop_log().is_none() && member.drift.is_none();
-    can_return(member).then_some(member).into_iter().chain(obstacles::stand_in(view).filter(|_| can_wait))
+/// Returns what a stopped member may be recreated from now.
+fn next_config(view: &View<'_>, entry: &ListedMember<'_>) -> Option<MemberConfig> {
+    let world = view.world;
+    let member = entry.incarnation?;
+    if !stays_down(member, view.now) || !is_intact(world, member) || !is_its_turn(view, entry, member) {
+        return None;
+    }
+
+    let has_nothing_to_lose = entry.listed.learner || (fails(member) && !loses_data(member));
+    if !has_nothing_to_lose && view.may_lose(entry).is_err() {
+        return None;
+    }
+    if would_serve_again(member) && obstacles::failed_restart(world, member).is_some() {
+        return None;
+    }
+
+    let config = template::next(world, member)?;
+    if upgrade::needs_preparation(world, member, config.version) {
+        return within_minor(world, config, member);
+    }
+    Some(config)
+}
+
+fn is_its_turn(view: &View<'_>, entry: &ListedMember<'_>, member: &Incarnation) -> bool {
+    template::is_returning(view.world, member) || roll::may_update_next(view, entry)
+}
+
+/// Returns whether the platform can recreate a member, and the member could then start.
+fn is_intact(world: &World, member: &Incarnation) -> bool {
+    world.silence(member).is_none() && member.admission.is_some() && member.data_loss_evidence().is_none()
 }
 
 /// Returns whether a stopped member is expected to serve again with its current template.
-fn can_return(member: &Incarnation) -> bool {
+fn would_serve_again(member: &Incarnation) -> bool {
     member.data.started && !fails(member)
 }
 
-/// Recreates one member while there is no quorum, in case its old template is the cause. The minor version is never
+/// Recreates one member while there is no quorum, in case its configuration is the cause. The minor version is never
 /// changed.
 pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
-    let is_safe = |member: &&Incarnation| {
-        world.silence(member).is_none()
-            && member.admission.is_some()
-            && member.data_loss_evidence().is_none()
-            && !loses_data(member)
-    };
-    let members: Vec<_> = world.incarnations.iter().filter(is_safe).collect();
-    let mut candidates = failing(world, &members, now).chain(stuck(world, &members, now));
-    let (member, template) = candidates.find_map(|member| {
-        let template = template::next(world, member)?;
-        let stays = template.version.minor() == member.version.minor();
-        Some((member, if stays { template } else { within_minor(template, member)? }))
+    let members: Vec<_> =
+        world.incarnations.iter().filter(|member| is_intact(world, member) && !loses_data(member)).collect();
+
+    let mut due = failing(world, &members, now).into_iter().chain(stuck(world, &members, now));
+    let (member, config) = due.find_map(|member| {
+        let config = template::next(world, member)?;
+        let keeps_minor = config.version.minor() == member.version.minor();
+        Some((member, if keeps_minor { config } else { within_minor(world, config, member)? }))
     })?;
+
+    let action = if template::is_returning(world, member) {
+        format!("returning {} to the known-good configuration", member.name)
+    } else {
+        format!("recreating {} to apply the spec", member.name)
+    };
     let reason = format!(
-        "recreating {} to apply the spec ({}): {}",
-        member.name,
+        "{action} ({}): {}",
         difference(world, member).unwrap_or_default(),
         start::cause(member).unwrap_or_else(|| "it is running, but no quorum forms".into())
     );
+
     let kind = template::kind(world, Some(member));
     let operation = Operation { kind, member: Some(member.name.clone()), since: None };
-    Some(Decision::act(operation, vec![step(member, template)], reason))
+    Some(Decision::act(operation, vec![step(member, config)], reason))
 }
 
-/// Returns the failing members that may be recreated. The spec may be bad too, so an updated member has to run before
-/// the next one follows. A member with a lasting failure has nothing to lose, and does not wait for that.
-fn failing<'a>(
-    world: &World,
-    members: &[&'a Incarnation],
-    now: Timestamp,
-) -> impl Iterator<Item = &'a Incarnation> {
-    let down = move || members.iter().copied().filter(move |member| is_down(member, now));
+/// Returns the failing members that may be recreated, in order.
+fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
+    let down: Vec<_> = members.iter().copied().filter(|member| is_down(member, now)).collect();
+
+    let mut due = if configuration::is_unproven(world) {
+        next_for_candidate(world, down)
+    } else {
+        next_for_known_good(world, &down, now)
+    };
+    due.retain(|member| fails(member) && stays_down(member, now));
+    due
+}
+
+/// The edit may be bad too, so one member has to run with it before the next member follows. A retry begins with
+/// another member, because the last one may have a fault of its own.
+fn next_for_candidate<'a>(world: &World, mut down: Vec<&'a Incarnation>) -> Vec<&'a Incarnation> {
+    if let Some(testing) = down.iter().find(|member| configuration::is_testing_candidate(world, member)) {
+        return vec![testing];
+    }
+
+    match configuration::last_failure(world) {
+        Some(failure) => down.sort_by_key(|member| (member.name <= failure.member, &member.name)),
+        None => down.sort_by_key(|member| !touched(world, member)),
+    }
+    down
+}
+
+/// Other changes, such as those of TLS, also reach one member at a time. A member with a lasting failure does not wait.
+fn next_for_known_good<'a>(world: &World, down: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
+    let down = || down.iter().copied();
+    let returning = down().filter(|member| template::is_returning(world, member));
     let next = down().find(|member| touched(world, member)).or_else(|| down().find(|member| fails(member)));
-    let lasting = down().filter(move |member| match member.process {
+    let lasting = down().filter(|member| has_lasting_failure(member, now));
+
+    returning.chain(next).chain(lasting).collect()
+}
+
+fn has_lasting_failure(member: &Incarnation, now: Timestamp) -> bool {
+    match member.process {
         Process::Exited { failures, .. } => failures >= LASTING_FAILURES,
         Process::Blocked { .. } => {
             member.unready_since.is_some_and(|since| elapsed(since, now) >= LASTING_BLOCK)
         }
         Process::Running { .. } | Process::NotStarted => false,
-    });
-    next.into_iter().chain(lasting).filter(move |member| fails(member) && stays_down(member, now))
+    }
 }
 
 /// Returns the running members if they are enough for a quorum, but none has become ready, for example because of a
@@ -137,9 +183,9 @@ fn is_down(member: &Incarnation, now: Timestamp) -> bool {
     }
 }
 
-/// Returns `template` with the member's current version, to fix a failing member whose minor version must not
+/// Returns `config` with the member's current version, to fix a failing member whose minor version must not
 /// change yet. Returns `None` if the member is not failing or nothing else would change.
-fn within_minor(template: MemberTemplate, member: &Incarnation) -> Option<MemberTemplate> {
-    let template = MemberTemplate { version: member.version, ..template };
-    (fails(member) && changes(&template, member)).then_some(template)
+fn within_minor(world: &World, mut config: MemberConfig, member: &Incarnation) -> Option<MemberConfig> {
+    config.template.version = member.version;
+    (fails(member) && changes(world, &config, member)).then_some(config)
 }

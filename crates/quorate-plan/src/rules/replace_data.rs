@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{initial_members::found, start},
+    configuration,
     decision::{Decision, Operation, OperationKind, RECHECK_INTERVAL, WaitingOn},
     restore::{self, Next, Withdrawal},
     retries,
@@ -44,6 +45,11 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         return Some(act(steps, "creating a member for the restored data"));
     };
     let wait = || matches!(world.membership, Membership::Unknown { .. }).then(|| waiting(world, member, now));
+    if configuration::is_suspect(member) && configuration::is_outdated_founder(world, member) {
+        let steps = vec![Step::Discard { name: member.name.clone() }];
+        let cause = start::cause(member).unwrap_or_default();
+        return Some(act(steps, format!("recreating {} from another configuration: {cause}", member.name)));
+    }
     if let Some(reason) = failure(member) {
         if retries::hold(world, member, Failure::Data, now).is_some() {
             return wait();

@@ -5,7 +5,9 @@ use crate::{
         departure::{self, Purpose},
         obstacles, outgoing, recreate, reservation,
         surplus::surplus,
+        template,
     },
+    configuration,
     decision::{Decision, Operation, OperationKind, WaitingOn},
     hosts,
     name::MemberName,
@@ -13,7 +15,7 @@ use crate::{
     reason::Reason,
     step::Step,
     view::{ListedMember, View},
-    world::{Change, MemberTemplate},
+    world::Change,
 };
 
 /// Removes one surplus voter. All surplus voters are drained together, so that clients move only once and
@@ -64,22 +66,21 @@ fn open_sole_voter(view: &View<'_>) -> Option<Decision> {
     // The member holds the only copy of the data, so it must be able to return, and nothing else may change.
     if member.ephemeral
         || obstacles::to_restart(view, voter).is_some()
-        || member.drift.is_some()
+        || template::drift(view.world, member).is_some()
         || outgoing::is_on_drained_node(view.world, member)
     {
         return None;
     }
-    let template =
-        MemberTemplate::new(member.version, member.options.clone(), member.transport.clone(), true);
+    let config = configuration::build(view.world, member.configuration(), member.transport.clone(), true);
     let operation = Operation::on_draining(OperationKind::Roll, Some(member));
-    let change = Change::Restart(template.clone());
+    let change = Change::Restart(config.clone());
     if let Some(trial) = obstacles::trial(view.world, member, change.clone()) {
         return Some(Decision::trials(operation, vec![trial]));
     }
     view.world.trials.result(&member.name, &change)?.ok()?;
     Some(Decision::act(
         operation,
-        vec![recreate::step(member, template)],
+        vec![recreate::step(member, config)],
         format!(
             "restarting {}, the only member, so that it accepts clients without a certificate",
             member.name
@@ -147,10 +148,7 @@ fn grow(view: &View<'_>) -> Option<Decision> {
     }
     let operation =
         |name: MemberName, since| Operation { kind: OperationKind::ScaleOut, member: Some(name), since };
-    // Options that do not pass their trial are left to the rolling update, so that they hold up no repair.
-    let stand_in = obstacles::stand_in(view);
-    let model = stand_in.filter(|voter| obstacles::failed_restart(world, voter).is_some());
-    let unreserved = reservation::missing_like(view, model);
+    let unreserved = reservation::missing(view);
     if let Some(member) = reservation::usable(view).first() {
         let (name, operation) = (&member.name, operation(member.name.clone(), Some(member.created)));
         let Some(cause) = reservation::delay(world, member) else {
@@ -168,11 +166,6 @@ fn grow(view: &View<'_>) -> Option<Decision> {
         return Some(Decision::wait(WaitingOn::Room, None, format!("{reason}, but {cause}")));
     }
     let operation = operation(MemberName(unreserved.first()?.member().to_owned()), None);
-    if let Some(trial) =
-        stand_in.and_then(|voter| obstacles::trial(world, voter, obstacles::restart(world, voter)))
-    {
-        return Some(Decision::trials(operation, vec![trial]));
-    }
     Some(Decision::act(operation, unreserved, reason))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each member keeps its template until the rolling update reaches it, even if it restarts in the meantime,
 //! so a bad spec never affects more than one member. The update stops at a member that does not become
-//! healthy. Unhealthy members are updated first, so reverting the spec fixes that member.
+//! healthy. Unhealthy members are updated first, so that member is the first to get a corrected spec.
 
 use crate::{
     changes::{
@@ -13,6 +13,7 @@ use crate::{
         template::{self, difference},
         upgrade,
     },
+    configuration,
     decision::{Decision, Operation, WaitingOn},
     view::{ListedMember, View},
     world::Incarnation,
@@ -84,7 +85,11 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
 /// Reports an update or restart that does not begin, because a member could not start again.
 pub fn wait_for_preparation(view: &View<'_>) -> Option<Decision> {
     let mut due = view.voters.iter().filter(|entry| due(view, entry));
-    let obstacle = due.find_map(|entry| obstacles::to_restart(view, entry))?;
+    let Some(obstacle) = due.find_map(|entry| obstacles::to_restart(view, entry)) else {
+        let rejection = configuration::rejection_by_failure(view.world)?;
+        return Some(Decision::wait(WaitingOn::Preparation, None, rejection));
+    };
+
     let reason = stopped(view).unwrap_or_else(|| format!("the requested restart waits, because {obstacle}"));
     Some(Decision::wait(WaitingOn::Preparation, None, reason))
 }

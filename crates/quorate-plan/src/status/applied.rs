@@ -3,12 +3,10 @@
 use super::{ConditionType::SpecApplied, Reason, fact::Fact};
 use crate::{
     Blocker, Decision, Incarnation, OperationKind, Side, World,
-    changes::{
-        in_place, outgoing, roll, stall, template,
-        trust::{self, Obstacle},
-        upgrade,
-    },
+    changes::{in_place, outgoing, roll, stall, template, upgrade},
+    configuration,
     rules::{adopt, peer_urls},
+    trust::{self, Obstacle},
     version::EtcdVersion,
     view::View,
 };
@@ -42,20 +40,21 @@ pub(super) fn spec_applied(view: &View<'_>) -> Fact {
     if !world.orphaned_volumes.is_empty() && !world.desired.adopt && world.record.cluster_id.is_none() {
         return Fact::new(SpecApplied, false, Reason::VolumesLeft, adopt::refusal(world));
     }
-    let not_applied: Vec<_> = upgrade::refusal(world)
+    let mut not_applied: Vec<_> = upgrade::refusal(world)
         .into_iter()
         .chain(world.incarnations.iter().filter_map(version_mismatch))
         .chain(outgoing::refusal(world))
         .chain(world.desired.not_applied.iter().cloned())
         .collect();
     if !not_applied.is_empty() {
+        not_applied.extend(configuration::rejection_by_failure(world));
         return Fact::new(SpecApplied, false, Reason::NotApplied, not_applied.join("; "));
     }
     let blocked = obstacles(world).find(|obstacle| !obstacle.passes);
     if let Some(obstacle) = blocked {
         return Fact::new(SpecApplied, false, Reason::CertificatesNotReady, obstacle.message);
     }
-    if let Some(reason) = stall::stopped(view) {
+    if let Some(reason) = configuration::rejection_by_failure(world).or_else(|| stall::stopped(view)) {
         return Fact::new(SpecApplied, false, Reason::RolloutStopped, reason);
     }
     let differing =

@@ -19,6 +19,7 @@ use crate::{
     Decision, Incarnation, Membership, OperationKind, PlatformKind, Process, Side, WaitingOn,
     certificates::{BACKDATED, Source, awaited},
     changes::{learners, stall},
+    configuration,
     divergence::{self, Outcome},
     elapsed,
     quorum::quorum,
@@ -233,6 +234,13 @@ fn progressing(view: &View<'_>, decision: &Decision, applied: &Fact) -> Fact {
         let log = stall::last_log(view).map(|log| format!("; {log}")).unwrap_or_default();
         return Fact::new(Progressing, false, Reason::RolloutStopped, reason + &log);
     }
+    if decision.operation().is_none()
+        && let Some(rejection) = configuration::rejection_by_failure(view.world)
+        && decision.waiting_on() == Some(WaitingOn::Preparation)
+    {
+        return Fact::new(Progressing, false, Reason::RolloutStopped, rejection);
+    }
+
     match decision.operation() {
         Some(operation) => Fact::new(Progressing, true, Reason::Operation(operation.kind), decision.reason()),
         None => match decision {

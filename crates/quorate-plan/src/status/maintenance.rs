@@ -5,7 +5,10 @@ use std::time::Duration;
 use jiff::SignedDuration;
 
 use super::{ConditionType::AtRisk, Reason, amount, fact::Fact, placement};
-use crate::{Decision, EtcdVersion, World, advisories, elapsed, maintenance::quota, space, view::View};
+use crate::{
+    Decision, EtcdVersion, World, advisories, configuration::options_in_effect, elapsed, maintenance::quota,
+    space, view::View,
+};
 
 /// How far in advance a predicted problem is reported.
 const NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -17,7 +20,7 @@ pub(super) fn at_risk(view: &View<'_>) -> Option<Fact> {
     let (world, now) = (view.world, view.now);
     let findings = &world.findings;
     let mut risks = Vec::from_iter(space::warning(world).map(|message| (Reason::FillingUp, message)));
-    if let Some(quota) = quota(&world.desired.options)
+    if let Some(quota) = quota(&options_in_effect(world))
         && let Some((daily, left)) = findings.growth(quota).filter(|(_, left)| *left < NOTICE)
     {
         let days = left.as_secs_f64() / 86_400.0;
@@ -114,6 +117,6 @@ pub(super) fn remedy(world: &World, decision: &Decision) -> Option<String> {
         "the keys and the retained history fill the quota of {}{largest}. Raise spec.etcd.quotaBackendBytes \
          (keeps all data, uses more memory), lower spec.etcd.autoCompactionRetention (watches cannot start \
          as far back), or delete keys and run `etcdctl compact`. Writes then resume automatically",
-        amount(quota(&world.desired.options)?)
+        amount(quota(&options_in_effect(world))?)
     ))
 }

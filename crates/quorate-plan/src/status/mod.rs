@@ -33,7 +33,7 @@ pub use self::{
 };
 use super::{
     Decision, Incarnation, Listed, MemberName, Membership, Side, World, backups::VerifiedBackup,
-    certificates::Source, changes::template, join::Join, rules::authorities, view::View,
+    certificates::Source, changes::template, configuration, join::Join, rules::authorities, view::View,
 };
 
 /// The condition of a hibernating cluster.
@@ -341,7 +341,9 @@ fn certificates(view: &View<'_>) -> Option<CertificatesStatus> {
 
 /// Returns whether a member matches the current spec, including its placement and storage.
 fn updated(world: &World, member: &Incarnation) -> bool {
-    template::difference(world, member).is_none() && member.misplaced.is_none()
+    let lacks_rejected_edit =
+        configuration::is_rejected(world) && !configuration::matches_spec(world, member);
+    !lacks_rejected_edit && template::difference(world, member).is_none() && member.misplaced.is_none()
 }
 
 /// Returns the members that clients may be routed to: all voters that are not drained. Each member's own

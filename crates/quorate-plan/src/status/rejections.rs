@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Change, Decision, Incarnation, TrialError, WaitingOn, World,
     changes::{obstacles, stall, template, upgrade},
+    configuration,
     named::named_enum,
     view::{View, view_of},
 };
@@ -54,9 +55,11 @@ pub(crate) fn all(world: &World, decision: &Decision, now: Timestamp) -> Vec<Rej
         Vec::from_iter(upgrade::refusal(world).map(|cause| new(RejectionKind::Version, None, cause)));
     all.extend(world.desired.rejected.iter().map(|cause| new(RejectionKind::Setting, None, cause.clone())));
     let differs = |member: &Incarnation| template::difference(world, member).is_some();
-    let is_unfit = !world.desired.unfit.is_empty() && world.incarnations.iter().any(differs);
-    let mut update = is_unfit.then(|| world.desired.unfit.join("; "));
-    let Some(view) = view_of(world, now) else { return all };
+    let mut update = configuration::rejection(world);
+    let Some(view) = view_of(world, now) else {
+        all.extend(update.map(|cause| new(RejectionKind::Update, None, cause)));
+        return all;
+    };
     let updated = stall::blocking_voter(&view).and_then(|entry| entry.incarnation);
     if updated.is_some_and(|member| member.draining.is_some() && member.crash_loop_log().is_some()) {
         update = update.or_else(|| stall::stopped(&view));

@@ -5,6 +5,7 @@ mod auth;
 mod bootstrap;
 pub(crate) mod builder;
 mod comparing;
+mod configuration;
 mod data_loss;
 mod departure;
 mod hosts;

@@ -93,52 +93,6 @@ fn a_voter_stops_only_after_the_trial_of_exactly_that_change() {
     ]);
 }
 
-fn with_new_options(world: World) -> World {
-    strict(world).with(|world| world.desired.options.snapshot_count = Some(7))
-}
-
-#[test]
-fn a_replacement_gets_only_options_that_have_passed_a_trial() {
-    let short = || with_new_options(cluster(2, 3));
-    assert_eq!(short().decision_summary(), "Try 1");
-    let rejected = || short().refused(1, "a wrong flag");
-    let timed_out = rejected().with(|world| {
-        world.trials.finished[0].result = Err(crate::TrialError::Unknown("timed out".into()));
-    });
-    let proven = rejected().change(2, |member| member.options.snapshot_count = Some(7));
-    for (case, world, expected) in [
-        ("the trial has passed", passed(short()), Some(7)),
-        ("the trial has failed", rejected(), None),
-        ("the trial has timed out", timed_out, None),
-        ("a voter serves with the options", proven, Some(7)),
-    ] {
-        let decision = world.decide();
-        let [Step::Reserve { recipe, .. }] = decision.steps() else { panic!("{case}: {decision:?}") };
-        assert_eq!(recipe.options.snapshot_count, expected, "{case}");
-    }
-}
-
-#[test]
-fn a_stopped_member_gets_rejected_options_only_if_its_own_fail() {
-    let joining = || with_new_options(cluster(2, 3)).learner(3, true);
-    let unstarted = || {
-        joining().emptied(3).change(3, |member| {
-            (member.process, member.report, member.data.started) = (Process::NotStarted, None, false);
-        })
-    };
-    let without_pod = with_new_options(cluster(3, 3)).dead(2).change(2, |member| {
-        member.process = Process::Blocked { why: "its Pod is being created".into(), at: ago(10) };
-        (member.supervised, member.blocker) = (true, Some(Blocker::Starting));
-    });
-    check([
-        ("there is no result", unstarted(), "Try 1"),
-        ("the trial has passed", passed(unstarted()), "Renew 3"),
-        ("the trial has failed", unstarted().refused(1, "a wrong flag"), "Start 3"),
-        ("the edit may be the fix", joining().exited(3, 2, 100, "").refused(1, "no room"), "Renew 3"),
-        ("a voter waits for its Pod", without_pod.refused(1, "a wrong flag"), "wait"),
-    ]);
-}
-
 #[test]
 fn only_proof_rejects_a_change() {
     let rejected = || all(outdated).refused(3, "a wrong flag");

@@ -5,8 +5,8 @@ use super::{builder::*, trust::*};
 use crate::{
     Decision, Listed, Membership, Scheme, Step, World,
     certificates::Source,
-    changes::tls_migration,
     rules::peer_urls,
+    tls_migration,
     transport::Listen::{self, Both, Plain, Tls},
 };
 

@@ -111,7 +111,7 @@ impl World {
     pub fn template(&self) -> MemberTemplate {
         match self.decide().steps() {
             [Step::Recreate { recipe: template, .. } | Step::Reserve { recipe: template, .. }, ..] => {
-                (**template).clone()
+                template.template().clone()
             }
             other => panic!("{other:?}"),
         }

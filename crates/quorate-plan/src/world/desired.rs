@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::MemberTemplate;
+use super::PodSettings;
 use crate::{
     auth::{Users, password_marks},
     certificates::{CaChange, Source},
@@ -12,7 +12,7 @@ use crate::{
     maintenance::Maintenance,
     options::EtcdOptions,
     quorum::ClusterSize,
-    transport::{Sides, Transport},
+    transport::Sides,
     version::EtcdVersion,
 };
 
@@ -25,6 +25,8 @@ pub struct Desired {
     pub version: EtcdVersion,
     /// The etcd options.
     pub options: EtcdOptions,
+    /// The settings of the members' Pods, on Kubernetes.
+    pub pod: Option<PodSettings>,
     /// The source of the peer and client certificates.
     pub tls: Sides<Source>,
     /// Whether to keep a plaintext client listener in addition to the TLS listener.
@@ -67,8 +69,8 @@ pub struct Desired {
     /// One message for each setting that is applied but risky. They are appended to the `SpecApplied`
     /// message.
     pub warnings: Vec<String>,
-    /// One message for each setting that is known to keep members from serving. No rolling update runs while
-    /// there are any.
+    /// One message for each setting that is known to keep members from serving. These reject the spec's
+    /// [configuration](crate::configuration) without a trial.
     pub unfit: Vec<String>,
     /// One message for each setting that is proven not to take effect, although all other changes proceed. A command
     /// stops waiting for the spec.
@@ -76,11 +78,6 @@ pub struct Desired {
 }
 
 impl Desired {
-    /// Returns the template of a member that matches the spec and has this transport.
-    pub fn template(&self, transport: Transport) -> MemberTemplate {
-        MemberTemplate::new(self.version, self.options.clone(), transport, self.server_only)
-    }
-
     /// Defers the changes that the source members of a migration could not follow, or that would remain after
     /// it is abandoned.
     pub fn hold_for(&mut self, join: &Join) {

@@ -37,6 +37,8 @@ pub enum DriftCause {
     ClientCertificates,
     /// The Pod was created from the outdated template with this fingerprint.
     Pod(String),
+    /// The Pod has this fingerprint, and is older than its EtcdMember.
+    StalePod(String),
     /// A change that normally needs no restart could not be applied to the running Pod.
     InPlaceUpdate,
     /// The guard is too old for the next operation.
@@ -49,6 +51,11 @@ impl Drift {
     /// Creates a difference.
     pub fn new(cause: DriftCause, message: impl Into<String>) -> Self {
         Self { cause, message: message.into() }
+    }
+
+    /// Returns whether this is a difference from the spec's configuration, which may be rejected.
+    pub fn is_from_spec(&self) -> bool {
+        matches!(self.cause, DriftCause::Pod(_) | DriftCause::InPlaceUpdate)
     }
 }
 
@@ -69,6 +76,8 @@ pub enum Blocker {
     RestoreRefused(String),
     /// The member's Pod waits for Kubernetes, for example to attach its volume. Neither its data nor the spec is at fault.
     Infrastructure,
+    /// The scheduler finds no node for the member's Pod.
+    Unschedulable,
     /// An administrator has to act, and the message names the commands.
     Manual,
     /// The member is the successor of this member, whose removal would free the node or quota that it lacks.

@@ -6,6 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    configuration::{Configuration, MemberConfig, MemberTemplate, PodSettings},
     data::Data,
     facts::{Blocker, Drift, InPlace},
     report::Report,
@@ -39,6 +40,10 @@ pub struct Incarnation {
     pub version: EtcdVersion,
     /// The etcd options in the member's template. Every start uses them until a rolling update changes them.
     pub options: EtcdOptions,
+    /// The settings of the member's Pod, on Kubernetes.
+    pub pod: Option<PodSettings>,
+    /// Whether the platform only assumes the member's template, as for a member that was started manually.
+    pub has_unknown_template: bool,
     /// Whether the member's template accepts TLS clients without a certificate.
     pub server_only: bool,
     /// The listeners and trusted CAs in the member's template. Every start uses them until a rolling update
@@ -188,18 +193,6 @@ impl Process {
     }
 }
 
-/// A member template: the settings that etcd is started with. A member keeps its template until a rolling
-/// update replaces it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberTemplate {
-    /// The etcd version.
-    pub version: EtcdVersion,
-    /// The etcd options.
-    pub options: EtcdOptions,
-    /// The listeners and trusted CAs.
-    pub transport: Transport,
-}
-
 /// The progress of draining clients from a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Draining {
@@ -237,6 +230,8 @@ impl Incarnation {
             created,
             process,
             data,
+            pod: None,
+            has_unknown_template: false,
             peer_url: String::new(),
             second_peer_url: None,
             client_url: String::new(),
@@ -270,6 +265,16 @@ impl Incarnation {
     /// Returns the member's template.
     pub fn template(&self) -> MemberTemplate {
         MemberTemplate::new(self.version, self.options.clone(), self.transport.clone(), self.server_only)
+    }
+
+    /// Returns the configuration that the member was built from.
+    pub fn configuration(&self) -> Configuration {
+        Configuration { version: self.version, options: self.options.clone(), pod: self.pod.clone() }
+    }
+
+    /// Returns what the member starts with if it is only restarted.
+    pub(crate) fn config(&self) -> MemberConfig {
+        MemberConfig { template: self.template(), pod: self.pod.clone() }
     }
 
     /// Returns when the member was drained, if it is drained.

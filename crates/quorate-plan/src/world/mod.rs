@@ -1,9 +1,10 @@
 //! The input of a decision, as plain values: the spec, the members on the platform, and what etcd reports.
 //!
-//! The platform and the etcd clients build a new [`World`] for every reconcile pass. Only the [`Record`] is
-//! persisted, because it holds facts that cannot be observed again.
+//! The platform and the etcd clients build a new [`World`] for every reconcile pass. Only the [`Record`] and the
+//! [`ConfigurationRecord`] are persisted, because they hold facts that cannot be observed again.
 
 mod attempts;
+mod configuration;
 mod data;
 mod desired;
 mod facts;
@@ -26,10 +27,14 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::time::waited;
 pub use self::{
     attempts::{Attempts, FailedMember, Failure},
+    configuration::{
+        Candidate, CandidateFailure, Configuration, ConfigurationRecord, FailureKind, MemberConfig,
+        MemberTemplate, PodSettings,
+    },
     data::{Contents, Data},
     desired::Desired,
     facts::{Blocker, Deferral, Drift, DriftCause, InPlace, InPlaceChange, PlatformKind},
-    incarnation::{Admission, ClusterState, Draining, Incarnation, MemberTemplate, Peer, Process},
+    incarnation::{Admission, ClusterState, Draining, Incarnation, Peer, Process},
     record::Record,
     report::{Listed, Membership, OldMember, Report},
     resources::{Eviction, Resources, Shortage, Space, Stall},
@@ -48,7 +53,7 @@ use super::{
     policy::Policy,
     probe_errors::{MissingRole, ProbeError},
     transport::{AuthorityId, PeerDomain, Sides},
-    version::Minor,
+    version::{self, EtcdVersion, Minor, TransitionError},
 };
 
 /// The observed state of a cluster in one reconcile pass.
@@ -64,6 +69,8 @@ pub struct World {
     pub desired: Desired,
     /// The persisted facts that cannot be observed again.
     pub record: Record,
+    /// The known-good configuration, and what is known about the spec's.
+    pub configurations: ConfigurationRecord,
     /// The members that exist on the platform, whether or not etcd lists them.
     pub incarnations: Vec<Incarnation>,
     /// The source members, during a migration.
@@ -116,6 +123,22 @@ pub struct World {
 }
 
 impl World {
+    /// Returns the etcd version to update members to.
+    ///
+    /// # Errors
+    /// Returns an error if any member cannot move to the version in the spec. No member changes its version then.
+    pub(crate) fn target_version(&self) -> Result<EtcdVersion, TransitionError> {
+        for member in self.incarnations.iter().filter(|member| member.admission.is_some()) {
+            version::transition(member.version, self.desired.version)?;
+        }
+        Ok(self.desired.version)
+    }
+
+    /// Returns all members except `member`.
+    pub(crate) fn others(&self, member: Option<&Incarnation>) -> impl Iterator<Item = &Incarnation> {
+        self.incarnations.iter().filter(move |other| member.is_none_or(|member| member.name != other.name))
+    }
+
     /// Returns whether the cluster's migration was abandoned.
     pub(super) fn is_abandoned(&self) -> bool {
         self.record.join().is_some_and(|join| join.phase == JoinPhase::Abandoned)

@@ -5,30 +5,34 @@
 
 use std::fmt;
 
-use super::incarnation::MemberTemplate;
+use super::configuration::MemberConfig;
 use crate::name::MemberName;
 
 /// What follows when a voter has been taken down.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The member starts again on its data, with this template.
-    Restart(MemberTemplate),
-    /// A new member with this template takes the place of the member, and receives a copy of the data.
-    Replace(MemberTemplate),
+    /// The member starts again on its data, with this configuration.
+    Restart(MemberConfig),
+    /// A new member with this configuration takes the place of the member, and receives a copy of the data.
+    Replace(MemberConfig),
 }
 
-/// Why a trial has not passed. The voter keeps serving in both cases.
+/// Why a trial has not passed. The voter keeps serving in all cases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TrialError {
     /// The change would fail.
     Rejected(String),
+    /// The member's node has no room for the change, but a new member may find room elsewhere.
+    NoRoom(String),
     /// The trial timed out or could not run, so the next one may pass.
     Unknown(String),
 }
 
+impl std::error::Error for TrialError {}
+
 impl fmt::Display for TrialError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Rejected(cause) | Self::Unknown(cause)) = self;
+        let (Self::Rejected(cause) | Self::NoRoom(cause) | Self::Unknown(cause)) = self;
         f.write_str(cause)
     }
 }
@@ -58,6 +62,10 @@ impl Trials {
     /// only shows the decision.
     pub fn waived() -> Self {
         Self { finished: Vec::new(), are_waived: true }
+    }
+
+    pub(crate) fn are_waived(&self) -> bool {
+        self.are_waived
     }
 
     /// Returns the result for a change of a member, or `None` if that change has not been tried.

@@ -2,14 +2,16 @@
 
 use std::cmp::Ordering;
 
-use quorate_plan::{ClusterState, Deferral, MemberName, MemberTemplate, Sides, Step, Transport};
+use quorate_plan::{ClusterState, Deferral, MemberConfig, MemberName, Sides, Step, Transport};
 
 use crate::{
+    configuration::parse_pod,
     etcd::{Change, Etcd, Pending},
     expiry::Expiry,
     invariants::Violation,
     log::Log,
     model::{Model, SimMember, State, id_of},
+    pods::Pod,
     versions::VersionState,
 };
 
@@ -70,13 +72,13 @@ impl Model {
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
                 self.coverage.hit("restart on request");
                 self.members[index].stop_process(now, 0, "");
-                self.members[index].pod = self.create_pod(false);
+                self.members[index].pod = self.create_pod(self.members[index].pod.template, false);
                 Ok(Ok(()))
             }
             Step::Recreate { name, recipe: template } => {
                 let Some(index) = self.index(name) else { return Ok(Err("no such member")) };
                 let (from, to) = (self.members[index].version, template.version);
-                let pod = self.create_pod(false);
+                let pod = self.build_pod(self.members[index].uid, template, false);
                 let member = &mut self.members[index];
                 member.stop_process(now, 0, "");
                 member.pod = pod;
@@ -141,12 +143,22 @@ impl Model {
         }
     }
 
-    fn reserve(&mut self, name: &MemberName, template: &MemberTemplate) {
+    fn build_pod(&mut self, uid: u32, config: &MemberConfig, fresh: bool) -> Pod {
+        let (template, setting) = parse_pod(config.pod());
+        let current = self.member_by_uid(uid).map(|member| self.in_place.setting(member));
+        if setting != current.unwrap_or_default() {
+            self.in_place.set(uid, setting, self.now);
+        }
+
+        self.create_pod(template, fresh)
+    }
+
+    fn reserve(&mut self, name: &MemberName, template: &MemberConfig) {
         let uid = self.next_uid;
         self.next_uid += 1;
         self.names.insert(name.clone());
         let node = self.schedule();
-        let pod = self.create_pod(true);
+        let pod = self.build_pod(uid, template, true);
         self.members.push(SimMember {
             uid,
             name: name.clone(),

@@ -243,7 +243,8 @@ impl Model {
             if !member.running() || member.joined || now < member.boot_at {
                 continue;
             }
-            if is_bad(&member.options) {
+            if is_bad(&member.options) || self.configurations.broken_options.as_ref() == Some(&member.options)
+            {
                 self.members[index].exit(now, "flag provided but not defined: -no-such-flag");
                 self.coverage.hit("roll: ended for a bad flag");
                 continue;

@@ -1,7 +1,21 @@
 //! The explanation of each invariant, which is printed with a failure.
 
+use crate::configuration;
+
 /// The name and explanation of every invariant.
 const INVARIANTS: &[(&str, &str)] = &[
+    (
+        configuration::REACHES_NO_MEMBER,
+        "no member is built from a configuration that a trial or a member has rejected",
+    ),
+    (
+        configuration::ONE_MEMBER,
+        "at most one member of etcd has a configuration with which no member can serve",
+    ),
+    (
+        configuration::HAS_SERVED,
+        "a configuration with which etcd cannot start is never recorded as known-good",
+    ),
     ("acknowledged write lost", "an elected leader has every entry that a quorum ever acknowledged"),
     (
         "no start on an emptied folder",

@@ -186,13 +186,17 @@ pub fn tried(world: &World, step: &Step) -> Result<(), Violation> {
             && member.running()
             && member.report.as_ref().is_some_and(|report| report.ready)
     };
-    let change = match (step, world.incarnations.iter().find(serves), &world.membership) {
-        (Step::Stop { .. }, Some(member), Membership::Known(_)) => Change::Restart(member.template()),
-        (Step::Recreate { recipe, .. }, Some(_), Membership::Known(_)) => Change::Restart((**recipe).clone()),
+    let expected = match (step, world.incarnations.iter().find(serves), &world.membership) {
+        (Step::Stop { .. }, Some(member), Membership::Known(_)) => (member.template(), member.pod.as_ref()),
+        (Step::Recreate { recipe, .. }, Some(_), Membership::Known(_)) => {
+            (recipe.template().clone(), recipe.pod())
+        }
         _ => return Ok(()),
     };
+    let is_expected = |change: &Change| matches!(change, Change::Restart(config) if (config.template().clone(), config.pod()) == expected);
+
     let mut passed = world.trials.finished.iter().filter(|trial| trial.result.is_ok());
-    require(passed.any(|trial| trial.member.0 == step.member() && trial.change == change), TRIED, || {
+    require(passed.any(|trial| trial.member.0 == step.member() && is_expected(&trial.change)), TRIED, || {
         format!("{step:?}")
     })
 }

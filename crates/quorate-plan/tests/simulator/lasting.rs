@@ -1,10 +1,11 @@
 //! Models faults that last until an administrator removes them, and the observations and trials that they make fail.
 
 use quorate_plan::{
-    Change, Contents, Incarnation, Process, Ruling, Step, Trial, TrialError, Trials, World, apply_rules,
+    Change, Contents, Incarnation, Process, Review, Ruling, Step, Trial, TrialError, Trials, World,
+    apply_rules, review,
 };
 
-use crate::model::{Model, SimMember, at};
+use crate::model::{Model, SimMember, at, is_bad};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -127,6 +128,18 @@ impl Model {
             world.trials = Trials::waived();
         }
         loop {
+            match review(world, at(self.now)) {
+                Review::Record(record) => {
+                    world.configurations = record;
+                    continue;
+                }
+                Review::Try(step) => {
+                    world.trials.finished.push(self.run_trial(&step).unwrap());
+                    continue;
+                }
+                Review::Done => {}
+            }
+
             let ruling = apply_rules(world, at(self.now));
             let trials: Vec<_> =
                 ruling.decision.steps().iter().filter_map(|step| self.run_trial(step)).collect();
@@ -145,6 +158,11 @@ impl Model {
         };
         let error =
             self.fault_of(uid).and_then(Fault::start_error).filter(|_| !self.has_flaw(Flaw::BlindTrials));
+
+        let (Change::Restart(config) | Change::Replace(config)) = &*change;
+        let finds_bad_options = self.configurations.trials_run_etcd && is_bad(&config.options);
+        let error = error.or(finds_bad_options.then_some("flag provided but not defined"));
+
         Some(Trial {
             member: name,
             change: *change,

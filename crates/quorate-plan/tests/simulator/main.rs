@@ -11,7 +11,7 @@
 //!   does not respond.
 //! * `restore.rs` adds restores and recoveries, without modeling the data itself.
 //! * Only `waits.rs`, `moves.rs` and `sweep.rs` have machines, and only `sweep.rs` has failing disks. A trial finds
-//!   only those faults, so that bad options still test how an update stops.
+//!   those faults, and in half of the seeds also bad options. It never finds a bad Pod template.
 //! * Rolled-back data directories, alarms, external certificates, authentication and leadership
 //!   transfer on SIGTERM are not modeled. etcd versions differ only as described in `versions.rs`.
 //! * As in the planner, a raft snapshot under 3.6 counts even if a 3.5 member restarted after it. 3.7 then
@@ -29,6 +29,7 @@
 
 mod certificates;
 mod comparisons;
+mod configuration;
 mod coverage;
 mod effects;
 mod etcd;

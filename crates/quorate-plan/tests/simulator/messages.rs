@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use jiff::Timestamp;
 use quorate_plan::{
-    Contents, Membership, ProbeError, Process, SnapshotState, World, apply_rules, restore, status,
+    Contents, Membership, ProbeError, Process, SnapshotState, TrialError, World, apply_rules, restore, status,
 };
 
 use crate::invariants::Violation;
@@ -45,9 +45,11 @@ fn messages(world: &mut World) -> Vec<&mut String> {
     let desired = &mut world.desired;
     all.extend([&mut desired.not_applied, &mut desired.warnings, &mut desired.unfit].into_iter().flatten());
     all.extend(&mut world.restored);
+    let failure = world.configurations.candidate.as_mut().and_then(|candidate| candidate.failure.as_mut());
+    all.extend(failure.map(|failure| &mut failure.message));
     all.extend(
         world.trials.finished.iter_mut().filter_map(|trial| trial.result.as_mut().err()).map(
-            |(quorate_plan::TrialError::Rejected(cause) | quorate_plan::TrialError::Unknown(cause))| cause,
+            |(TrialError::Rejected(cause) | TrialError::NoRoom(cause) | TrialError::Unknown(cause))| cause,
         ),
     );
     all.extend(world.hosts.iter_mut().filter_map(|host| host.trouble.as_mut()));

@@ -12,6 +12,7 @@ use quorate_plan::{
 
 use crate::{
     comparisons::Comparisons,
+    configuration::Configurations,
     coverage::Coverage,
     etcd::Etcd,
     expiry::{Expiry, RenewalBlocked},
@@ -98,6 +99,7 @@ pub struct Model {
     pub predecessor_node: Option<String>,
     pub etcd: Option<Etcd>,
     pub record: Record,
+    pub configurations: Configurations,
     /// The cluster ID that was recorded at bootstrap, even if the record has been damaged since.
     pub formed: Option<ClusterId>,
     pub desired: Desired,
@@ -175,11 +177,13 @@ impl Model {
             predecessor_node: None,
             etcd: None,
             record: Record::default(),
+            configurations: Configurations { trials_run_etcd: seed.is_multiple_of(2), ..Default::default() },
             formed: None,
             desired: Desired {
                 size,
                 version,
                 options: EtcdOptions::default(),
+                pod: None,
                 tls,
                 awaited_credentials: None,
                 rejected: Vec::new(),
@@ -302,9 +306,11 @@ impl Model {
             },
             supervised: self.supervised,
             supervisor_responded: self.in_place.is_edited(),
+            pod: self.pod_settings(member.pod.template, self.in_place.setting(member)),
+            has_unknown_template: false,
             server_only: false,
             blocker: None,
-            resources: Default::default(),
+            resources: self.in_place.resources(member, self.now),
             unready_since: match member.process {
                 State::Running { since } if self.supervised && !member.served => Some(at(since)),
                 _ => self.unready(member).or(self.in_place.unready_since(member, self.now)).map(at),

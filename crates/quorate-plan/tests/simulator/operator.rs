@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 
 use quorate_plan::{
-    self as plan, Decision, Incarnation, Listed, Membership, PlatformKind, ProbeError, Report, Ruling, Step,
-    World, status, version,
+    self as plan, Decision, Desired, Incarnation, Listed, Membership, PlatformKind, ProbeError, Report,
+    Ruling, Step, World, status, version,
 };
 
 use crate::{
+    configuration,
     invariants::{self, Violation},
     lasting::Flaw,
     messages,
@@ -34,6 +35,9 @@ impl Model {
             messages::check(&world, at(self.now))?;
         }
         let observed = distorted.as_ref().unwrap_or(&world);
+        if !self.configurations.forgets {
+            self.configurations.record.clone_from(&observed.configurations);
+        }
         if let Some(mutation) = mutation {
             mutation.after(&mut decision, &world);
         }
@@ -69,6 +73,7 @@ impl Model {
             }
             if mutation.is_none() {
                 invariants::tried(&world, step)?;
+                configuration::check_step(self, &world, step)?;
             }
             let result = self.execute(step)?;
             self.coverage.steps += 1;
@@ -179,7 +184,11 @@ impl Model {
             snapshots: self.observed_snapshots(),
             cluster: "demo".into(),
             uid: "uid".into(),
-            desired: self.desired.clone(),
+            desired: Desired {
+                pod: self.pod_settings(self.template, self.in_place.desired()),
+                ..self.desired.clone()
+            },
+            configurations: self.configurations.record.clone(),
             record: self.record.clone(),
             incarnations,
             silent,

@@ -12,7 +12,7 @@ use crate::{
 #[derive(Clone, Copy, Default)]
 pub struct Pod {
     /// The generation of the `podTemplate` that the Pod was created from.
-    template: u64,
+    pub template: u64,
     created_at: i64,
     ready_at: i64,
     /// Since when clients are routed to the Pod.
@@ -22,7 +22,7 @@ pub struct Pod {
 }
 
 /// Returns whether Pods of this template never become ready.
-fn is_bad(template: u64) -> bool {
+pub fn is_bad(template: u64) -> bool {
     template % 3 == 2
 }
 
@@ -49,11 +49,11 @@ impl Pod {
 
 impl Model {
     /// Creates a Pod. `fresh` is whether it also needs a new volume.
-    pub fn create_pod(&mut self, fresh: bool) -> Pod {
+    pub fn create_pod(&mut self, template: u64, fresh: bool) -> Pod {
         let slow = fresh && self.slow_nodes;
         let (low, high) = if slow { (22_000, 30_000) } else { (100, 1500) };
         let ready_at = self.now + self.rng.between(low, high);
-        Pod { template: self.template, created_at: self.now, ready_at, ..Pod::default() }
+        Pod { template, created_at: self.now, ready_at, ..Pod::default() }
     }
 
     /// Returns since when a member's Pod has been unable to start its process, or `None` if it can.
@@ -146,6 +146,10 @@ impl Model {
         if is_bad(self.template) {
             self.edit_template();
         }
+        self.fix_sidecars_and_record();
+    }
+
+    pub fn fix_sidecars_and_record(&mut self) {
         self.record.cluster_id = self.formed;
         let intact = |member: &&SimMember| {
             !member.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(member.uid))

@@ -241,7 +241,8 @@ impl<'m> Run<'m> {
                 }
                 Step::Reserve { name, serial, recipe: template, admission, .. } => {
                     self.model.record.serial = *serial;
-                    let (name, template, admission) = (name.clone(), (**template).clone(), admission.clone());
+                    let (name, template, admission) =
+                        (name.clone(), template.template().clone(), admission.clone());
                     self.request.new =
                         Some(NewMember { name, template, admission, started: false, loaded: false });
                 }

@@ -45,6 +45,8 @@ fn repair_a_member(site: &Site) {
     // A flag gets past the trial only together with another change of the Pod.
     site.patch("etcd: {extraArgs: {max-txn-opps: '512'}}\nimagePullPolicy: Never");
     site.wait_for_reason("SpecApplied", "RolloutStopped");
+    // Otherwise, the member returns to the known-good configuration after the kubelet's first backoff.
+    site.patch("paused: true");
     site.wait("the crash loop is reported", |status| {
         status.condition("Degraded").is_some_and(|found| found.message.contains("times in a row"))
     });
@@ -56,9 +58,12 @@ fn repair_a_member(site: &Site) {
     for alert in ["EtcdMembersMissing", "EtcdDegraded", "EtcdSpecNotApplied"] {
         terminal.diagnose(alert, "max-txn-opps");
     }
-    assert!(terminal.step("troubleshooting/README#a-change-is-stuck", "explain").contains(&member));
     terminal.run(REPORT);
     terminal.step(REPORT, "tar -x");
+
+    site.patch("paused: null");
+    site.wait("the member has returned", |status| status.members_are_ready());
+    assert!(terminal.step("troubleshooting/README#a-change-is-stuck", "explain").contains(&member));
     site.patch("etcd: {extraArgs: null}\nimagePullPolicy: null");
     site.wait_healthy();
     terminal.step(DOWN, "kubectl annotate");

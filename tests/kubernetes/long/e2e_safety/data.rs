@@ -16,12 +16,13 @@ fn limit_pvcs(namespace: &TestNamespace) {
 }
 
 #[test]
-fn a_user_who_cannot_read_the_data_stops_the_update_and_reverting_is_enough() {
+fn a_user_who_cannot_read_the_data_stops_the_update_and_the_member_returns() {
     let namespace = cluster("quorate-user", "size: 3");
     let (pvcs, pods) = (namespace.pvcs(), namespace.pod_uids());
     namespace.apply("demo", "size: 3\npodTemplate: {spec: {securityContext: {runAsUser: 1001}}}");
     wait_for(&namespace, "SpecApplied", &["RolloutStopped", "Permission denied", "user 65532", "user 1001"]);
-    linger();
+    namespace
+        .wait("demo", "the member has returned to its previous user", |status| status.members_are_ready());
     namespace.apply("demo", "size: 3");
     namespace.wait_applied();
     assert_eq!(namespace.pvcs(), pvcs);

@@ -87,3 +87,23 @@ fn altered_pvcs_and_etcdmembers_are_reported_instead_of_being_replaced_forever()
     linger();
     assert_eq!(namespace.members().iter().map(|member| member.spec.serial).max(), Some(4));
 }
+
+#[test]
+fn a_member_that_is_removed_first_gets_a_successor_without_the_rejected_edit() {
+    let namespace = cluster("quorate-rejected", "size: 3");
+    let member = namespace.follower();
+    namespace.kubectl.must(&["create", "quota", "team", "--hard=pods=3"], "");
+    namespace.apply("demo", WITH_SETTINGS);
+    wait_for(&namespace, "SpecApplied", &["Secret token", "the edit (podTemplate) is rejected"]);
+
+    namespace.quorate(&["replace", &member, "--wait"]);
+
+    let pods = namespace.pod_uids();
+    assert!(
+        namespace.members().iter().all(|member| !format!("{:?}", member.spec.pod_template).contains("TOKEN"))
+    );
+    namespace.apply("demo", "size: 3");
+    namespace.wait_applied();
+    assert!(!namespace.names().contains(&member));
+    assert_eq!(namespace.pod_uids(), pods);
+}

@@ -1,6 +1,6 @@
 //! The cases of [`crate::rolling`] that run in the suite `failures`.
 
-use std::{path::Path, process::Command, time::Duration};
+use std::{path::Path, process::Command};
 
 use quorate_etcd::{Endpoint, MemberClient, http::Http};
 use quorate_plan::version::Minor;
@@ -82,7 +82,7 @@ fn broken(dir: &tempfile::TempDir, version: &str) -> Binary {
 }
 
 #[test]
-fn a_binary_that_crashes_affects_one_member_and_can_be_rolled_back() {
+fn a_binary_that_crashes_affects_one_member_which_returns_by_itself() {
     let dir = tempfile::tempdir().unwrap();
     let bad = [broken(&dir, "3.6.99"), broken(&dir, "3.7.99")];
     std::thread::scope(|scope| {
@@ -103,10 +103,14 @@ fn stops_at_one_member(good: &Binary, bad: &Binary) {
             condition.reason == "RolloutStopped" && condition.message.contains("panic: not today")
         })
     });
-    std::thread::sleep(Duration::from_secs(8));
-    let stuck = up.status();
-    assert_eq!((stuck.ready_members, stuck.updated_members), (2, 1), "{stuck:?}");
-    assert!(stuck.is("Available") && up.succeed(&["explain"]).contains("1 of 3 members updated"));
+
+    up.wait("the member to return to the previous version", CHANGE_TIMEOUT, |status| {
+        let applied = status.condition("SpecApplied").unwrap();
+        status.ready_members == 3
+            && status.updated_members == 0
+            && applied.message.contains("panic: not today")
+    });
+
     up.write_manifest(&spec(3, &good.version.to_string(), ""));
     let recovered = up.wait("the cluster to recover", CHANGE_TIMEOUT, |status| {
         status.is("Ready") && status.is("SpecApplied")

@@ -96,7 +96,7 @@ pub fn incarnation(facts: &Facts<'_>) -> Incarnation {
         blocker,
         supervised: true,
         supervisor_responded: facts.guard.is_some(),
-        drift: facts.drift.clone().or_else(|| outdated_guard(facts, &data)),
+        drift: outdated_guard(facts, &data).or_else(|| facts.drift.clone()),
         ephemeral: ephemeral(facts),
         closed: closed(facts),
         awaits_service: pod.is_some_and(|pod| !pod.identity.deleting && pod.in_service != Some(true)),

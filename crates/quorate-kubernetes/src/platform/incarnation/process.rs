@@ -102,7 +102,9 @@ fn state(facts: &Facts<'_>) -> (Process, Option<Blocker>) {
         {
             blocked(format!("its Pod has not started: {reason}"))
         }
-        _ => waiting(facts, pod).unwrap_or_else(|| (from_pod_status(pod), None)),
+        _ => waiting(facts, pod).unwrap_or_else(|| {
+            (from_pod_status(pod), pod.unschedulable.as_ref().and(Some(Blocker::Unschedulable)))
+        }),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Mutations of the steps that the planner returns.
 
 use quorate_plan::{
-    ClusterState, Decision, MemberTemplate, OperationKind, Side, Step, Transport, World,
-    certificates::Source, transport::Listen,
+    ClusterState, Decision, MemberConfig, MemberTemplate, OperationKind, Side, Step, Transport, World,
+    certificates::Source, compat::member_config, transport::Listen,
 };
 
 use super::Mutation;
@@ -26,14 +26,16 @@ impl Mutation {
                     if let Step::Recreate { recipe: template, .. } = step
                         && let Some(newest) = world.certificates.peer.authorities.last()
                     {
-                        template.transport.peer.trust.retain(|id| *id == newest.id);
+                        edit(template, |template| {
+                            template.transport.peer.trust.retain(|id| *id == newest.id)
+                        });
                     }
                 }
             }
             Mutation::JoinedInNewVersion => {
                 for step in steps.iter_mut() {
                     if let Step::Reserve { recipe: template, .. } = step {
-                        template.version = world.desired.version;
+                        edit(template, |template| template.version = world.desired.version);
                     }
                 }
             }
@@ -41,14 +43,14 @@ impl Mutation {
             Mutation::TimesAtOnce => {
                 for step in steps.iter_mut() {
                     if let Step::Recreate { recipe: template, .. } = step {
-                        template.options = world.desired.options.clone();
+                        edit(template, |template| template.options = world.desired.options.clone());
                     }
                 }
             }
             Mutation::JoinedOnTheNewSpec => {
                 for step in steps.iter_mut() {
                     if let Step::Reserve { recipe: template, .. } = step {
-                        template.options = world.desired.options.clone();
+                        edit(template, |template| template.options = world.desired.options.clone());
                     }
                 }
             }
@@ -111,22 +113,31 @@ fn renew_before_start(steps: &mut Vec<Step>, world: &World) {
 }
 
 /// Returns the member template for the current spec.
-fn template(world: &World, transport: &Transport) -> MemberTemplate {
-    MemberTemplate {
+fn template(world: &World, transport: &Transport) -> MemberConfig {
+    member_config(MemberTemplate {
         version: world.desired.version,
         options: world.desired.options.clone(),
         transport: transport.clone(),
-    }
+    })
 }
 
 /// Skips the round of a switch to TLS in which members listen on both schemes.
 fn skip_round(steps: &mut [Step], world: &World, side: Side) {
     for step in steps {
-        if let Step::Recreate { recipe: template, .. } = step {
-            let listen = &mut template.transport.get_mut(side).listen;
-            if *listen == Listen::Both && *world.desired.tls.get(side) == Source::Managed {
-                *listen = Listen::Tls;
-            }
+        if let Step::Recreate { recipe, .. } = step
+            && recipe.transport.get(side).listen == Listen::Both
+            && *world.desired.tls.get(side) == Source::Managed
+        {
+            edit(recipe, |template| template.transport.get_mut(side).listen = Listen::Tls);
         }
+    }
+}
+
+/// Changes what the planner has chosen.
+fn edit(config: &mut MemberConfig, change: impl FnOnce(&mut MemberTemplate)) {
+    let mut template = config.template().clone();
+    change(&mut template);
+    if template != *config.template() {
+        *config = member_config(template);
     }
 }

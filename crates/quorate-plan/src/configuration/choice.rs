@@ -1,0 +1,246 @@
+//! Chooses between the candidate and the known-good configuration.
+
+use super::{
+    health::{is_open, is_suspect},
+    standing::{
+        Standing, candidate, has_candidate, have_same_settings, is_rejected, is_testing_candidate,
+        is_unproven, known_good, last_failure, standing,
+    },
+};
+use crate::{
+    advisories::anonymous_access,
+    name::MemberName,
+    timing, tls_migration,
+    transport::Transport,
+    version::{self, EtcdVersion},
+    world::{
+        Configuration, ConfigurationRecord, Desired, FailureKind, Incarnation, MemberConfig, MemberTemplate,
+        Membership, World,
+    },
+};
+
+/// The member for which a configuration is chosen.
+#[derive(Debug, Clone, Copy)]
+pub enum Subject<'a> {
+    /// A member that starts again with its data.
+    Existing(&'a Incarnation),
+    /// A member that joins the cluster, in a repair, a move or a scale-out. It may be reserved already.
+    Joining(Option<&'a Incarnation>),
+    /// A member that forms a cluster, in a bootstrap, a restore or a recovery.
+    Founding,
+    /// A member on a volume that has lost its EtcdMember, with the etcd version that wrote the data, if known.
+    Adopted(Option<EtcdVersion>),
+}
+
+/// A chosen configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Choice {
+    pub configuration: Configuration,
+    /// Whether the configuration is the spec's, possibly with a version that is held back.
+    pub follows_spec: bool,
+}
+
+impl Choice {
+    fn spec(world: &World, version: EtcdVersion) -> Self {
+        Self { configuration: Configuration { version, ..candidate(world) }, follows_spec: true }
+    }
+
+    fn other(configuration: Configuration) -> Self {
+        Self { configuration, follows_spec: false }
+    }
+}
+
+/// Returns the configuration that a member gets if it is created or recreated now.
+pub fn choose(world: &World, subject: Subject<'_>) -> Choice {
+    match subject {
+        Subject::Existing(member) => for_existing(world, member),
+        Subject::Joining(reserved) => for_joining(world, reserved),
+        Subject::Founding => for_founding(world),
+        Subject::Adopted(version) => for_adopted(world, version),
+    }
+}
+
+/// Returns the configuration that an existing member should end up with, even if it has to wait for a trial.
+pub fn goal(world: &World, member: &Incarnation) -> Choice {
+    if member.has_unknown_template {
+        return Choice::other(member.configuration());
+    }
+    if !is_rejected(world) {
+        return candidate_for(world, member);
+    }
+
+    match known_good(world) {
+        Some(known_good) if must_return(world, member) && can_return(world, member, known_good.version) => {
+            Choice::other(known_good)
+        }
+        _ => Choice::other(member.configuration()),
+    }
+}
+
+/// Returns the candidate, with the member's own version if the cluster cannot move to the spec's version.
+pub fn candidate_for(world: &World, member: &Incarnation) -> Choice {
+    Choice::spec(world, world.target_version().unwrap_or(member.version))
+}
+
+fn for_existing(world: &World, member: &Incarnation) -> Choice {
+    // A running member has a trial of its own before it stops, and the edit may be the fix for a failing member.
+    let can_wait_for_trial = !member.running() && !is_suspect(member);
+    if can_wait_for_trial && standing(world) == Standing::Untried {
+        return Choice::other(member.configuration());
+    }
+
+    goal(world, member)
+}
+
+/// A member that serves is never restarted only to undo an edit.
+fn must_return(world: &World, member: &Incarnation) -> bool {
+    let has_caused_rejection = last_failure(world)
+        .is_some_and(|failure| failure.member == member.name && failure.kind != FailureKind::Trial);
+    is_suspect(member) || (has_caused_rejection && !is_open(member))
+}
+
+/// etcd converts its data once every member has a new minor version. Until then, a member can go back.
+fn can_return(world: &World, member: &Incarnation, to: EtcdVersion) -> bool {
+    if member.version.minor() == to.minor() {
+        return true;
+    }
+
+    let has_quorum = matches!(world.membership, Membership::Known(_));
+    let is_still_in_use =
+        world.incarnations.iter().any(|other| other.version.minor() == to.minor() && is_open(other));
+    has_quorum && is_still_in_use && version::transition(member.version, to).is_ok()
+}
+
+/// A new member gets the lowest version in the cluster, because versions change only through a rolling upgrade.
+fn for_joining(world: &World, reserved: Option<&Incarnation>) -> Choice {
+    let lowest =
+        world.others(reserved).min_by_key(|member| (member.version, !is_open(member), member.created));
+    let Some(lowest) = lowest else { return for_founding(world) };
+    let Some(known_good) = known_good(world) else { return Choice::spec(world, lowest.version) };
+
+    let awaits_upgrade = world.target_version().is_ok_and(|target| target != lowest.version);
+    if !awaits_upgrade && may_join_with_candidate(world, reserved) {
+        Choice::spec(world, lowest.version)
+    } else if known_good.version.minor() == lowest.version.minor() {
+        Choice::other(known_good)
+    } else {
+        Choice::other(lowest.configuration())
+    }
+}
+
+fn may_join_with_candidate(world: &World, reserved: Option<&Incarnation>) -> bool {
+    match standing(world) {
+        Standing::Untried => false,
+        Standing::Rejected => is_retry_on_new_volume(world),
+        Standing::Accepted if reserved.is_some_and(|member| has_candidate(world, member)) => true,
+        Standing::Accepted => {
+            !is_unproven(world) || !world.others(reserved).any(|other| is_testing_candidate(world, other))
+        }
+    }
+}
+
+/// Returns whether an administrator moves a member whose volume kept it from the nodes that the edit selects.
+pub fn is_retry_on_new_volume(world: &World) -> bool {
+    world.desired.unfit.is_empty()
+        && last_failure(world).is_some_and(|failure| failure.kind == FailureKind::Placement)
+        && world.incarnations.iter().any(|member| member.replace_requested)
+}
+
+/// Restored data may need the spec's version or its memory limit, so the candidate comes first. A restore is no
+/// occasion for a retry.
+fn for_founding(world: &World) -> Choice {
+    match known_good(world) {
+        Some(known_good) if is_rejected(world) || last_failure(world).is_some() => Choice::other(known_good),
+        _ => Choice::spec(world, world.desired.version),
+    }
+}
+
+fn for_adopted(world: &World, version: Option<EtcdVersion>) -> Choice {
+    let Some(known_good) = known_good(world) else { return Choice::spec(world, world.desired.version) };
+
+    // A custom image contains one version, and the data may have been upgraded already.
+    let was_upgraded =
+        version == Some(world.desired.version) && known_good.version.minor() != world.desired.version.minor();
+    if was_upgraded { Choice::spec(world, world.desired.version) } else { Choice::other(known_good) }
+}
+
+/// Returns whether a reserved member may join with the configuration that it has.
+pub fn is_usable_reservation(world: &World, member: &Incarnation) -> bool {
+    let choice = choose(world, Subject::Joining(Some(member)));
+    let own = member.configuration();
+
+    // A Pod from an outdated template is not reused, because the edit may be the fix for its failure to get ready.
+    if member.drift.as_ref().is_some_and(|drift| choice.follows_spec || !drift.is_from_spec()) {
+        return false;
+    }
+
+    choice.follows_spec || have_same_settings(&own, &choice.configuration)
+}
+
+/// Returns whether the first member of restored data would get another configuration now.
+pub fn is_outdated_founder(world: &World, member: &Incarnation) -> bool {
+    let chosen = choose(world, Subject::Founding).configuration;
+    member.version != chosen.version || !have_same_settings(&member.configuration(), &chosen)
+}
+
+/// Completes a configuration with the TLS settings.
+pub fn build(
+    world: &World,
+    configuration: Configuration,
+    transport: Transport,
+    server_only: bool,
+) -> MemberConfig {
+    let Configuration { version, options, pod } = configuration;
+
+    // The reconciler has checked `serverOnly` against the spec's version and the members' versions, and no other.
+    let is_checked =
+        version == world.desired.version || world.incarnations.iter().any(|member| member.version == version);
+    let server_only = server_only && (is_checked || anonymous_access(version).is_none());
+
+    MemberConfig { template: MemberTemplate::new(version, options, transport, server_only), pod }
+}
+
+/// Returns what the first member of restored data may get, in order of preference. The caller uses the first that passes
+/// a trial. `serverOnly` stays off, because authentication may be disabled in that data.
+pub fn for_restore(world: &World, transport: Transport) -> Vec<MemberConfig> {
+    let mut configurations = vec![choose(world, Subject::Founding).configuration];
+    configurations.extend(known_good(world));
+    configurations.dedup();
+
+    configurations
+        .into_iter()
+        .map(|configuration| build(world, configuration, transport.clone(), false))
+        .collect()
+}
+
+/// Returns what the member `name` gets on an adopted volume. `serverOnly` stays off, as for restored data.
+pub fn for_volume(world: &World, name: &MemberName, transport: Transport) -> MemberConfig {
+    let member = world.incarnations.iter().find(|member| member.name == *name);
+    let mut configuration =
+        choose(world, Subject::Adopted(member.map(|member| member.version))).configuration;
+
+    let others = world.others(member).map(|other| &other.options);
+    configuration.options = timing::joining(others, &configuration.options);
+
+    build(world, configuration, transport, false)
+}
+
+/// Returns what a platform reports for a member with an [unknown template](Incarnation::has_unknown_template).
+pub fn assumed(desired: &Desired, record: &ConfigurationRecord, transport: Transport) -> MemberTemplate {
+    let (version, options) = match &record.known_good {
+        Some(known_good) => (known_good.version, &known_good.options),
+        None => (desired.version, &desired.options),
+    };
+    MemberTemplate::new(version, options.clone(), transport, desired.server_only)
+}
+
+/// Returns what an existing member is recreated from if it gets `configuration` now.
+pub fn for_restart(world: &World, member: &Incarnation, mut configuration: Configuration) -> MemberConfig {
+    // Members that are only reserved count too, because they start with the options that they were created with.
+    let others = world.others(Some(member)).map(|other| &other.options);
+    if configuration.options != member.options {
+        configuration.options = timing::next(&member.options, others, &configuration.options);
+    }
+
+    build(world, configuration, tls_migration::next(world, member), world.desired.server_only)
+}

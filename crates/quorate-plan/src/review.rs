@@ -1,0 +1,282 @@
+//! Updates the record of a cluster's [configurations](crate::configuration) from an observation.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::{
+    changes::{in_place, learners, obstacles, stall},
+    configuration::{
+        Standing, admitted, best_proven_member, candidate, candidate_for, for_restart, has_candidate,
+        has_failed, is_edited, is_known_good, is_open, is_retry_on_new_volume, is_unproven, known_good,
+        last_failure, recorded_candidate, standing,
+    },
+    step::Step,
+    view::view_of,
+    world::{
+        Blocker, Candidate, CandidateFailure, Change, Configuration, ConfigurationRecord, FailureKind,
+        Incarnation, PlatformKind, Process, TrialError, World, waited,
+    },
+};
+
+/// The backoff of a retry that disturbs no serving member.
+const SHORT_BACKOFF: Backoff =
+    Backoff { first: Duration::from_secs(5), factor: 2, limit: Duration::from_mins(5) };
+/// The backoff of a retry that takes a healthy member down.
+const LONG_BACKOFF: Backoff =
+    Backoff { first: Duration::from_secs(30), factor: 4, limit: Duration::from_hours(6) };
+
+struct Backoff {
+    first: Duration,
+    factor: u32,
+    limit: Duration,
+}
+
+/// What the reconciler does before it evaluates the rules. It repeats the review until there is nothing left to do.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Review {
+    /// The record is up to date.
+    Done,
+    /// This record replaces [`World::configurations`], and is stored.
+    Record(ConfigurationRecord),
+    /// The review needs the result of this [`Step::Try`].
+    Try(Step),
+}
+
+/// Returns the next step toward a record that matches the observation.
+pub fn review(world: &World, now: Timestamp) -> Review {
+    if world.desired.paused {
+        return Review::Done;
+    }
+
+    let known_good = next_known_good(world);
+    let is_complete = known_good.as_deref() == Some(&candidate(world));
+    let pending = if is_complete { None } else { recorded_candidate(world).cloned().map(Box::new) };
+    let record = ConfigurationRecord { known_good, candidate: pending };
+    if record != world.configurations {
+        return Review::Record(record);
+    }
+
+    if !is_edited(world) || !world.desired.unfit.is_empty() || world.desired.asleep {
+        return Review::Done;
+    }
+
+    let next = match standing(world) {
+        Standing::Untried => find_failure(world, now).or_else(|| first_trial(world, now)),
+        Standing::Accepted => find_failure(world, now),
+        Standing::Rejected => reconsider(world, now),
+    };
+    next.unwrap_or(Review::Done)
+}
+
+/// The known-good configuration changes when no member has it anymore, and none may still have to return to it.
+fn next_known_good(world: &World) -> Option<Box<Configuration>> {
+    let recorded = world.configurations.known_good.clone();
+    if let Some(recorded) = &recorded {
+        // A recreated member stays drained until it serves.
+        let needs_it = |member: &Incarnation| {
+            member.configuration() == **recorded || member.draining.is_some() || member.closed.is_some()
+        };
+        if admitted(world).any(needs_it) {
+            return Some(recorded.clone());
+        }
+    }
+
+    match best_proven_member(world) {
+        Some(member) if is_open(member) => Some(Box::new(member.configuration())),
+        // A recovery removes the members, so the best guess has to be stored too.
+        Some(member) if recorded.is_none() && member.data.started => Some(Box::new(member.configuration())),
+        _ => recorded,
+    }
+}
+
+/// Rejects the candidate if a member has failed with it, or if any trial has, also one that a rule asked for.
+fn find_failure(world: &World, now: Timestamp) -> Option<Review> {
+    let restored = world.successor.iter().filter_map(|successor| successor.member.as_ref());
+    for member in world.incarnations.iter().chain(restored) {
+        if let Some((kind, message)) = member_failure(world, member, now) {
+            return Some(reject(world, kind, member, message, now));
+        }
+    }
+
+    admitted(world).find_map(|member| trial_failure(world, member, now))
+}
+
+fn member_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<(FailureKind, String)> {
+    // An update in place applies its part of an edit before the rest.
+    if member.pod == world.desired.pod
+        && let Some(harm) = in_place::harm(world, member, now)
+    {
+        return Some((FailureKind::Member, harm));
+    }
+
+    if !has_candidate(world, member) {
+        return None;
+    }
+    if let Some(message) = learner_failure(world, member, now) {
+        return Some((FailureKind::Member, message));
+    }
+    if !has_failed(world, member, now) || has_other_cause(world, member) {
+        return None;
+    }
+
+    let is_bound_to_volume = member.blocker == Some(Blocker::Unschedulable) && member.data.started;
+    let kind = if is_bound_to_volume { FailureKind::Placement } else { FailureKind::Member };
+    Some((kind, stall::unready_reason(member, "not becoming ready")))
+}
+
+/// A failed learner is replaced, and its successor would fail with the same configuration.
+fn learner_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
+    let view = view_of(world, now)?;
+    if !is_unproven(world) || !view.learners.iter().any(|entry| entry.is(&member.name)) {
+        return None;
+    }
+
+    learners::failure(&view, member).map(|(_, message)| message)
+}
+
+/// Returns whether something other than the edit explains the failure of a member.
+fn has_other_cause(world: &World, member: &Incarnation) -> bool {
+    if member.data_loss_evidence().is_some() {
+        return true;
+    }
+
+    // The successor in a move may lack room with any configuration. The rolling update proceeds, and tests the edit.
+    let is_additional = member.admission.is_none() && admitted(world).count() >= world.desired_size();
+    if is_additional && !is_retry_on_new_volume(world) {
+        return true;
+    }
+
+    let has_known_good_pod = known_good(world)
+        .is_some_and(|known_good| known_good.pod == member.pod && known_good.version == member.version);
+    let waits_for_pod = member.pod.is_some() && matches!(member.process, Process::Blocked { .. });
+    waits_for_pod && has_known_good_pod && !member.supervisor_responded
+}
+
+/// A failed trial rejects the candidate only if the member's own configuration passes. Otherwise, the member is at fault.
+fn trial_failure(world: &World, member: &Incarnation, now: Timestamp) -> Option<Review> {
+    let Err(TrialError::Rejected(message)) =
+        world.trials.result(&member.name, &with_candidate(world, member))?
+    else {
+        return None;
+    };
+
+    let control = Change::Restart(for_restart(world, member, member.configuration()));
+    match world.trials.result(&member.name, &control) {
+        None => obstacles::trial(world, member, control).map(Review::Try),
+        Some(Ok(())) => Some(reject(world, FailureKind::Trial, member, message.clone(), now)),
+        Some(Err(_)) => None,
+    }
+}
+
+fn first_trial(world: &World, now: Timestamp) -> Option<Review> {
+    if !is_unproven(world) {
+        return Some(accept(world));
+    }
+
+    let member = member_for_trial(world, now)?;
+    let change = with_candidate(world, member);
+    match world.trials.result(&member.name, &change) {
+        None => obstacles::trial(world, member, change).map(Review::Try),
+        Some(Ok(()) | Err(TrialError::NoRoom(_))) => Some(accept(world)),
+        Some(Err(TrialError::Rejected(_) | TrialError::Unknown(_))) => None,
+    }
+}
+
+/// Retries a rejected candidate after its backoff, because the cause may have been outside the spec.
+fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
+    let failure = last_failure(world)?;
+
+    if is_retry_on_new_volume(world) {
+        for member in world.incarnations.iter().filter(|member| member.admission.is_none()) {
+            if let Some((_, message)) = member_failure(world, member, now) {
+                return Some(reject(world, FailureKind::Member, member, message, now));
+            }
+        }
+    }
+    if fails_without_candidate(world, failure, now) {
+        let backoff = failure.backoff.min(LONG_BACKOFF.first);
+        let failure = CandidateFailure { kind: FailureKind::Inconclusive, backoff, ..failure.clone() };
+        return Some(store(world, false, Some(failure)));
+    }
+    if waited(failure.at, now) < failure.backoff {
+        return None;
+    }
+
+    let member = member_for_trial(world, now)?;
+    if failure.kind == FailureKind::Trial && !can_try_options(world, member) {
+        return None;
+    }
+
+    let change = with_candidate(world, member);
+    match world.trials.result(&member.name, &change) {
+        None => obstacles::trial(world, member, change).map(Review::Try),
+        Some(Ok(()) | Err(TrialError::NoRoom(_))) => Some(accept(world)),
+        Some(Err(TrialError::Unknown(_))) => None,
+        Some(Err(TrialError::Rejected(message))) => {
+            Some(reject(world, FailureKind::Trial, member, message.clone(), now))
+        }
+    }
+}
+
+/// Returns whether the member that has returned to the known-good configuration has not come to serve with it either.
+fn fails_without_candidate(world: &World, failure: &CandidateFailure, now: Timestamp) -> bool {
+    if !matches!(failure.kind, FailureKind::Member | FailureKind::Placement) {
+        return false;
+    }
+
+    admitted(world).any(|member| {
+        member.name == failure.member
+            && member.draining_since().is_some_and(|since| since <= failure.at)
+            && is_known_good(world, &member.configuration())
+            && has_failed(world, member, now)
+    })
+}
+
+/// Returns the member beside which the candidate is tried. A retry repeats the trial that has failed, if possible.
+fn member_for_trial(world: &World, now: Timestamp) -> Option<&Incarnation> {
+    let last_failed = last_failure(world).map(|failure| &failure.member);
+    let is_available = |member: &&Incarnation| {
+        world.silence(member).is_none()
+            && member.data_loss_evidence().is_none()
+            && (is_open(member) || has_failed(world, member, now))
+    };
+
+    admitted(world).filter(is_available).min_by_key(|member| {
+        (!is_open(member), has_candidate(world, member), Some(&member.name) != last_failed, member.created)
+    })
+}
+
+/// On Kubernetes, etcd is tried only inside a Pod that serves.
+fn can_try_options(world: &World, member: &Incarnation) -> bool {
+    world.platform != PlatformKind::Kubernetes || is_open(member) || member.options == world.desired.options
+}
+
+fn with_candidate(world: &World, member: &Incarnation) -> Change {
+    Change::Restart(for_restart(world, member, candidate_for(world, member).configuration))
+}
+
+fn accept(world: &World) -> Review {
+    store(world, true, last_failure(world).cloned())
+}
+
+fn reject(world: &World, kind: FailureKind, member: &Incarnation, message: String, now: Timestamp) -> Review {
+    let Backoff { first, factor, limit } =
+        if kind == FailureKind::Trial { SHORT_BACKOFF } else { LONG_BACKOFF };
+    let previous = last_failure(world).map_or(Duration::ZERO, |failure| failure.backoff);
+    let backoff = previous.saturating_mul(factor).clamp(first, limit);
+
+    store(
+        world,
+        false,
+        Some(CandidateFailure { kind, member: member.name.clone(), message, at: now, backoff }),
+    )
+}
+
+fn store(world: &World, has_passed_trial: bool, failure: Option<CandidateFailure>) -> Review {
+    let candidate = Candidate { configuration: candidate(world), has_passed_trial, failure };
+    Review::Record(ConfigurationRecord {
+        candidate: Some(Box::new(candidate)),
+        ..world.configurations.clone()
+    })
+}

@@ -1,0 +1,188 @@
+//! Switches members between plaintext and TLS, or between sets of trusted CAs, one member at a time and
+//! without breaking connectivity.
+//!
+//! Enabling TLS takes three rounds: every member listens on both plaintext and TLS, each peer URL in etcd's
+//! member list is changed to `https`, and every member drops its plaintext listener. Disabling TLS runs the
+//! rounds in reverse. Two invariants always hold, however the spec changes in between:
+//!
+//! * While any peer URL in the member list is `https`, no listed member listens only on plaintext.
+//! * While any peer URL is `http`, no listed member listens only on TLS.
+//!
+//! A member's next stage depends only on the observed state, so reverting the spec reverses the switch from
+//! wherever it is.
+
+use super::trust;
+use crate::{
+    certificates::Source,
+    transport::{Channel, Listen, Scheme, Side, Transport},
+    view::member_for,
+    world::{Incarnation, Membership, World},
+};
+
+/// Returns the final peer or client settings for all members, or `None` while a certificate problem blocks
+/// changes to them.
+fn goal(world: &World, side: Side) -> Option<Channel> {
+    let listen = match (world.desired.tls.get(side), side) {
+        (Source::None, _) => return Some(Channel::default()),
+        (_, Side::Client) if world.desired.client_plaintext => Listen::Both,
+        _ => Listen::Tls,
+    };
+    let trust = world.certificates.get(side).trusted();
+    trust::obstacle(world, side).is_none().then_some(Channel { listen, trust })
+}
+
+/// Returns the final scheme of the peer URLs, or `None` while a certificate problem blocks changes to them.
+pub fn peer_scheme(world: &World) -> Option<Scheme> {
+    Some(scheme(goal(world, Side::Peer)?.listen))
+}
+
+/// Returns the transport of a new cluster's initial members, or `None` while the certificates are not
+/// available. It follows the spec directly, because there are no existing members to stay compatible with.
+pub fn initial_transport(world: &World) -> Option<Transport> {
+    Some(Transport { peer: goal(world, Side::Peer)?, client: goal(world, Side::Client)? })
+}
+
+/// Returns the transport of members on adopted volumes, whose stored member list may have URLs of either
+/// scheme.
+pub fn returning(world: &World) -> Transport {
+    let mut transport = initial_transport(world)
+        .or_else(|| world.incarnations.first().map(|member| member.transport.clone()))
+        .unwrap_or_default();
+    if transport.peer.listen == Listen::Tls {
+        transport.peer.listen = Listen::Both;
+    }
+    transport
+}
+
+/// Returns a member's next transport on the way to the spec, or its current transport if it must wait.
+pub fn next(world: &World, member: &Incarnation) -> Transport {
+    if world.record.cluster_id.is_none() {
+        return initial_transport(world).unwrap_or_else(|| member.transport.clone());
+    }
+    let listed_members = ListedMembers::of(world);
+    let current = &member.transport;
+    let peer_goal = goal(world, Side::Peer);
+    let peer = match &peer_goal {
+        Some(goal) => stage(&current.peer, goal, listed_members.urls_are(scheme(goal.listen))),
+        None => current.peer.clone(),
+    };
+    // Peer and client TLS change in the same round.
+    let arrived = peer_goal.is_none_or(|goal| goal.listen == peer.listen);
+    let client = match goal(world, Side::Client) {
+        Some(goal) => {
+            stage(&current.client, &goal, arrived && listed_members.clients_have(scheme(goal.listen)))
+        }
+        None => current.client.clone(),
+    };
+    Transport { peer, client }
+}
+
+/// Returns the next stage of the peer or client settings. `free` is whether the old scheme is no longer in
+/// use.
+fn stage(own: &Channel, goal: &Channel, free: bool) -> Channel {
+    let listen = match (own.listen, goal.listen) {
+        (_, Listen::Both) => Listen::Both,
+        (from, to) if from == to => to,
+        (Listen::Both, to) if free => to,
+        _ => Listen::Both,
+    };
+    let trust = match (listen, goal.listen) {
+        (Listen::Plain, _) => Default::default(),
+        // The trusted CAs stay unchanged while TLS is being disabled.
+        (_, Listen::Plain) => own.trust.clone(),
+        _ => goal.trust.clone(),
+    };
+    Channel { listen, trust }
+}
+
+/// Returns the transport of a joining member. It listens like the existing members if they all match the
+/// spec, and otherwise on both plaintext and TLS. It trusts the CAs that the spec selects, or else the CAs
+/// that the existing members trust.
+pub fn joining(world: &World) -> Transport {
+    let listed_members = ListedMembers::of(world);
+    let side = |side: Side| {
+        let goal = goal(world, side);
+        let mut others = listed_members.members.iter().map(|member| member.transport.get(side));
+        let desired = goal.as_ref().map(|goal| goal.listen);
+        let first = others.next().map(|member| member.listen).or(desired).unwrap_or_default();
+        let alike =
+            others.all(|member| member.listen == first) && desired.is_none_or(|desired| desired == first);
+        let listen = if alike { first } else { Listen::Both };
+        let trust = match goal {
+            _ if listen == Listen::Plain => Default::default(),
+            Some(goal) if goal.listen != Listen::Plain => goal.trust,
+            _ => listed_members
+                .members
+                .iter()
+                .flat_map(|member| member.transport.get(side).trust.clone())
+                .collect(),
+        };
+        Channel { listen, trust }
+    };
+    Transport { peer: side(Side::Peer), client: side(Side::Client) }
+}
+
+/// Returns the peer URL to register for a joining member, with a scheme that every listed member can dial.
+pub fn joining_url<'a>(world: &World, member: &'a Incarnation) -> &'a str {
+    let listed_members = ListedMembers::of(world);
+    let desired = match goal(world, Side::Peer) {
+        Some(goal) => scheme(goal.listen),
+        None => listed_members.urls.first().copied().unwrap_or(Scheme::Http),
+    };
+    let chosen = if listed_members.peers_have(desired) { desired } else { desired.other() };
+    member.peer_url_under(chosen).unwrap_or(&member.peer_url)
+}
+
+/// Describes the first difference between two transports, or returns `None` if they are equal.
+pub fn difference(running: &Transport, desired: &Transport) -> Option<String> {
+    Side::ALL.into_iter().find_map(|side| {
+        let (own, next) = (running.get(side), desired.get(side));
+        if own.listen != next.listen {
+            return Some(format!("{side} TLS: {} → {}", own.listen.label(), next.listen.label()));
+        }
+        let names = |channel: &Channel| {
+            let names: Vec<_> = channel.trust.iter().map(|id| id.0.as_str()).collect();
+            if names.is_empty() { "none".to_owned() } else { names.join(" + ") }
+        };
+        (own.trust != next.trust).then(|| format!("trusted {side} CAs: {} → {}", names(own), names(next)))
+    })
+}
+
+/// Returns the URL scheme to use once all members listen as `listen`.
+fn scheme(listen: Listen) -> Scheme {
+    if listen == Listen::Plain { Scheme::Http } else { Scheme::Https }
+}
+
+/// The members in etcd's member list, and the schemes of their peer URLs. Empty unless a quorum confirmed the
+/// list.
+struct ListedMembers<'a> {
+    members: Vec<&'a Incarnation>,
+    urls: Vec<Scheme>,
+}
+
+impl<'a> ListedMembers<'a> {
+    fn of(world: &'a World) -> Self {
+        let list = match &world.membership {
+            Membership::Known(list) => list.as_slice(),
+            Membership::Unknown { .. } => &[],
+        };
+        Self {
+            members: list.iter().filter_map(|listed| member_for(world, listed)).collect(),
+            urls: list.iter().flat_map(|member| &member.peer_urls).map(|url| Scheme::of(url)).collect(),
+        }
+    }
+
+    /// Returns whether all peer URLs in the member list have this scheme.
+    fn urls_are(&self, scheme: Scheme) -> bool {
+        !self.urls.is_empty() && self.urls.iter().all(|listed| *listed == scheme)
+    }
+
+    fn peers_have(&self, scheme: Scheme) -> bool {
+        self.members.iter().all(|member| member.transport.peer.listen.has(scheme))
+    }
+
+    /// Returns whether every member accepts clients on this scheme.
+    fn clients_have(&self, scheme: Scheme) -> bool {
+        !self.urls.is_empty() && self.members.iter().all(|member| member.transport.client.listen.has(scheme))
+    }
+}

@@ -1,0 +1,144 @@
+//! Checks that the certificates in use are trusted, and finds problems that block changes to TLS settings.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    certificates::Source,
+    reason::Reason,
+    transport::{AuthorityId, Listen, Side},
+    world::{Incarnation, PlatformKind, World},
+};
+
+/// A problem that prevents members from switching to the desired peer or client certificates.
+pub struct Obstacle {
+    /// The condition reason.
+    pub reason: Reason,
+    /// The problem and how to fix it.
+    pub message: String,
+    /// Whether the problem resolves without intervention.
+    pub passes: bool,
+}
+
+/// Returns the problem with the peer or client certificates, or `None` if there is none.
+///
+/// While there is a problem, the corresponding TLS settings of members are not changed. A restart reloads the
+/// CAs, so the problem would cut the restarted member off from the others.
+pub fn obstacle(world: &World, side: Side) -> Option<Obstacle> {
+    let source = *world.desired.tls.get(side);
+    let certificates = world.certificates.get(side);
+    let stands = |reason, message| Some(Obstacle { reason, message, passes: false });
+    if let Some(message) = lost_secrets(world, side) {
+        return stands(Reason::AuthorityLost, message);
+    }
+    if source == Source::None {
+        return None;
+    }
+    if let Some(problem) = &certificates.problem {
+        return stands(Reason::NotUsable, format!("{side} certificates: {problem}"));
+    }
+    let ends_user_certificates =
+        world.desired.ca_changes.get(side).as_ref().is_some_and(|change| change.ends_user_certificates);
+    if ends_user_certificates
+        && !world.desired.server_only
+        && world.desired.users.as_ref().is_none_or(|users| !users.is_empty())
+    {
+        let message = "the new source of client certificates cannot issue certificates for EtcdUsers, so the previous source \
+                       stays in use; set spec.tls.client.serverOnly so that users log in with passwords, provide a CA in \
+                       the mode Secret, or delete the EtcdUsers";
+        return stands(Reason::NotUsable, message.into());
+    }
+    if certificates.authorities.is_empty() {
+        let known = trust(world, side);
+        return match source {
+            Source::Managed if known.is_empty() => Some(Obstacle {
+                reason: Reason::Waiting,
+                message: format!("waiting for the {side} CA to be created"),
+                passes: true,
+            }),
+            Source::Managed => stands(
+                Reason::AuthorityLost,
+                format!(
+                    "the {side} CA is missing, and members still trust {}; restore the CA from a copy, or \
+                     create a new CA: set spec.tls.{side}.mode to Disabled, wait until no member uses {side} \
+                     TLS, and then set it to Managed",
+                    names(&known)
+                ),
+            ),
+            _ => stands(Reason::NotUsable, format!("{side} certificates: no trusted CA is configured")),
+        };
+    }
+    untrusted(world, side).and_then(|message| stands(Reason::Untrusted, message))
+}
+
+/// Describes members that have lost their Secrets together with the CA. They cannot restart, so TLS cannot be disabled
+/// either, and all members have to get a new CA at once.
+fn lost_secrets(world: &World, side: Side) -> Option<String> {
+    let certificates = world.certificates.get(side);
+    let is_lost = certificates.authorities.is_empty() && certificates.problem.is_none();
+    if world.platform != PlatformKind::Kubernetes || !is_lost {
+        return None;
+    }
+    let lacks_leaf =
+        |member: &&Incarnation| certificates.leaves.iter().all(|leaf| leaf.holder != member.name.0);
+    let secrets: Vec<_> =
+        listeners(world, side).filter(lacks_leaf).map(|member| format!("{}-tls", member.name)).collect();
+    if secrets.is_empty() {
+        return None;
+    }
+    let otherwise = match world.incarnations.iter().any(|member| member.ephemeral) {
+        true => "copy the keys to a new cluster",
+        false => {
+            "interrupt the clients for new CAs: set spec.deletionPolicy to Retain, delete the EtcdCluster, and create \
+             it again with spec.bootstrap.adopt: true"
+        }
+    };
+    Some(format!(
+        "the {side} CA is missing, so Secret {} cannot be recreated, and a deleted Pod would not start again; restore \
+         Secret {}-{side}-ca from a copy, or {otherwise}",
+        secrets.join(", "),
+        world.cluster
+    ))
+}
+
+/// Describes a certificate in use that is not trusted everywhere. Established peer connections keep working,
+/// but a restarted member could not reconnect.
+fn untrusted(world: &World, side: Side) -> Option<String> {
+    let certificates = world.certificates.get(side);
+    let trusted = certificates.trusted();
+    let issuers = || certificates.leaves.iter().map(|leaf| (&leaf.issuer, leaf));
+    if let Some((issuer, leaf)) = issuers().find(|(issuer, _)| !trusted.contains(issuer)) {
+        return Some(format!(
+            "the {side} certificate of {} is issued by CA {issuer}, which is not among the trusted CAs \
+             ({}); add that CA to the trusted CAs, or reissue the certificate from a trusted CA",
+            leaf.holder,
+            names(&trusted)
+        ));
+    }
+    // Only peer trust is checked here. Clients decide for themselves whether to trust a member's certificate.
+    let members = listeners(world, Side::Peer).filter(|_| side == Side::Peer);
+    // There are only one or two issuers, so check each issuer instead of each certificate.
+    let used: Vec<_> = trusted.iter().filter(|id| issuers().any(|(issuer, _)| issuer == *id)).collect();
+    let strangers = |member: &Incarnation| used.iter().find(|id| !member.transport.peer.trust.contains(id));
+    let (member, issuer) = members.filter_map(|member| Some((member, strangers(member)?))).next()?;
+    Some(format!(
+        "peer certificates issued by CA {issuer} are in use, but {} was started without trusting that CA; \
+         restore the certificates of the previous CA until every member trusts both CAs",
+        member.name
+    ))
+}
+
+/// Returns the admitted members that have a TLS listener on `side`.
+fn listeners(world: &World, side: Side) -> impl Iterator<Item = &Incarnation> {
+    world.incarnations.iter().filter(move |member| {
+        member.admission.is_some() && member.transport.get(side).listen != Listen::Plain
+    })
+}
+
+/// Returns every CA that at least one member trusts.
+pub fn trust(world: &World, side: Side) -> BTreeSet<AuthorityId> {
+    listeners(world, side).flat_map(|member| member.transport.get(side).trust.clone()).collect()
+}
+
+fn names(ids: &BTreeSet<AuthorityId>) -> String {
+    ids.iter().map(|id| id.0.as_str()).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,128 @@
+//! What members are built from, and what a cluster remembers about that. [`crate::configuration`] has the rules.
+
+use std::{ops::Deref, time::Duration};
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::{name::MemberName, options::EtcdOptions, transport::Transport, version::EtcdVersion};
+
+/// Everything that a member is built from, except for its TLS settings and its storage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Configuration {
+    /// The etcd version.
+    pub version: EtcdVersion,
+    /// The etcd options and the environment.
+    pub options: EtcdOptions,
+    /// The settings of the Pod, on Kubernetes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<PodSettings>,
+}
+
+/// The part of a configuration that only Kubernetes has. The planner only compares and copies these settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PodSettings {
+    /// The image, unless it is the default image of the etcd version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
+    /// The pull policy of the image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image_pull_policy: Option<String>,
+    /// The Pod template, as JSON with sorted keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template: Option<String>,
+}
+
+/// A member template: the settings that etcd is started with. A member keeps its template until a rolling
+/// update replaces it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberTemplate {
+    /// The etcd version.
+    pub version: EtcdVersion,
+    /// The etcd options.
+    pub options: EtcdOptions,
+    /// The listeners and trusted CAs.
+    pub transport: Transport,
+}
+
+/// What the planner has chosen for one member. A platform builds members only from this type, and cannot create it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberConfig {
+    pub(crate) template: MemberTemplate,
+    pub(crate) pod: Option<PodSettings>,
+}
+
+impl MemberConfig {
+    /// Returns the version, the options and the listeners.
+    pub fn template(&self) -> &MemberTemplate {
+        &self.template
+    }
+
+    /// Returns the settings of the Pod. On Kubernetes, only a step of the released library has none.
+    pub fn pod(&self) -> Option<&PodSettings> {
+        self.pod.as_ref()
+    }
+}
+
+impl Deref for MemberConfig {
+    type Target = MemberTemplate;
+
+    fn deref(&self) -> &MemberTemplate {
+        &self.template
+    }
+}
+
+/// What a platform stores about a cluster's configurations. A lost record is derived again from the members.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ConfigurationRecord {
+    /// The configuration that has served in this cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_good: Option<Box<Configuration>>,
+    /// The spec's configuration, if it differs and has been tried.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub candidate: Option<Box<Candidate>>,
+}
+
+/// What is known about a configuration that has not replaced the known-good configuration yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Candidate {
+    /// The configuration. The other fields say nothing about any other edit.
+    pub configuration: Configuration,
+    /// Whether the configuration has passed a trial since its last failure.
+    pub has_passed_trial: bool,
+    /// The last failure. It is kept during a retry, for the backoff.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<CandidateFailure>,
+}
+
+/// Why a candidate was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CandidateFailure {
+    /// What failed.
+    pub kind: FailureKind,
+    /// The member that failed, or beside which the trial ran.
+    pub member: MemberName,
+    /// The error.
+    pub message: String,
+    /// When the failure was observed.
+    pub at: Timestamp,
+    /// The delay before the candidate is tried again.
+    pub backoff: Duration,
+}
+
+/// How a candidate has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureKind {
+    /// A trial has failed, and no member was changed.
+    Trial,
+    /// A member has failed with the candidate.
+    Member,
+    /// No node has accepted a member's Pod together with its volume. A member with a new volume may find a node.
+    Placement,
+    /// A member has failed with the candidate, and then with the known-good configuration too.
+    Inconclusive,
+}
