@@ -74,6 +74,8 @@ pub(crate) fn unworkable(object: String, cause: impl ToString) -> KubernetesErro
 
 /// The status cause that the API server returns when it rejects a create in a terminating namespace.
 const NAMESPACE_TERMINATING: &str = "NamespaceTerminating";
+/// The status cause for a resize that requests more than the Pod's node has, since Kubernetes 1.36.
+const NODE_CAPACITY: &str = "NodeCapacity";
 
 /// The resources of a ResourceQuota that a new object would exceed.
 #[derive(Debug, Clone)]
@@ -150,9 +152,17 @@ impl CallError {
 
     /// Returns whether the request was rejected because the namespace is terminating.
     pub(crate) fn namespace_terminating(&self) -> bool {
+        self.has_cause(NAMESPACE_TERMINATING)
+    }
+
+    /// Returns whether a resize was rejected because the Pod's node is too small.
+    pub(crate) fn exceeds_node(&self) -> bool {
+        self.has_cause(NODE_CAPACITY)
+    }
+
+    fn has_cause(&self, reason: &str) -> bool {
         let details = self.status().and_then(|status| status.details.as_ref());
-        details
-            .is_some_and(|details| details.causes.iter().any(|cause| cause.reason == NAMESPACE_TERMINATING))
+        details.is_some_and(|details| details.causes.iter().any(|cause| cause.reason == reason))
     }
 
     /// Returns the usage of the ResourceQuota that rejected the object.

@@ -50,6 +50,19 @@ fn assert_recovers(namespace: &TestNamespace, resources: &str) {
     assert_eq!(etcdctl(namespace, &["get", "key", "--print-value-only"]), "kept");
 }
 
+/// Resizes a Pod as an autoscaler or an administrator does.
+fn resize(namespace: &TestNamespace, pod: &str, resources: &Value) {
+    let patch = json!({"spec": {"containers": [{"name": "etcd", "resources": resources}]}}).to_string();
+    namespace.kubectl.must(&["patch", "pod", pod, "--subresource=resize", "--patch", &patch], "");
+}
+
+/// Counts the Pods that run with this limit.
+fn pods_with_limit(namespace: &TestNamespace, kind: &str, limit: &str) -> usize {
+    let path = format!("--output=jsonpath={{.items[*].status.containerStatuses[0].resources.limits.{kind}}}");
+    let limits = namespace.kubectl.must(&["get", "pods", &path], "");
+    limits.split_whitespace().filter(|found| *found == limit).count()
+}
+
 fn go_memory_limits(namespace: &TestNamespace) -> Vec<f64> {
     let in_mib = |name: &String| (metric(namespace, name, "go_gc_gomemlimit_bytes") / MIB).round();
     namespace.names().iter().map(in_mib).collect()
@@ -194,13 +207,94 @@ fn members_near_their_memory_limit_are_reported_until_it_is_raised() {
 }
 
 #[test]
-fn a_limit_that_the_containers_do_not_have_is_not_reported_as_applied() {
+fn a_resize_that_the_kubelet_refuses_is_applied_with_a_new_pod() {
+    let namespace = cluster("quorate-page-cache", "limits: {memory: 1Gi}");
+    let members = namespace.names();
+    let pods = namespace.pod_uids();
+    assert_eq!(write_values(&namespace, 20, 1_000_000), 20);
+
+    // The files fill the page cache, which the kubelet counts as memory in use.
+    let follower = namespace.follower();
+    for copy in 0..12 {
+        let file = format!("/var/lib/etcd/copy-{copy}");
+        namespace
+            .kubectl
+            .must(&["exec", &follower, "--container=etcd", "--", "etcdctl", "snapshot", "save", &file], "");
+    }
+    let refusing = namespace.pod_uid(&follower);
+
+    apply(&namespace, "limits: {memory: 256Mi}");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RollingOut, "below current usage");
+    namespace.wait_applied();
+
+    assert_eq!(pods_with_limit(&namespace, "memory", "256Mi"), 3);
+    assert_eq!(namespace.names(), members);
+    let recreated: Vec<_> = pods.into_iter().filter(|uid| !namespace.pod_uids().contains(uid)).collect();
+    assert_eq!(recreated, [refusing]);
+}
+
+#[test]
+fn a_memory_limit_that_is_too_low_stops_at_one_member() {
     let namespace = cluster("quorate-shrink", "limits: {memory: 512Mi}");
+    let pods = namespace.pod_uids();
     assert_eq!(write_values(&namespace, 100, 1_000_000), 100);
+
     // The kubelet does not lower a limit below the memory in use.
     apply(&namespace, "limits: {memory: 64Mi}");
     wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RollingOut, "below current usage");
+    wait_for_reason(&namespace, ConditionType::SpecApplied, Reason::RolloutStopped, "out of memory");
+    namespace.wait_up_to("demo", "the member returns with the previous limit", SECONDS(360), |status| {
+        pods_with_limit(&namespace, "memory", "512Mi") == 3
+            && status.members.iter().all(|member| namespace.pod_ready(&member.name))
+    });
+
     assert_recovers(&namespace, "limits: {memory: 512Mi}");
+    assert_eq!(namespace.pod_uids().iter().filter(|uid| pods.contains(uid)).count(), 2);
+}
+
+#[test]
+fn a_spec_below_a_manual_resize_is_a_decrease() {
+    let namespace = cluster("quorate-manual", "limits: {cpu: 200m, memory: 256Mi}");
+    let pods = namespace.pod_uids();
+    for name in namespace.names() {
+        resize(&namespace, &name, &json!({"limits": {"cpu": "2", "memory": "2Gi"}}));
+    }
+    until("the Pods are resized", || pods_with_limit(&namespace, "cpu", "2"), |count| *count == 3);
+
+    apply(&namespace, "limits: {cpu: 200m, memory: 320Mi}");
+    namespace.wait("demo", "the first member is checked", |status| {
+        status.get(ConditionType::Progressing).is_some_and(|found| found.message.contains("keeps serving"))
+            && pods_with_limit(&namespace, "cpu", "2") == 2
+    });
+
+    namespace.wait_applied();
+    assert_eq!(pods_with_limit(&namespace, "memory", "320Mi"), 3);
+    assert_eq!(namespace.pod_uids(), pods);
+}
+
+#[test]
+fn a_manual_resize_that_the_node_defers_restarts_no_member() {
+    let namespace = cluster("quorate-deferred", "");
+    let pods = namespace.pod_uids();
+    assert_recovers(&namespace, "requests: {memory: 160Mi}");
+
+    let follower = namespace.follower();
+    let node = namespace.kubectl.must(&["get", "pod", &follower, "--output=jsonpath={.spec.nodeName}"], "");
+    let memory =
+        namespace.kubectl.must(&["get", "node", &node, "--output=jsonpath={.status.allocatable.memory}"], "");
+    resize(&namespace, &follower, &json!({"requests": {"memory": memory}}));
+    let pending = r#"--output=jsonpath={.status.conditions[?(@.type=="PodResizePending")].reason}"#;
+    let reason = || namespace.kubectl.must(&["get", "pod", &follower, pending], "");
+    until("the node defers the resize", reason, |reason| reason == "Deferred");
+
+    // The operator gives up its own resize within this time.
+    std::thread::sleep(SECONDS(60));
+    let spec = format!("size: 3\n{}", with_resources("requests: {memory: 160Mi}"));
+    namespace.apply("demo", &spec.replace("{spec:", "{metadata: {labels: {team: blue}}, spec:"));
+    namespace.wait_applied();
+
+    assert_eq!(namespace.pod_uids(), pods);
+    assert_eq!(reason(), "Deferred");
 }
 
 #[test]
@@ -220,23 +314,32 @@ fn a_mistyped_cpu_limit_reaches_one_member() {
     assert_eq!(namespace.pod_uids(), pods);
 }
 
-#[test]
-fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_raised() {
-    let namespace = cluster("quorate-throttled", "limits: {cpu: 1}");
+/// Stops the cluster with a CPU limit, and then applies a spec with `resources`.
+fn assert_recovers_from_throttling(prefix: &str, resources: &str) {
+    let namespace = cluster(prefix, "limits: {cpu: 1}");
     let load = namespace.load(200);
     apply(&namespace, "limits: {cpu: 30m}");
     wait_for_reason(&namespace, ConditionType::CpuPressure, Reason::CpuThrottled, "resources.limits.cpu");
     // The update stops at one member, but a limit can also become too low later.
-    let tiny = json!({"spec": {"containers": [{"name": "etcd", "resources": {"requests": {"cpu": "1m"}, "limits": {"cpu": "1m"}}}]}});
     for name in namespace.names() {
-        namespace
-            .kubectl
-            .must(&["patch", "pod", &name, "--subresource=resize", "--patch", &tiny.to_string()], "");
+        resize(&namespace, &name, &json!({"requests": {"cpu": "1m"}, "limits": {"cpu": "1m"}}));
     }
     wait_until_all_are_down(&namespace);
     load.abandon();
-    assert_recovers(&namespace, "requests: {cpu: 200m}, limits: {cpu: 2}");
+
+    assert_recovers(&namespace, resources);
     namespace.wait("demo", "the shortage has ended", |status| !status.holds(ConditionType::CpuPressure));
+}
+
+#[test]
+fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_raised() {
+    assert_recovers_from_throttling("quorate-throttled", "requests: {cpu: 200m}, limits: {cpu: 2}");
+}
+
+#[test]
+fn a_cpu_limit_that_stops_the_cluster_is_named_and_can_be_removed() {
+    // Kubernetes cannot remove a limit in place.
+    assert_recovers_from_throttling("quorate-unlimited", "");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::api;
 use kube::{Resource, core::ObjectMeta};
 use quorate_api::Quantity;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 #[derive(Resource, Debug, Clone, Default, Deserialize)]
 #[resource(inherit = api::core::v1::Pod)]
@@ -44,14 +44,14 @@ pub struct Container {
     pub resources: Resources,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resources {
     pub requests: CpuAndMemory,
     pub limits: CpuAndMemory,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CpuAndMemory {
     pub cpu: Option<Quantity>,

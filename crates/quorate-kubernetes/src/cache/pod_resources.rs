@@ -1,11 +1,12 @@
 //! The state of a Pod's CPU and memory. It is cached beside [`PodView`], which the library has released.
 
+use jiff::Timestamp;
 use kube::ResourceExt;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     cached::PodView,
-    partial_types::{Container, Pod},
+    partial_types::{Container, Pod, Resources},
     store::{Entry, erase},
 };
 use crate::labels;
@@ -16,47 +17,67 @@ use crate::labels;
 pub(crate) struct PodResources {
     /// Whether the kubelet evicted the Pod for lack of memory or disk space.
     pub evicted: bool,
-    /// Whether the operator has ever resized the Pod.
-    pub resized: bool,
-    /// Why the containers do not have the resources of that resize yet.
-    pub pending_resize: Option<String>,
+    /// The resources that each container runs with, by name. An autoscaler or an administrator may have set them.
+    pub applied: Vec<(String, Resources)>,
+    /// The operator's last resize of the Pod.
+    pub resize: Option<Resize>,
+    /// Why the containers do not have the resources of the Pod's spec, regardless of who requested those.
+    pub unapplied: Option<String>,
+}
+
+/// The value of the annotation [`labels::RESIZED`]. Earlier releases wrote `true`, which is read as the default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Resize {
+    pub requested: Option<Timestamp>,
+    /// Whether the etcd container got a higher limit.
+    pub raises_limit: bool,
 }
 
 impl PodResources {
     /// Builds the cache entry of a Pod.
     pub fn entry(pod: Pod) -> Entry<PodView> {
-        Entry { added: erase::<PodView>(Self::of(&pod)), view: PodView::of(pod) }
+        Entry { added: erase::<PodView>(Self::new(&pod)), view: PodView::of(pod) }
     }
 
-    fn of(pod: &Pod) -> Self {
-        let resized = pod.annotations().contains_key(labels::RESIZED);
+    fn new(pod: &Pod) -> Self {
+        let containers = pod.spec.containers.iter();
+        let resize = pod.annotations().get(labels::RESIZED);
+
         Self {
             evicted: pod.status.reason.as_deref() == Some("Evicted"),
-            resized,
-            pending_resize: pending_resize(pod).filter(|_| resized),
+            applied: containers
+                .map(|container| (container.name.clone(), applied(pod, container).clone()))
+                .collect(),
+            resize: resize.map(|text| serde_json::from_str(text).unwrap_or_default()),
+            unapplied: unapplied(pod),
         }
     }
 }
 
 impl From<Pod> for PodResources {
     fn from(pod: Pod) -> Self {
-        Self::of(&pod)
+        Self::new(&pod)
     }
 }
 
-fn pending_resize(pod: &Pod) -> Option<String> {
-    let mut conditions = pod.status.conditions.iter();
-    let in_progress =
-        conditions.find(|condition| condition.kind == "PodResizeInProgress" && condition.status == "True");
-    let differs = |container: &Container| {
-        let status = pod.status.container_statuses.iter().find(|status| status.name == container.name);
-        status
-            .and_then(|status| status.resources.as_ref())
-            .is_some_and(|applied| *applied != container.resources)
-    };
-    (in_progress.is_some() || pod.spec.containers.iter().any(differs)).then(|| {
-        let error =
-            in_progress.map(|condition| condition.message.clone()).filter(|message| !message.is_empty());
-        error.unwrap_or_else(|| "waiting for the kubelet".into())
-    })
+/// A container for which the kubelet reports nothing yet will start with the resources of the Pod's spec.
+fn applied<'a>(pod: &'a Pod, container: &'a Container) -> &'a Resources {
+    let status = pod.status.container_statuses.iter().find(|status| status.name == container.name);
+    status.and_then(|status| status.resources.as_ref()).unwrap_or(&container.resources)
+}
+
+fn unapplied(pod: &Pod) -> Option<String> {
+    let condition = pod.status.conditions.iter().find(|condition| {
+        ["PodResizePending", "PodResizeInProgress"].contains(&condition.kind.as_str())
+            && condition.status == "True"
+    });
+    if let Some(condition) = condition
+        && !condition.message.is_empty()
+    {
+        return Some(condition.message.clone());
+    }
+
+    let differs = pod.spec.containers.iter().any(|container| *applied(pod, container) != container.resources);
+    (condition.is_some() || differs).then(|| "the kubelet has not confirmed the resize".into())
 }

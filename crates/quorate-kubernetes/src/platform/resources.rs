@@ -9,7 +9,8 @@ use super::cluster::KubernetesPlatform;
 use crate::{
     cache::cached::{MemberView, PodView},
     labels,
-    resources::update_in_place::needs_resize,
+    render::InPlaceFields,
+    resources::update_in_place::{needs_resize, running_fields, unconfirmed_resize},
 };
 
 impl KubernetesPlatform {
@@ -40,17 +41,35 @@ impl KubernetesPlatform {
         space: Option<Space>,
     ) -> Resources {
         let eviction = member.object.annotations().get(labels::EVICTION);
-        let pending_resize = |pod| match needs_resize(pod, cluster) {
-            true => Some("its Pod has other CPU or memory settings than spec.podTemplate".to_owned()),
-            false => self.objects.pod_resources(pod).pending_resize,
-        };
-        Resources {
+        let mut resources = Resources {
             shortages: report.shortages,
-            oom_killed: pod.and_then(|pod| pod.container.oom_killed()),
             eviction: eviction.and_then(|text| serde_json::from_str(text).ok()),
-            pending_resize: pod.and_then(pending_resize),
             space,
             stall: report.stall,
+            ..Resources::default()
+        };
+        let Some(pod) = pod else { return resources };
+
+        let state = self.objects.pod_resources(pod);
+        let resize = state.resize.unwrap_or_default();
+        resources.oom_killed = pod.container.oom_killed();
+        resources.resized = resize.requested;
+        resources.has_raised_limit = resize.raises_limit;
+        resources.pending_resize = if needs_resize(pod, cluster) {
+            Some("its Pod has other CPU or memory settings than spec.podTemplate".to_owned())
+        } else {
+            unconfirmed_resize(member, pod, &state)
+                .map(|cause| format!("{cause}; if this lasts, it gets a new Pod"))
+        };
+
+        if resources.pending_resize.is_some() {
+            let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+            let running = running_fields(member, pod, &state, &desired);
+            resources.awaits_lower_cpu_limit = desired.has_lower_limit(&running, labels::CONTAINER, "cpu");
+            resources.awaits_lower_memory_limit =
+                desired.has_lower_limit(&running, labels::CONTAINER, "memory");
         }
+
+        resources
     }
 }

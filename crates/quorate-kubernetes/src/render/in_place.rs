@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use quorate_api::Quantity;
+use quorate_api::Amount;
 use quorate_plan::InPlaceChange;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{requests::ResourceDefaults, template};
+use super::{limits::amount, requests::ResourceDefaults, template};
 use crate::labels;
 
 /// The domains of labels and annotations that webhooks and network plugins read only when a Pod is created:
@@ -87,6 +87,20 @@ impl InPlaceFields {
         self.resources.get(container).cloned().unwrap_or_default()
     }
 
+    pub(crate) fn set_resources(&mut self, container: String, resources: Value) {
+        self.resources.insert(container, resources);
+    }
+
+    /// Returns whether a container has a lower limit of `kind` than in `other`. Any limit is lower than none.
+    pub(crate) fn has_lower_limit(&self, other: &Self, container: &str, kind: &str) -> bool {
+        let Some(limit) = self.amount(container, "limits", kind) else { return false };
+        other.amount(container, "limits", kind).is_none_or(|other| limit < other)
+    }
+
+    fn amount(&self, container: &str, field: &str, kind: &str) -> Option<Amount> {
+        amount(self.resources.get(container)?.get(field)?.get(kind)?)
+    }
+
     /// Returns the key of a label or annotation that differs and is read only when a Pod is created. Changing
     /// it on a running Pod would have no effect.
     pub fn read_once<'a>(&'a self, other: &'a Self) -> Option<&'a str> {
@@ -122,26 +136,37 @@ pub(crate) fn in_place_change(
     old: &InPlaceFields,
     new: &InPlaceFields,
 ) -> InPlaceChange {
-    let defaults = defaults.of_member();
-    let amount = |of: &InPlaceFields, container: &str, path: &str| {
-        let default = defaults.pointer(path).filter(|_| container == labels::CONTAINER);
-        let value = of.resources.get(container).and_then(|all| all.pointer(path)).or(default)?;
-        Quantity(value.as_str().map_or_else(|| value.to_string(), str::to_owned)).parse()
-    };
-    let shrinks = |container: &String| {
-        let amounts = |path| (amount(old, container, path), amount(new, container, path));
-        let mut requests = ["/requests/cpu", "/requests/memory"].into_iter().map(amounts);
-        let mut limits = ["/limits/cpu", "/limits/memory"].into_iter().map(amounts);
-        requests.any(|(old, new)| new < old)
-            || limits.any(|(old, new)| new.is_some() && (old.is_none() || new < old))
-    };
-    if new.resized(old).iter().any(shrinks) {
+    let takes_away = new.resized(old).iter().any(|container| {
+        ["cpu", "memory"].into_iter().any(|kind| {
+            let old_request = request(defaults, old, container, kind);
+            let new_request = request(defaults, new, container, kind);
+            // A running container keeps a request that the template does not set.
+            (new_request.is_some() && new_request < old_request) || new.has_lower_limit(old, container, kind)
+        })
+    });
+
+    if takes_away {
         InPlaceChange::FewerResources
     } else if new.labels != old.labels || new.annotations != old.annotations {
         InPlaceChange::Metadata
     } else {
         InPlaceChange::MoreResources
     }
+}
+
+/// Returns a container's request of `kind`. Only the etcd container has a default.
+fn request(
+    defaults: ResourceDefaults,
+    fields: &InPlaceFields,
+    container: &str,
+    kind: &str,
+) -> Option<Amount> {
+    let request = fields.amount(container, "requests", kind);
+    if request.is_some() || container != labels::CONTAINER {
+        return request;
+    }
+
+    amount(defaults.of_member().get("requests")?.get(kind)?)
 }
 
 /// Returns a template without the fields that can be changed in place. Any change to it needs a new Pod.

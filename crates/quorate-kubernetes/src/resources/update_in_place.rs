@@ -1,4 +1,7 @@
 //! Applies changes of `spec.podTemplate` to running Pods where this is possible without a restart.
+//!
+//! If the API server refuses an update, or the kubelet does not confirm a resize in time, the rolling update gives the
+//! member a new Pod. Resizes by others are left alone until the spec changes the resources of that container.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -7,7 +10,7 @@ use k8s_openapi::api::core::v1;
 use kube::ResourceExt;
 use parking_lot::Mutex;
 use quorate_api::{EtcdCluster, EtcdMember};
-use quorate_plan::InPlace;
+use quorate_plan::{InPlace, elapsed};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -16,6 +19,7 @@ use crate::{
     cache::{
         cached::{MemberView, PodView},
         partial_types::Pod,
+        pod_resources::{PodResources, Resize},
     },
     error::KubernetesError,
     labels,
@@ -24,6 +28,8 @@ use crate::{
 
 /// The pause after an update whose outcome is unknown. A webhook that times out must not hold up repairs.
 const RETRY_INTERVAL: Duration = Duration::from_secs(15);
+/// How long the kubelet may take to confirm a resize.
+const RESIZE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Updates running Pods in place.
 ///
@@ -37,7 +43,7 @@ pub struct InPlaceUpdates {
 }
 
 /// An update that cannot be applied to a running Pod.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Refusal {
     /// The UID of the Pod.
     pod: String,
@@ -45,6 +51,8 @@ struct Refusal {
     desired: InPlaceFields,
     /// The API server's error.
     reason: String,
+    /// Whether the Pod's node is too small for the update.
+    exceeds_node: bool,
 }
 
 impl InPlaceUpdates {
@@ -56,25 +64,38 @@ impl InPlaceUpdates {
         member: &MemberView,
         has_no_pod: bool,
     ) -> InPlace {
-        let recorded = member.object.annotations().get(labels::UPDATED_IN_PLACE);
-        let changed = recorded.and_then(|time| time.parse().ok());
         let stored = InPlaceFields::of(member.object.spec.pod_template.as_ref());
-        let pod = own_pod(objects, member);
-        let current =
-            pod.as_ref().map_or_else(|| stored.clone(), |pod| InPlaceFields::read(pod.in_place.as_deref()));
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let is_possible = |pod: &Arc<PodView>| {
-            !resize_needs_new_pod(member, pod, cluster) && self.refusal(member, pod, &desired).is_none()
+        let defaults = ResourceDefaults::of([&member.object]);
+        let recorded = last_update(member);
+
+        let Some(pod) = own_pod(objects, member) else {
+            let is_due = has_no_pod && stored != desired && self.may_update(member, cluster);
+            let due = is_due.then(|| render::in_place_change(defaults, &stored, &desired));
+            return InPlace { due, changed: recorded };
         };
-        let is_due = current != desired
-            && needs_no_restart(member, cluster)
-            && pod.as_ref().map_or(has_no_pod, is_possible)
-            && self.failure().is_none();
-        InPlace {
-            due: is_due
-                .then(|| render::in_place_change(ResourceDefaults::of([&member.object]), &current, &desired)),
-            changed: if current == desired && current != stored { Some(Timestamp::now()) } else { changed },
+
+        let state = objects.pod_resources(&pod);
+        let current = InPlaceFields::read(pod.in_place.as_deref());
+        if current == desired {
+            let is_applying = current != stored || has_open_resize(member, &pod, &state);
+            // The member may have got the change with a new Pod.
+            let changed = if is_applying { Some(Timestamp::now()) } else { recorded.max(pod.created) };
+            return InPlace { due: None, changed };
         }
+
+        let is_due = self.may_update(member, cluster)
+            && !resize_needs_new_pod(member, &pod, cluster)
+            && self.obstacle(member, &pod, &desired).is_none();
+        let running = running_fields(member, &pod, &state, &desired);
+        InPlace {
+            due: is_due.then(|| render::in_place_change(defaults, &running, &desired)),
+            changed: recorded,
+        }
+    }
+
+    fn may_update(&self, member: &MemberView, cluster: &EtcdCluster) -> bool {
+        needs_no_restart(member, cluster) && self.failure().is_none()
     }
 
     /// Updates a member's Pod, or its template if it has no Pod. If the Pod cannot be updated, the member is
@@ -90,14 +111,18 @@ impl InPlaceUpdates {
             Some(pod) => match change_pod(objects, cluster, context, member, &pod).await {
                 Err(KubernetesError::Call(error)) if error.refused() => {
                     let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-                    let refusal =
-                        Refusal { pod: pod.identity.uid.clone(), desired, reason: error.to_string() };
+                    let refusal = Refusal {
+                        pod: pod.identity.uid.clone(),
+                        desired,
+                        reason: error.to_string(),
+                        exceeds_node: error.exceeds_node(),
+                    };
                     self.refusals.lock().insert(member.identity.name.clone(), refusal);
                     Ok(())
                 }
                 result => result,
             },
-            None => record(objects, cluster, member).await,
+            None => record(objects, cluster, member, Timestamp::now()).await,
         };
         result.inspect_err(|error| {
             let message = format!("cannot update {} in place: {error}", member.identity.name);
@@ -119,8 +144,10 @@ impl InPlaceUpdates {
         pod: &PodView,
         cluster: &EtcdCluster,
     ) -> Option<String> {
+        let state = objects.pod_resources(pod);
+
         // The container may also have been killed between the resize and the kubelet's reaction to it.
-        let missed_resize = objects.pod_resources(pod).resized
+        let missed_resize = state.resize.is_some()
             && is_down_with_volume(member, pod)
             && pod.container.oom_killed().is_some();
         if missed_resize || resize_needs_new_pod(member, pod, cluster) {
@@ -128,45 +155,136 @@ impl InPlaceUpdates {
                 "podTemplate: the CPU and memory of a container that is down change only in a new Pod".into(),
             );
         }
+
         let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
-        let reason = self.refusal(member, pod, &desired).or_else(|| missing_room(pod, cluster))?;
+        let reason =
+            self.obstacle(member, pod, &desired).or_else(|| overdue_resize(member, pod, &state, cluster))?;
         Some(format!("podTemplate cannot be applied to the running Pod: {reason}"))
     }
 
-    fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<String> {
+    /// Returns why the CPU and memory of the spec do not fit on the Pod's node, if the operator's resize has shown that.
+    pub(crate) fn missing_room(
+        &self,
+        member: &MemberView,
+        pod: &PodView,
+        cluster: &EtcdCluster,
+    ) -> Option<String> {
+        let desired = InPlaceFields::of(cluster.spec.pod_template.as_ref());
+        if let Some(refusal) = self.refusal(member, pod, &desired) {
+            return refusal.exceeds_node.then_some(refusal.reason);
+        }
+
+        let is_own_resize = !needs_resize(pod, cluster) && !unrecorded_containers(member, pod).is_empty();
+        if !is_own_resize {
+            return None;
+        }
+
+        // Before Kubernetes 1.36, only the message tells a node that is too small from the other causes of `Infeasible`,
+        // such as a static CPU policy, with which a new Pod works.
+        let (reason, message) = pod.unresized.as_ref()?;
+        (reason == "Deferred" || message.contains("enough capacity")).then(|| message.clone())
+    }
+
+    /// Returns why it is useless to request an update of this Pod.
+    fn obstacle(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<String> {
         if let Some(key) = desired.read_once(&InPlaceFields::read(pod.in_place.as_deref())) {
             return Some(format!("{key} takes effect only when a Pod is created"));
         }
+
+        self.refusal(member, pod, desired).map(|refusal| refusal.reason)
+    }
+
+    fn refusal(&self, member: &MemberView, pod: &PodView, desired: &InPlaceFields) -> Option<Refusal> {
         let all = self.refusals.lock();
         let known = all.get(&member.identity.name)?;
-        (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.reason.clone())
+        (known.pod == pod.identity.uid && known.desired == *desired).then(|| known.clone())
     }
 }
 
-/// Copies the spec's template into each EtcdMember whose Pod already runs with it.
+/// Copies the spec's template into each EtcdMember whose Pod already runs with it, which ends a resize.
 pub(crate) async fn record_applied(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
 ) -> Result<(), KubernetesError> {
     let template = cluster.spec.pod_template.as_ref();
-    let is_applied = |pod: Arc<PodView>| {
-        InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(template)
-            && objects.pod_resources(&pod).pending_resize.is_none()
-    };
     for member in objects.members() {
-        if member.object.spec.pod_template.as_ref() != template
-            && needs_no_restart(&member, cluster)
-            && own_pod(objects, &member).is_some_and(is_applied)
-        {
-            record(objects, cluster, &member).await?;
+        let Some(pod) = own_pod(objects, &member) else { continue };
+        let state = objects.pod_resources(&pod);
+
+        let is_recorded =
+            member.object.spec.pod_template.as_ref() == template && !has_open_resize(&member, &pod, &state);
+        if is_recorded || !needs_no_restart(&member, cluster) {
+            continue;
+        }
+
+        let is_applied = InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(template)
+            && unconfirmed_resize(&member, &pod, &state).is_none();
+        if is_applied {
+            // An operator with a faster clock may have requested the resize.
+            let requested = state.resize.and_then(|resize| resize.requested).unwrap_or_default();
+            record(objects, cluster, &member, Timestamp::now().max(requested)).await?;
         }
     }
+
     Ok(())
 }
 
-/// Returns the kubelet's reason why the CPU and memory of the spec do not fit on the Pod's node.
-pub(crate) fn missing_room(pod: &PodView, cluster: &EtcdCluster) -> Option<String> {
-    pod.unresized.as_ref().filter(|_| !needs_resize(pod, cluster)).map(|(_, message)| message.clone())
+/// Returns when the member's last update in place took effect.
+fn last_update(member: &MemberView) -> Option<Timestamp> {
+    member.object.annotations().get(labels::UPDATED_IN_PLACE)?.parse().ok()
+}
+
+/// Names the containers to which the operator has given other resources than their EtcdMember records.
+fn unrecorded_containers(member: &MemberView, pod: &PodView) -> Vec<String> {
+    let stored = InPlaceFields::of(member.object.spec.pod_template.as_ref());
+    InPlaceFields::read(pod.in_place.as_deref()).resized(&stored)
+}
+
+/// Returns whether the operator has requested a resize whose end it has not recorded. At any other time, a pending
+/// resize is someone else's.
+fn has_open_resize(member: &MemberView, pod: &PodView, state: &PodResources) -> bool {
+    let Some(resize) = state.resize else { return false };
+    resize.requested > last_update(member) || !unrecorded_containers(member, pod).is_empty()
+}
+
+/// Returns why the operator's own resize is not in effect yet.
+pub(crate) fn unconfirmed_resize(member: &MemberView, pod: &PodView, state: &PodResources) -> Option<String> {
+    let cause = state.unapplied.as_ref()?;
+    has_open_resize(member, pod, state).then(|| cause.clone())
+}
+
+/// Returns why the resize to the spec's values was not confirmed within [`RESIZE_TIMEOUT`].
+fn overdue_resize(
+    member: &MemberView,
+    pod: &PodView,
+    state: &PodResources,
+    cluster: &EtcdCluster,
+) -> Option<String> {
+    let is_recent = state.resize?.requested.is_some_and(|at| elapsed(at, Timestamp::now()) < RESIZE_TIMEOUT);
+    if is_recent || needs_resize(pod, cluster) {
+        return None;
+    }
+
+    unconfirmed_resize(member, pod, state)
+}
+
+/// Returns the fields that a Pod runs with. The containers that the update to `desired` resizes have their real resources.
+pub(crate) fn running_fields(
+    member: &MemberView,
+    pod: &PodView,
+    state: &PodResources,
+    desired: &InPlaceFields,
+) -> InPlaceFields {
+    let mut fields = InPlaceFields::read(pod.in_place.as_deref());
+    let resized = [desired.resized(&fields), unrecorded_containers(member, pod)].concat();
+
+    for (container, resources) in &state.applied {
+        if resized.contains(container) {
+            fields.set_resources(container.clone(), json!(resources));
+        }
+    }
+
+    fields
 }
 
 /// Returns whether the spec's template is valid, and equals the member's in all fields that need a new Pod.
@@ -206,10 +324,11 @@ async fn record(
     objects: &ClusterObjects,
     cluster: &EtcdCluster,
     member: &MemberView,
+    applied: Timestamp,
 ) -> Result<(), KubernetesError> {
     let template =
         patch::replacing(&json!(member.object.spec.pod_template), json!(cluster.spec.pod_template));
-    let annotations = json!({ labels::UPDATED_IN_PLACE: format!("{:.3}", Timestamp::now()) });
+    let annotations = json!({ labels::UPDATED_IN_PLACE: applied });
     let change = json!({ "metadata": { "annotations": annotations }, "spec": { "podTemplate": template } });
     Ok(objects.writer.change::<EtcdMember>(&member.identity, change).await?)
 }
@@ -225,11 +344,19 @@ async fn change_pod(
     let current = &InPlaceFields::read(pod.in_place.as_deref());
     let mut object = member.object.clone();
     object.spec.pod_template.clone_from(&cluster.spec.pod_template);
-    let rendered = render::pod(&object, true, context)?;
+    let mut rendered = render::pod(&object, true, context)?;
+
     let resized = desired.resized(current);
     if !resized.is_empty() {
+        let running = running_fields(member, pod, &objects.pod_resources(pod), desired);
+        let raises_limit =
+            ["cpu", "memory"].iter().any(|kind| running.has_lower_limit(desired, labels::CONTAINER, kind));
+        let resize = Resize { requested: Some(Timestamp::now()), raises_limit };
+        rendered.annotations_mut().insert(labels::RESIZED.to_owned(), json!(resize).to_string());
+
         objects.writer.resize_pod(&pod.identity, resources(&rendered, &resized, current)).await?;
     }
+
     Ok(objects.writer.change::<Pod>(&pod.identity, metadata_patch(&rendered, desired, current)).await?)
 }
 
@@ -263,9 +390,6 @@ fn metadata_patch(rendered: &v1::Pod, desired: &InPlaceFields, current: &InPlace
     // The fingerprint records what the Pod was created from, so it must not change.
     annotations.remove(labels::FINGERPRINT);
     annotations.insert(labels::CHANGED_IN_PLACE.to_owned(), json!(desired.written()));
-    if !desired.resized(current).is_empty() {
-        annotations.insert(labels::RESIZED.to_owned(), json!("true"));
-    }
     json!({ "metadata": { "labels": labels, "annotations": annotations } })
 }
 

@@ -8,44 +8,122 @@ use jiff::Timestamp;
 
 use super::roll::progress;
 use crate::{
+    configuration,
     view::View,
-    world::{InPlaceChange, Incarnation, Shortage, World, waited},
+    world::{DriftCause, InPlaceChange, Incarnation, Process, Shortage, World, waited},
 };
 
 /// How long a guard needs to report a shortage: four samples of 5 s, and a margin.
 const SHORTAGE_DELAY: Duration = Duration::from_secs(25);
+/// How long a guard keeps reporting a shortage that has ended: seven samples, and a margin.
+const RECOVERY_DELAY: Duration = Duration::from_secs(40);
 
 /// Why a member is no proof yet that its last change works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Doubt {
+pub enum Unproven {
     NotServing,
-    /// The member reaches its new limit of CPU or memory.
-    AtLimit,
-    /// The platform is still applying the change.
+    /// The platform is still applying the change, in place or with a new Pod.
     Unapplied,
     /// A failure could still show.
     TooRecent,
 }
 
 /// Returns why `member` holds up this change of another member.
-pub fn doubt(world: &World, member: &Incarnation, next: InPlaceChange, now: Timestamp) -> Option<Doubt> {
-    let age = waited(changed(member)?, now);
-    let (period, takes_away) = match next {
-        InPlaceChange::MoreResources => (Duration::ZERO, false),
-        InPlaceChange::Metadata => (world.policy.settle, false),
-        InPlaceChange::FewerResources => (SHORTAGE_DELAY, true),
-    };
-    let limits = [Shortage::Throttled, Shortage::NearMemoryLimit];
-    let is_at_limit = takes_away && limits.iter().any(|limit| member.resources.shortages.contains(limit));
-    match member.in_place.due {
-        None if !serves(member) => Some(Doubt::NotServing),
-        None if member.resources.pending_resize.is_some() => Some(Doubt::Unapplied),
-        None if is_at_limit => Some(Doubt::AtLimit),
-        // The guard reports a shortage, and may itself be too throttled to respond.
-        None => (age < period || (takes_away && !member.supervisor_responded)).then_some(Doubt::TooRecent),
-        // The member has an earlier edit of the spec.
-        Some(_) => (age < period && serves(member)).then_some(Doubt::TooRecent),
+pub fn unproven(
+    world: &World,
+    member: &Incarnation,
+    next: InPlaceChange,
+    now: Timestamp,
+) -> Option<Unproven> {
+    let needs_new_pod = member.drift.as_ref().is_some_and(|drift| drift.cause == DriftCause::InPlaceUpdate);
+    if needs_new_pod && member.in_place.due.is_none() && serves(member) {
+        return Some(Unproven::Unapplied);
     }
+
+    let period = match next {
+        InPlaceChange::MoreResources => Duration::ZERO,
+        InPlaceChange::Metadata => world.policy.settle,
+        InPlaceChange::FewerResources => SHORTAGE_DELAY,
+    };
+    let is_recent = waited(changed(member)?, now) < period;
+
+    let has_earlier_edit = member.in_place.due.is_some();
+    if has_earlier_edit {
+        return (is_recent && serves(member)).then_some(Unproven::TooRecent);
+    }
+
+    if !serves(member) {
+        return Some(Unproven::NotServing);
+    }
+    if member.resources.pending_resize.is_some() {
+        return Some(Unproven::Unapplied);
+    }
+
+    let awaits_measurement = next == InPlaceChange::FewerResources && !is_measured(world, member, now);
+    (is_recent || awaits_measurement).then_some(Unproven::TooRecent)
+}
+
+/// Returns whether [`harm`] would have shown by now. A restart resets the guard's measurements, and the guard may itself
+/// be too throttled to respond.
+fn is_measured(world: &World, member: &Incarnation, now: Timestamp) -> bool {
+    let has_run_long_enough =
+        matches!(member.process, Process::Running { since } if waited(since, now) >= SHORTAGE_DELAY);
+    let is_undecided = reached_limit(world, member).is_some() && may_report_old_shortage(member, now);
+
+    has_run_long_enough && member.supervisor_responded && !is_undecided
+}
+
+/// The correction of an edit raises the limit of the first member, while it lowers that of the others.
+fn may_report_old_shortage(member: &Incarnation, now: Timestamp) -> bool {
+    member.resources.has_raised_limit
+        && member.in_place.changed.is_some_and(|at| waited(at, now) < RECOVERY_DELAY)
+}
+
+/// Returns the evidence that a lower limit hurts `member`, while other members have yet to get that limit.
+///
+/// A restart of the member erases this evidence, so the caller has to store it.
+pub fn harm(world: &World, member: &Incarnation, now: Timestamp) -> Option<String> {
+    let resources = &member.resources;
+    let lacks_change = member.in_place.due.is_some()
+        || resources.awaits_lower_cpu_limit
+        || resources.awaits_lower_memory_limit;
+    if lacks_change {
+        return None;
+    }
+
+    // A lower limit can kill etcd before the platform confirms the resize.
+    let requested = resources.resized.or(member.in_place.changed)?;
+    let was_killed = resources.oom_killed.is_some_and(|at| at.as_second() >= requested.as_second());
+    if was_killed && is_lowering_memory_limit(world) {
+        return Some("it ran out of memory with the lower resources.limits.memory".into());
+    }
+
+    if may_report_old_shortage(member, now) {
+        return None;
+    }
+
+    reached_limit(world, member).map(|limit| format!("it reaches the lower {limit}"))
+}
+
+/// Names a limit that `member` reaches, and that is about to be lowered for another member.
+fn reached_limit(world: &World, member: &Incarnation) -> Option<&'static str> {
+    let shortages = &member.resources.shortages;
+    if shortages.contains(&Shortage::NearMemoryLimit) && is_lowering_memory_limit(world) {
+        return Some("resources.limits.memory");
+    }
+    if shortages.contains(&Shortage::Throttled) && is_lowering_cpu_limit(world) {
+        return Some("resources.limits.cpu");
+    }
+
+    None
+}
+
+fn is_lowering_memory_limit(world: &World) -> bool {
+    world.incarnations.iter().any(|member| member.resources.awaits_lower_memory_limit)
+}
+
+fn is_lowering_cpu_limit(world: &World) -> bool {
+    world.incarnations.iter().any(|member| member.resources.awaits_lower_cpu_limit)
 }
 
 /// Returns when a member last got new settings. A recreated member stays drained until it serves.
@@ -60,25 +138,30 @@ pub fn serves(member: &Incarnation) -> bool {
 
 /// Returns why the change does not go on to the remaining members, if an updated member fails with it.
 pub fn stopped(view: &View<'_>) -> Option<String> {
+    if configuration::is_rejected(view.world) {
+        return None;
+    }
+
     let members = || view.voters.iter().filter_map(|entry| entry.incarnation);
     let (next, previous) =
         members().filter_map(|member| Some((member.in_place.due?, member.in_place.changed))).max()?;
-    members().filter(|member| member.in_place.changed > previous && member.draining.is_none()).find_map(|member| {
-        let failure = match doubt(view.world, member, next, view.now)? {
-            Doubt::NotServing => "it is not serving",
-            Doubt::AtLimit => "it reaches its new limit of CPU or memory",
-            Doubt::Unapplied | Doubt::TooRecent => return None,
-        };
-        Some(format!(
-            "the update in place stopped at {}: {failure}; {}, the others are unchanged; fix or revert spec.podTemplate",
-            member.name,
-            progress(view)
-        ))
-    })
+    let failing = members()
+        .filter(|member| member.in_place.changed > previous && member.draining.is_none())
+        .find(|member| unproven(view.world, member, next, view.now) == Some(Unproven::NotServing))?;
+
+    Some(format!(
+        "the update in place stopped at {}: it is not serving; {}, the others are unchanged; fix or revert spec.podTemplate",
+        failing.name,
+        progress(view)
+    ))
 }
 
 /// Names a member that does not have these settings of the spec yet. A member that holds up the others comes first.
 pub fn unfinished(world: &World) -> Option<String> {
+    if configuration::is_rejected(world) {
+        return None;
+    }
+
     let (due, updated): (Vec<_>, Vec<_>) =
         world.incarnations.iter().partition(|member| member.in_place.due.is_some());
     let resize = updated.iter().filter(|member| member.drift.is_none()).find_map(|member| {

@@ -4,9 +4,10 @@ use jiff::Timestamp;
 
 use crate::{
     changes::{
-        in_place::{Doubt, changed, doubt, serves, stopped, unfinished},
+        in_place::{Unproven, changed, serves, stopped, unfinished, unproven},
         roll::progress,
     },
+    configuration,
     decision::{Decision, Operation, OperationKind, WaitingOn},
     step::Step,
     view::View,
@@ -15,6 +16,10 @@ use crate::{
 
 /// Updates a member that has nothing to lose, and adds resources to a cluster in trouble. Neither needs a quorum.
 pub fn relieve(world: &World, now: Timestamp) -> Option<Decision> {
+    if configuration::is_rejected(world) {
+        return None;
+    }
+
     let restored = world.successor.as_ref().and_then(|successor| successor.member.as_ref());
     let is_in_trouble = |member: &Incarnation| {
         member.data.started && (!serves(member) || !member.resources.shortages.is_empty())
@@ -43,12 +48,16 @@ fn has_nothing_to_lose(world: &World, member: &Incarnation, change: InPlaceChang
     };
     !world.incarnations.iter().any(|other| {
         changed(other).is_some_and(|at| Some(at) > changed(member) && at <= down_since)
-            && doubt(world, other, change, now).is_some()
+            && unproven(world, other, change, now).is_some()
     })
 }
 
 /// Updates the next healthy voter, the leader last.
 pub fn next(view: &View<'_>) -> Option<Decision> {
+    if configuration::is_rejected(view.world) {
+        return None;
+    }
+
     let due = view
         .voters
         .iter()
@@ -56,13 +65,15 @@ pub fn next(view: &View<'_>) -> Option<Decision> {
     let (entry, member, change) = due.min_by_key(|(entry, member, change)| {
         (*change, view.leader() == Some(entry.listed.id), member.created)
     })?;
+
     let others =
         view.voters.iter().filter_map(|other| other.incarnation).filter(|other| other.name != member.name);
-    let mut doubts = others.filter_map(|other| Some((other, doubt(view.world, other, change, view.now)?)));
-    match doubts.next() {
+    let mut blocking =
+        others.filter_map(|other| Some((other, unproven(view.world, other, change, view.now)?)));
+    match blocking.next() {
         None => (change == InPlaceChange::MoreResources || view.may_lose(entry).is_ok())
             .then(|| update(member, &progress(view))),
-        Some((other, Doubt::TooRecent)) if other.supervisor_responded => Some(Decision::wait(
+        Some((other, Unproven::TooRecent)) if other.supervisor_responded => Some(Decision::wait(
             WaitingOn::Evidence,
             Operation::on_cluster(OperationKind::Roll),
             format!(

@@ -16,6 +16,14 @@ pub struct Resources {
     pub eviction: Option<Eviction>,
     /// Why the running containers do not have the CPU and memory of the spec yet.
     pub pending_resize: Option<String>,
+    /// Whether the spec has a lower CPU limit than the running member.
+    pub awaits_lower_cpu_limit: bool,
+    /// Whether the spec has a lower memory limit than the running member.
+    pub awaits_lower_memory_limit: bool,
+    /// When Quorate last requested a resize of the member's current Pod.
+    pub resized: Option<Timestamp>,
+    /// Whether that resize raised a limit.
+    pub has_raised_limit: bool,
     /// The file system that holds the member's data, if it was measured.
     pub space: Option<Space>,
     /// What the running process was last found waiting for. It only explains why a member is not serving.
