@@ -214,7 +214,7 @@ async fn restore(dir: &Dir, args: &RestoreArgs) -> Result<(), CommandError> {
     let desired = cluster_dir::read_manifest(&local, args.file.as_deref())?;
     let file = args.file.as_deref().unwrap_or(Path::new("cluster.yaml"));
     match matches!(dir.location(), Hosts(_)) || manifest::hosts(&desired.0, file)?.is_some() {
-        true => hosts::restore_new(dir, args, file, &desired).await,
+        true => hosts::restore_with_manifest(dir, args, file, &desired).await,
         false => {
             restore::run(
                 LocalRestorer::new(ClusterDir::new(&dir.dir), desired, args.file.as_deref(), &args.place),

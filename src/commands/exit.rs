@@ -8,7 +8,7 @@ use std::{
 use quorate_hosts::{hosts::HostsError, process::cluster_dir::ClusterDir, restorer::RestorerError};
 use quorate_join::JoinError;
 use quorate_kubernetes::admin::AdminError;
-use quorate_plan::restore::Refusal;
+use quorate_plan::{TrialError, restore::Refusal};
 
 /// The exit codes, for `--help` and the manual page.
 pub(super) const HELP: &str = "\
@@ -58,6 +58,7 @@ impl<E: std::error::Error + 'static> From<E> for CommandError {
 fn code_of(error: &(dyn std::error::Error + 'static)) -> ExitCode {
     match (error.downcast_ref(), error.downcast_ref(), error.downcast_ref()) {
         _ if error.is::<JoinError>() || error.is::<Refusal>() => ExitCode::Refused,
+        _ if matches!(error.downcast_ref(), Some(TrialError::Rejected(_))) => ExitCode::Refused,
         (Some(HostsError::Refused(_)), _, _)
         | (_, Some(AdminError::Refused(_)), _)
         | (_, _, Some(RestorerError::Refused(_) | RestorerError::InvalidSpec(_))) => ExitCode::Refused,
@@ -65,6 +66,7 @@ fn code_of(error: &(dyn std::error::Error + 'static)) -> ExitCode {
         | (_, Some(AdminError::NotFound(_)), _)
         | (_, _, Some(RestorerError::NoSuchSurvivor(_))) => ExitCode::NotFound,
         (_, Some(AdminError::TimedOut(_)), _) => ExitCode::TimedOut,
+        (_, _, Some(RestorerError::Trial(cause))) => code_of(cause),
         (_, _, Some(RestorerError::Hosts(cause))) => code_of(cause),
         _ => ExitCode::Failed,
     }
@@ -77,6 +79,14 @@ impl CommandError {
 
     pub(super) fn failed(message: impl ToString) -> Self {
         Self::new(ExitCode::Failed, message.to_string())
+    }
+
+    /// Returns the error for the spec of a new cluster that has not passed its trial.
+    pub(super) fn from_first_trial(error: TrialError) -> Self {
+        Self::new(
+            code_of(&error),
+            format!("cannot start etcd with this spec, so no member was created: {error}"),
+        )
     }
 
     pub(super) fn no_cluster(dir: &ClusterDir) -> Self {

@@ -8,8 +8,8 @@ use quorate_hosts::{
     daemon::{self, Update},
     hosts::changes,
     process::{
-        ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, logins::Logins, manifest::follow,
-        restore::clear_abandoned, setup, state::RecordFile,
+        ProcessPlatform, binaries::Binaries, cluster_dir::ClusterDir, first_member::try_spec, logins::Logins,
+        manifest::follow, restore::clear_abandoned, setup, state::RecordFile,
     },
     restorer::{Purpose, local::Cluster},
 };
@@ -62,6 +62,10 @@ pub(super) async fn run(
     let metrics = Metrics::default().of_cluster("", &manifest.name);
     if let Some(address) = args.http.filter(|_| is_new) {
         listen(address).await.map_err(CommandError::failed)?;
+    }
+
+    if record.record.cluster_id.is_none() {
+        try_spec(&dir, &binaries, &record).await.map_err(CommandError::from_first_trial)?;
     }
 
     let from = record.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
@@ -130,8 +134,13 @@ async fn begin_join(
     dir: &ClusterDir,
 ) -> Result<RecordFile, CommandError> {
     let (joiner, old, access) = inspect_source(manifest, dir, true).await?;
-    let (binaries, version) = (Binaries::find(&args.etcd).await?, joiner.check(&old, &access)?.join.version);
-    binaries.get(version).ok_or_else(|| CommandError::failed(binaries.missing(version)))?;
+    let binaries = Binaries::find(&args.etcd).await?;
+    let join = joiner.check(&old, &access)?.join;
+    binaries.get(join.version).ok_or_else(|| CommandError::failed(binaries.missing(join.version)))?;
+    try_spec(dir, &binaries, &RecordFile::of_join(manifest, join))
+        .await
+        .map_err(CommandError::from_first_trial)?;
+
     let migration = joiner.begin(&old, &access).await?;
     let record = RecordFile::of_join(manifest, migration.join);
     setup::record_join(dir, &migration.authorities, &record)?;

@@ -96,18 +96,29 @@ impl Restorer for LocalRestorer<'_> {
         let seen = last_revision(&self.dir);
         let current = (record.as_ref().and_then(|file| file.record.cluster_id), seen);
         let Manifest { name, spec, .. } = &self.desired.1;
-        let spec =
-            &record.and_then(|record| follow(&record, &self.desired.1).ok()).unwrap_or_else(|| spec.clone());
-        let (origin, description) = command::find(&from, Receiver { name, spec, current }).await?;
+        let spec = &record
+            .as_ref()
+            .and_then(|record| follow(record, &self.desired.1).ok())
+            .unwrap_or_else(|| spec.clone());
+
+        let mut version = None;
+        if let Some(record) = record {
+            let record = RecordFile { spec: spec.clone(), ..record };
+            // Loading the data reports an unusable binary.
+            version = cluster(&self.dir, &record, self.args).version().await.unwrap_or_default();
+        }
+
+        let (origin, description) = command::find(&from, Receiver { name, spec, current }, version).await?;
         Ok((Data::Ready(origin), description))
     }
 
     async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
         let Data::Ready(origin) = data else { return Ok(()) };
         let record = cluster_dir::preview(&self.dir, &self.desired, self.file, &self.args.etcd).await?;
-        cluster(&self.dir, &record, self.args).check_binaries().await?;
+        let note = cluster(&self.dir, &record, self.args).check_member().await?;
         check_not_paused(record.spec.paused)?;
-        preview::print(&origin, (record.record.cluster_id, last_revision(&self.dir)))
+        preview::print(&origin, (record.record.cluster_id, last_revision(&self.dir)))?;
+        print_notes(note.as_slice())
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {

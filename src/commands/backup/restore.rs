@@ -284,10 +284,18 @@ pub fn select_error(error: SelectError) -> CommandError {
     CommandError::new(code, error.to_string())
 }
 
-/// Finds the data of a restore that is not optional, and returns it with its description.
-pub async fn find(from: &BackupSource, cluster: Receiver<'_>) -> Result<(Origin, String), CommandError> {
-    let origin =
-        find_optional(from, cluster).await?.ok_or_else(|| CommandError::failed("no backups found"))?;
+/// Finds the data of a restore that is not optional, and returns it with its description. `version` is the etcd version
+/// that opens the data, and defaults to that of the spec.
+pub async fn find(
+    from: &BackupSource,
+    cluster: Receiver<'_>,
+    version: Option<EtcdVersion>,
+) -> Result<(Origin, String), CommandError> {
+    let origin = match version {
+        Some(_) => select(from, cluster.name, version, cluster.current).await?,
+        None => find_optional(from, cluster).await?,
+    };
+    let origin = origin.ok_or_else(|| CommandError::failed("no backups found"))?;
     let description = origin.to_string();
     Ok((origin, description))
 }

@@ -151,8 +151,11 @@ impl Goal<'_> {
                 | Self::HostRemoval(_)
                 | Self::Request(Request::Scale(_) | Request::Replace(_), _),
                 Some(RejectionKind::NewMember),
-            )
-            | (Self::Request(Request::RotateCertificates, _), Some(RejectionKind::Update)) => true,
+            ) => true,
+            // A rotation proceeds beside a rejected edit.
+            (Self::Request(Request::RotateCertificates, _), Some(RejectionKind::Update)) => {
+                is_idle(&poll.status)
+            }
             (Self::Request(Request::Restart(_), receipt), Some(RejectionKind::Restart)) => {
                 rejection.member.as_ref().is_some_and(|name| restarts(receipt, name))
             }

@@ -91,6 +91,7 @@ pub(in crate::commands) fn note_unusable(name: &MemberName, error: &RestorerErro
 }
 
 /// The `spec.bootstrap.from` of a manifest.
+#[derive(Clone)]
 pub(in crate::commands) struct Bootstrap {
     pub from: BackupSource,
     pub drill: bool,

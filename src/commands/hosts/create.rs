@@ -15,6 +15,7 @@ use quorate_hosts::{
         admin::{
             Admin, adopt_with, check_successors, default_version,
             setup::{self, Inspected, Install},
+            try_spec,
         },
         changes,
         own_ca::{NewCas, check_issuers},
@@ -103,7 +104,7 @@ impl Creation<'_> {
         self.prepare(&mut replica).await?;
         match origin {
             Some(origin) => {
-                let restorer = HostsRestorer(Cluster::new(self.admin(), replica, self.etcd));
+                let restorer = HostsRestorer(Cluster::new(self.admin(), replica, self.etcd), None);
                 restorer.replace(Data::Backup(origin), purpose, deadline).await
             }
             None => self.found(&replica).await,
@@ -183,12 +184,14 @@ impl Creation<'_> {
         Ok(install.run(installation, &exit::note).await?)
     }
 
-    /// Completes the initial cluster state, and tests the ports between its hosts.
+    /// Completes the initial cluster state, tests the ports between its hosts, and tries the spec on them.
     async fn prepare(&self, Replica { register: state, .. }: &mut Replica) -> Result<(), CommandError> {
         state.apply_settings(&self.settings())?;
         state.set_added_fields(self.added.clone());
         state.set_logins(self.logins.sealed(Some(&ensure_password(&self.admin().folder)?)));
-        Ok(self.admin().check_ports(state, &state.hosts).await?)
+
+        self.admin().check_ports(state, &state.hosts).await?;
+        try_spec(self.admin(), state).await.map_err(CommandError::from_first_trial)
     }
 
     async fn found(&self, replica: &Replica) -> Result<(), CommandError> {

@@ -20,20 +20,20 @@ use crate::commands::{
     },
     client::{
         hosts::until,
-        restorer::{AVAILABLE_TIMEOUT, Restorer, Subject, note_unusable, serves_clients},
+        restorer::{AVAILABLE_TIMEOUT, Bootstrap, Restorer, Subject, note_unusable, serves_clients},
     },
     exit::{self, CommandError},
     progress::{Progress, detachable, stoppable_until},
     timeout::Deadline,
 };
 
-/// The [`Restorer`] for a cluster on hosts.
-pub(in crate::commands) struct HostsRestorer<'a>(pub(super) Cluster<'a>);
+/// The [`Restorer`] for a cluster on hosts, with the `spec.bootstrap.from` of the manifest from `-f`.
+pub(in crate::commands) struct HostsRestorer<'a>(pub(super) Cluster<'a>, pub(super) Option<Bootstrap>);
 
 impl<'a> HostsRestorer<'a> {
     /// Reads the cluster state. `etcd` holds the binaries from `--etcd`.
     pub async fn open(admin: &'a Admin, etcd: &'a [PathBuf]) -> Result<Self, CommandError> {
-        Ok(Self(Cluster::new(admin, admin.survey().await?.replica, etcd)))
+        Ok(Self(Cluster::new(admin, admin.survey().await?.replica, etcd), None))
     }
 }
 
@@ -60,18 +60,27 @@ impl Restorer for HostsRestorer<'_> {
         })
     }
 
+    fn bootstrap(&self) -> Result<Option<Bootstrap>, CommandError> {
+        Ok(self.1.clone())
+    }
+
     async fn find(&mut self, from: BackupSource) -> Result<(Data, String), CommandError> {
         let RecordFile { name, spec, record, .. } = &self.0.replica.register.cluster;
         self.0.check_store(&from.store).await?.iter().for_each(|warning| exit::warn(warning));
         let current = (record.cluster_id, self.0.revision().await?);
-        let (origin, description) = restore::find(&from, Receiver { name, spec, current }).await?;
+        let (origin, description) =
+            restore::find(&from, Receiver { name, spec, current }, self.0.version().await?).await?;
         Ok((Data::Backup(origin), description))
     }
 
     async fn preview(&self, data: Data, _: Deadline) -> Result<(), CommandError> {
         let Data::Backup(origin) = data else { return Ok(()) };
-        self.0.check_binaries().await?;
-        preview::print(&origin, (self.0.replica.register.cluster.record.cluster_id, self.0.revision().await?))
+        let note = self.0.check_member().await?;
+        preview::print(
+            &origin,
+            (self.0.replica.register.cluster.record.cluster_id, self.0.revision().await?),
+        )?;
+        restore::print_notes(note.as_slice())
     }
 
     async fn survivors(&mut self, named: Option<&str>) -> Result<Survivors<Data>, CommandError> {
@@ -79,7 +88,8 @@ impl Restorer for HostsRestorer<'_> {
     }
 
     async fn replace(self, data: Data, purpose: Purpose, deadline: Deadline) -> Result<(), CommandError> {
-        let (Self(cluster), progress) = (self, Progress::new());
+        let cluster = self.0;
+        let progress = Progress::new();
         let on_progress = |stage, done, total| progress.show(stage, done, total);
         let loaded =
             stoppable_until(deadline, async { Ok(cluster.load(&data, purpose, &on_progress).await?) }).await;

@@ -17,7 +17,7 @@ use clap::{Args, Subcommand};
 
 pub(super) use self::{
     down::down,
-    up::{restore_new, up},
+    up::{restore_with_manifest, up},
 };
 use quorate_hosts::hosts::{
     ChangeRequest,

@@ -17,14 +17,20 @@ use quorate_hosts::{
         stored_state::StoredState,
     },
     process::logins::Logins,
-    restorer::Purpose,
+    restorer::{Purpose, on_hosts::Cluster},
 };
 use quorate_plan::status::{ClusterStatus, ConditionType};
 
-use super::{create::Creation, refused, setup::inspect, update::update};
+use super::{
+    create::Creation,
+    data::HostsRestorer,
+    refused,
+    setup::inspect,
+    update::{plan, update},
+};
 use crate::commands::{
     Dir, UpArgs,
-    backup::restore::{RestoreArgs, UNCHANGED},
+    backup::restore::{self, RestoreArgs, UNCHANGED},
     client::{
         hosts::until_reached,
         outcome::{Baseline, Goal, refused_users},
@@ -54,7 +60,7 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
     let inspected = inspect(&args.dir, desired.as_ref().map(|(text, _)| (&**text, file))).await?;
     let (installation, admin) = (&inspected.installation, &inspected.installation.admin);
     check_same_cluster(&inspected, file)?;
-    match &desired {
+    let deadline = match &desired {
         Some((text, manifest)) if !installation.has_cluster() && admin.survey().await.is_err() => {
             manifest::check_new(text, manifest, file)?;
             let from = manifest.spec.bootstrap.as_ref().and_then(|bootstrap| bootstrap.from.as_ref());
@@ -69,13 +75,13 @@ pub async fn up(args: &UpArgs, desired: Option<(String, Manifest)>) -> Result<()
                 dry_run: args.dry_run,
             };
             Box::pin(creation.run(from, Purpose::Bootstrap, Deadline::after(None))).await?;
+            Deadline::after(args.timeout)
         }
         desired => Box::pin(update(&inspected, desired.as_ref(), file, args)).await?,
-    }
+    };
     if args.dry_run {
         return exit::print("dry run: nothing was changed\n");
     }
-    let deadline = Deadline::after(args.timeout);
     Box::pin(until_applied(admin, deadline)).await?;
     let (survey, status) = survey_with_users(admin).await?;
     let state = &survey.replica.register;
@@ -190,24 +196,29 @@ fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandE
     )))
 }
 
-/// Runs `quorate restore -f` on hosts that have no cluster yet.
-pub async fn restore_new(
+/// Runs `quorate restore -f` on hosts. If they have a cluster, the spec takes effect with the restored data.
+pub async fn restore_with_manifest(
     dir: &Dir,
     args: &RestoreArgs,
     file: &Path,
     desired @ (text, manifest): &(String, Manifest),
 ) -> Result<(), CommandError> {
+    let inspected = inspect(dir, Some((text, file))).await?;
+    if inspected.installation.has_cluster() {
+        check_same_cluster(&inspected, file)?;
+        let update = Box::pin(plan(&inspected, Some(desired), file)).await?;
+        manifest::show_changes(&manifest.name, &update.changes())?;
+
+        let replica = update.into_restored_state().await?;
+        let cluster = Cluster::new(&inspected.installation.admin, replica, &args.place.etcd);
+        return Box::pin(restore::run(HostsRestorer(cluster, Bootstrap::of(desired, file, false)?), args))
+            .await;
+    }
+
     manifest::check_new(text, manifest, file)?;
     if manifest.spec.bootstrap.as_ref().is_some_and(|bootstrap| bootstrap.adopt || bootstrap.join.is_some()) {
         return Err(refused(
             "cannot restore with spec.bootstrap.join or spec.bootstrap.adopt; remove the field",
-        ));
-    }
-    let inspected = inspect(dir, Some((text, file))).await?;
-    if inspected.installation.has_cluster() {
-        return Err(refused(
-            "cannot create a cluster: these hosts already have one; to restore its data, run the command without \
-             -f, with its cluster directory or on one of the hosts",
         ));
     }
     // The directory of a cluster that has lost all its hosts can be reused.

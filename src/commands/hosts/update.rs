@@ -19,8 +19,10 @@ use super::refused;
 use crate::commands::{
     UpArgs,
     backup::restore::confirm,
+    client::hosts::until_observed,
     exit::{self, CommandError},
     manifest,
+    timeout::Deadline,
 };
 
 /// Parses the rest of a manifest.
@@ -32,21 +34,30 @@ fn documents<'m>(
     Ok(Documents { manifest, logins, added: manifest::added_fields(text, file)? })
 }
 
-/// Shows what the manifest changes and, unless this is a dry run, installs the agents and applies it.
+/// Checks a manifest against the cluster.
+pub(super) async fn plan<'a>(
+    inspected: &'a Inspected,
+    desired: Option<&(String, Manifest)>,
+    file: &Path,
+) -> Result<Update<'a>, CommandError> {
+    let documents = desired.map(|desired| documents(desired, file)).transpose()?;
+    Update::plan(inspected, documents, file, &exit::note).await.map_err(|error| match error {
+        UpdateError::Spec(problems) => {
+            manifest::refused(desired.map_or("", |(text, _)| text), file, &problems)
+        }
+        UpdateError::Hosts(error) => error.into(),
+    })
+}
+
+/// Shows what the manifest changes and, unless this is a dry run, installs the agents and applies it. Returns the
+/// deadline of the command's waits.
 pub(super) async fn update(
     inspected: &Inspected,
     desired: Option<&(String, Manifest)>,
     file: &Path,
     args: &UpArgs,
-) -> Result<(), CommandError> {
-    let documents = desired.map(|desired| documents(desired, file)).transpose()?;
-    let update =
-        Update::plan(inspected, documents, file, &exit::note).await.map_err(|error| match error {
-            UpdateError::Spec(problems) => {
-                manifest::refused(desired.map_or("", |(text, _)| text), file, &problems)
-            }
-            UpdateError::Hosts(error) => error.into(),
-        })?;
+) -> Result<Deadline, CommandError> {
+    let mut update = plan(inspected, desired, file).await?;
     if let Some((_, Manifest { name, .. })) = desired {
         let changes = update.changes();
         manifest::show_changes(name, &changes)?;
@@ -56,6 +67,20 @@ pub(super) async fn update(
         let skip_prompt = risks.is_empty() || args.yes || args.dry_run || !stdin().is_terminal();
         confirm(&format!("{} {}", file.display(), risks.join(" and ")), skip_prompt)?;
     }
-    let binaries = binaries(&inspected.installation.admin, &args.etcd).await?;
-    Ok(if args.dry_run { update.preview(&binaries).await } else { update.apply(&binaries).await }?)
+
+    let admin = &inspected.installation.admin;
+    let binaries = binaries(admin, &args.etcd).await?;
+    if args.dry_run {
+        update.preview(&binaries).await?;
+        return Ok(Deadline::after(args.timeout));
+    }
+
+    let awaits_election = update.begin(&binaries).await?;
+    let deadline = Deadline::after(args.timeout);
+    if awaits_election {
+        Box::pin(until_observed(admin, args.timeout, async |survey| survey.engine.is_ok())).await?;
+    }
+
+    update.finish().await?;
+    Ok(deadline)
 }

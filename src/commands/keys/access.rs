@@ -17,7 +17,7 @@ use quorate_hosts::{
     process::{binaries::Binaries, work_dir::WorkDir},
     restorer,
 };
-use quorate_plan::{Policy, maintenance::quota};
+use quorate_plan::{Policy, configuration::options_in_effect, maintenance::quota};
 
 use super::stored::{Messages, Query, ScratchEtcd, messages};
 use crate::commands::exit::CommandError;
@@ -109,7 +109,7 @@ impl<C: ClusterAccess> KeyAccess for Direct<'_, C> {
             owner: record.name,
             may_share_store: record.spec.backup.is_some(),
             policy: record.spec.backup,
-            quota: quota(&world.desired.options),
+            quota: quota(&options_in_effect(&world)),
             clients: endpoints
                 .map(|endpoint| patient(MemberClient::new(endpoint.clone(), http.clone(), None)))
                 .collect(),

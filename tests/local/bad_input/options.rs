@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use quorate_plan::version::Minor;
 use quorate_test::{
-    etcd::{WRONG_OPTIONS, binary, wait_until},
+    etcd::{Cluster, WRONG_OPTIONS, binary, wait_until},
     load::{Load, RATE},
     up::Up,
 };
 use rustix::process::Signal;
 
 use super::{member_processes, wait_for};
+use crate::join::{refused, urls};
 
 const ETCD_ERROR: &str = "flag provided but not defined: -no-such-flag";
 
@@ -21,16 +22,13 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     let good = format!("{{size: 3, version: {version}}}");
     let bad = format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{no-such-flag: 'yes'}}}}}}");
 
-    // A cluster that cannot form keeps its members instead of being recreated repeatedly.
     up.write_manifest(&bad);
-    up.run();
-    let forming = wait_for(&up, "Degraded", "True", &[ETCD_ERROR]);
-    let names: Vec<_> = forming.members.iter().map(|member| member.name.clone()).collect();
-    std::thread::sleep(Duration::from_secs(5));
-    wait_for(&up, "Ready", "False", &[]);
+    refused(&up, ETCD_ERROR);
+    assert!(member_processes(&up).is_empty());
+
     up.write_manifest(&good);
+    up.run();
     up.wait_ready(3);
-    assert_eq!(up.names(), names, "the members that could not start formed the cluster");
 
     // A flag of another etcd version is reported before any member is restarted.
     up.write_manifest(&format!(
@@ -39,6 +37,17 @@ fn an_unknown_flag_is_reported_with_etcds_error_and_fixed_by_an_edit() {
     wait_for(&up, "SpecApplied", "False", &["etcd 3.6 does not support --enable-v2", "remove it"]);
     up.write_manifest(&good);
     up.wait_ready(3);
+}
+
+#[test]
+fn an_unknown_flag_starts_no_migration() {
+    let old = Cluster::start(&binary(Minor::V3_6), 1, &[]);
+    let up = Up::prepare(&old.binary, 3);
+    let join = format!("bootstrap: {{join: {{endpoints: {:?}}}}}", urls(&old));
+    up.write_spec(&format!("{{size: 3, {join}, etcd: {{extraArgs: {{no-such-flag: x}}}}}}"));
+
+    refused(&up, ETCD_ERROR);
+    assert!(member_processes(&up).is_empty());
 }
 
 fn wrong_options_stop_no_member(minor: Minor) {

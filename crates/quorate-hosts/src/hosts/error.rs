@@ -39,7 +39,7 @@ impl From<JoinError> for HostsError {
 impl From<TrialError> for HostsError {
     fn from(error: TrialError) -> Self {
         match error {
-            TrialError::Rejected(cause) => Self::Refused(cause),
+            TrialError::Rejected(cause) | TrialError::NoRoom(cause) => Self::Refused(cause),
             TrialError::Unknown(cause) => Self::Failed(cause),
         }
     }

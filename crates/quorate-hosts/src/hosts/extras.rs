@@ -105,6 +105,7 @@ impl StoredState {
             file: self.cluster.clone(),
             added: self.extras.added.clone(),
             lineage: self.extras.lineage,
+            configurations: self.extras.configurations.clone(),
         }
     }
 

@@ -10,6 +10,7 @@ use quorate_plan::{
     Process, Resources, Side, Sides, Snapshot, SnapshotState,
     backups::Backups,
     certificates::{Leaf, Source},
+    configuration,
     hosts::{Host, zone_warning},
     status::OptionalPart,
     transport::AuthorityId,
@@ -68,6 +69,7 @@ pub(super) fn observed(
         generation: Some(stored_state.cluster.generation),
         platform: PlatformKind::Hosts,
         record: stored_state.cluster.record.clone(),
+        configurations: stored_state.extras.configurations.clone(),
         user_cas: user_cas(stored_state, &desired),
         desired,
         incarnations: Vec::new(),
@@ -92,10 +94,12 @@ pub(super) fn observed(
         let mut instance = incarnation(stored_state, member, host, response, state.trouble.clone(), now);
         let mut endpoint = stored_state.site(&host.spec).endpoint(&instance.transport);
         if let Some(peer_url) = &member.by_hand {
-            // A manually started member cannot be reconfigured, so its options are treated as matching the
-            // spec.
-            (instance.options, instance.server_only) =
-                (seen.desired.options.clone(), seen.desired.server_only);
+            // The options of a manually started member can be neither read nor changed.
+            let assumed =
+                configuration::assumed(&seen.desired, &seen.configurations, instance.transport.clone());
+            instance.options = assumed.options;
+            instance.server_only = seen.desired.server_only;
+            instance.has_unknown_template = true;
             instance.peer_url.clone_from(peer_url);
             instance.misplaced = Some("it was started manually".into());
             instance.keeps_address = true;

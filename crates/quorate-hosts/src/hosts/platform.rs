@@ -19,11 +19,11 @@ use quorate_etcd::OperatorCredentials;
 use quorate_pki::Password;
 use quorate_pki::{Authorities, Entries};
 use quorate_plan::{
-    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, Transport, TrialError,
-    World,
+    Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, Side, Step, TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Recording, StoreCheck},
+    configuration::{ConfigurationRecord, MemberConfig},
     hosts::{self, Host},
     join::Join,
     status::{MAX_AGE, OptionalPart, Status, unobserved, with_age},
@@ -41,7 +41,7 @@ use super::{
     observe,
     own_ca::NewCas,
     protocol::{Order, Request, Trial},
-    stored_state::{AgentId, MemberEntry, Replica, Stamp, StoredState},
+    stored_state::{AgentId, MemberEntry, Replica, StoredState},
 };
 use crate::process::tls::UserFiles;
 
@@ -49,13 +49,15 @@ use crate::process::tls::UserFiles;
 /// own address. Otherwise no command could reach it to set the host's new address.
 const MAX_UNREACHABLE_OBSERVATIONS: u32 = 3;
 
-/// The platform of a multi-host cluster. It lives as long as this agent leads.
+/// The platform of a multi-host cluster. It lives as long as this agent leads, or for one repair without a leader.
 #[derive(Debug)]
 pub(super) struct HostsPlatform {
     own_id: AgentId,
     agents: Rc<Agents>,
-    /// `None` until the cluster has formed.
+    /// `None` until the cluster has formed, and without a leader.
     pub elected: Option<(Election, Lease)>,
+    /// Whether the cluster has formed but this agent is not elected, so that it can commit nothing.
+    is_leaderless: bool,
     /// Separate from the agent's own copy, which a later leader overwrites. Orders that carried that copy
     /// would pass the fencing check.
     replica: RefCell<Rc<Replica>>,
@@ -91,6 +93,7 @@ impl HostsPlatform {
         Self {
             own_id,
             agents,
+            is_leaderless: elected.is_none() && replica.register.cluster.record.cluster_id.is_some(),
             elected,
             replica: RefCell::new(Rc::new(replica)),
             writing: tokio::sync::Mutex::default(),
@@ -132,42 +135,6 @@ impl HostsPlatform {
         !self.fenced.get()
             && self.unreachable_count.get() < MAX_UNREACHABLE_OBSERVATIONS
             && self.elected.as_ref().is_none_or(|(_, lease)| lease.is_valid())
-    }
-
-    /// Takes over with the newest cluster state found in etcd or on any host. etcd alone is not enough: a
-    /// client may have deleted the key, and a restored backup contains an old value. After the next order,
-    /// the hosts reject the previous leader.
-    pub async fn take_over(&self) -> Result<()> {
-        let mut replica = Replica::clone(&self.replica());
-        let epoch = replica.register.stamp.life;
-        if let Some((election, _)) = &self.elected
-            && let Some(stored) =
-                election.read().await?.and_then(|value| self.agents.authority.verify(&value))
-        {
-            // With equal stamps etcd wins, because the hosts' copy may be an edit that was made without a leader.
-            if stored.cluster.uid == replica.register.cluster.uid {
-                replica = Replica::from(stored).merged(replica);
-            }
-        }
-        let mut replica = self.agents.newest(replica).await;
-        if !replica.has_current_password() {
-            return Err(HostsError::Failed("no reachable agent has the current admin password".into()));
-        }
-        let (term, raft_term) =
-            self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
-        let known = replica.register.stamp;
-        let mut stamp = Stamp { life: epoch, term, raft_term, ..known };
-        if let Some((election, lease)) = self.elected.as_ref().filter(|_| term <= known.term) {
-            // If this agent still holds the leader key, the known term cannot be that of a later leader.
-            election.confirm(lease).await?;
-            stamp = stamp.after(known);
-        }
-        if stamp.is_fenced_by(known) {
-            return Err(HostsError::NotLeading);
-        }
-        replica.register.stamp = stamp;
-        self.replica.replace(Rc::new(replica));
-        self.change(|_| Ok(())).await
     }
 
     pub async fn request_change(&self, change: ChangeRequest) -> Result<StoredState> {
@@ -289,11 +256,17 @@ impl Platform for &HostsPlatform {
     /// host that is down.
     async fn observe(&self) -> Result<Observed> {
         let replica = self.replica();
-        let reports = self.agents.order_all(&replica, Order::Follow).await;
+        let reports = if self.is_leaderless {
+            self.agents.reports(&replica.register).await
+        } else {
+            self.agents.order_all(&replica, Order::Follow).await
+        };
         if reports.iter().any(|response| matches!(response, Err(CallError::Failed(HostsError::NotLeading)))) {
             self.fenced.set(true);
             return Err(HostsError::NotLeading);
         }
+        Box::pin(self.commit_edits(&replica.register, &reports)).await?;
+
         let reached = replica
             .register
             .hosts
@@ -340,7 +313,7 @@ impl Platform for &HostsPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        template: &MemberTemplate,
+        template: &MemberConfig,
         _: Option<&Admission>,
     ) -> Result<()> {
         let hosts = self.seen.borrow().0.clone();
@@ -351,7 +324,7 @@ impl Platform for &HostsPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        template: &MemberTemplate,
+        template: &MemberConfig,
         predecessor: &Incarnation,
     ) -> Result<()> {
         let hosts = hosts::vacating(&self.seen.borrow().0, &predecessor.node);
@@ -359,7 +332,7 @@ impl Platform for &HostsPlatform {
     }
 
     /// Always fails, because this platform never observes volumes of a previous cluster.
-    async fn adopt(&self, name: &MemberName, _: bool, _: &Transport) -> Result<()> {
+    async fn adopt(&self, name: &MemberName, _: bool, _: &MemberConfig) -> Result<()> {
         Err(HostsError::NotFound(format!("volume {name} does not exist")))
     }
 
@@ -379,10 +352,14 @@ impl Platform for &HostsPlatform {
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> std::result::Result<(), TrialError> {
         let is_manual = |entry: &MemberEntry| entry.name == member.name && entry.by_hand.is_some();
-        let trial = match change.clone() {
-            Change::Restart(_) if self.replica().register.members.iter().any(is_manual) => return Ok(()),
-            Change::Restart(template) => Trial::Restart(member.name.clone(), template),
-            Change::Replace(template) => Trial::Successor(
+        let (Change::Restart(config) | Change::Replace(config)) = change;
+        let template = MemberTemplate::clone(config);
+        let trial = match change {
+            Change::Restart(_) if self.replica().register.members.iter().any(is_manual) => {
+                Trial::Successor(template, 0)
+            }
+            Change::Restart(_) => Trial::Restart(member.name.clone(), template),
+            Change::Replace(_) => Trial::Successor(
                 template,
                 member.report.as_ref().map_or(0, |report| report.db_size.unsigned_abs()),
             ),
@@ -396,7 +373,9 @@ impl Platform for &HostsPlatform {
         self.change_member(name, |member| member.restart = false).await
     }
 
-    async fn recreate(&self, name: &MemberName, template: &MemberTemplate) -> Result<()> {
+    async fn recreate(&self, name: &MemberName, config: &MemberConfig) -> Result<()> {
+        let template = MemberTemplate::clone(config);
+
         // The member stays drained until it serves with the new template. This is recorded first, because a
         // rolling update uses it to identify the member that it changed.
         self.change_member(name, |member| _ = member.draining.get_or_insert_with(Timestamp::now)).await?;
@@ -450,6 +429,14 @@ impl Platform for &HostsPlatform {
         self.change(|Replica { register: state, .. }| {
             state.cluster.record.cluster_id = Some(cluster_id);
             state.members.iter_mut().for_each(|member| member.started = true);
+            Ok(())
+        })
+        .await
+    }
+
+    async fn record_configurations(&self, configurations: &ConfigurationRecord) -> Result<()> {
+        self.change(|replica| {
+            replica.register.extras.configurations.clone_from(configurations);
             Ok(())
         })
         .await

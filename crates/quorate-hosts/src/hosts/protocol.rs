@@ -65,6 +65,9 @@ pub(super) enum Request {
     Down(bool),
     /// Deletes all data and leaves the cluster.
     Wipe,
+    /// Tries a new member, and waits for the result. Only an agent that reports [`Report::tracks_configurations`] knows
+    /// this request.
+    TryFirstMember(Box<MemberTemplate>),
     /// Creates the snapshot for [`Self::Seed`] from the member's data directory. Returns the revision.
     Salvage(MemberName),
     /// Creates the data of a seed member from the snapshot. Returns a description of the restored data.
@@ -143,8 +146,8 @@ impl Request {
             | Self::ReplaceCas(_)
             | Self::Down(_)
             | Self::Wipe => Duration::from_secs(30),
-            // These copy the whole database. TCP detects a host that fails in the meantime.
-            Self::Salvage(_) | Self::Seed(_) => Duration::from_secs(3600),
+            // These copy the whole database, or wait for etcd to start. TCP detects a host that fails in the meantime.
+            Self::Salvage(_) | Self::Seed(_) | Self::TryFirstMember(_) => Duration::from_secs(3600),
         }
     }
 }
@@ -194,6 +197,12 @@ pub(super) struct Report {
     /// Whether the agent knows [`Order::Try`], and respects the name constraints of a CA.
     #[serde(default)]
     pub runs_trials: bool,
+    /// Whether the agent knows [`Request::TryFirstMember`], and takes edits and repairs members without a leader.
+    #[serde(default)]
+    pub tracks_configurations: bool,
+    /// The generation of the agent's spec, if no leader has committed that spec.
+    #[serde(default)]
+    pub uncommitted_generation: Option<i64>,
     /// Whether `quorate down` keeps the member stopped.
     #[serde(default)]
     pub is_down: bool,

@@ -1,6 +1,8 @@
 //! The stored state: everything that is recorded about a multi-host cluster, and the rules
 //! for choosing between two copies.
 
+mod uncommitted;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -16,11 +18,13 @@ use quorate_pki::{Authorities, Entries, Password};
 use quorate_plan::{
     Admission, MemberName, MemberTemplate, Policy, Side, Sides,
     auth::UserState,
+    configuration::ConfigurationRecord,
     join::JoinRequest,
     transport::{AuthorityId, Listen},
 };
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::uncommitted::Uncommitted;
 use super::error::{HostsError, Result};
 use crate::process::{
     Names,
@@ -153,6 +157,11 @@ pub(crate) struct Extras {
     /// The added fields that were accepted with the spec.
     #[serde(skip_serializing_if = "added::is_default")]
     pub added: added::Manifest,
+    /// The known-good configuration, and what is known about the candidate. An agent up to a7114d8 drops this field.
+    #[serde(skip_serializing_if = "added::is_default")]
+    pub configurations: ConfigurationRecord,
+    #[serde(skip_serializing_if = "added::is_default")]
+    pub(super) uncommitted: Uncommitted,
 }
 
 /// A request to replace the peer or client CAs. The CAs that exist show how far it has come.
@@ -401,8 +410,8 @@ impl Replica {
         })
     }
 
-    /// Returns the newer of two copies, completed with any keys that only the older copy has. Ignores `other`
-    /// if it belongs to another cluster.
+    /// Returns the newer of two copies, completed with any keys and uncommitted changes that only the older copy has.
+    /// Ignores `other` if it belongs to another cluster.
     pub(super) fn merged(self, other: Self) -> Self {
         if other.register.cluster.uid != self.register.cluster.uid {
             return self;
@@ -417,6 +426,7 @@ impl Replica {
             newer.keys.get_mut(side).extend(desired.map(|(name, key)| (name.clone(), key.clone())));
         }
         newer.merge_passwords(&older, same);
+        newer.register.merge_uncommitted(&older.register);
         newer
     }
 

@@ -21,6 +21,7 @@ use crate::process::state::{RecordFile, Restore, StoredRecord};
 
 mod passwords;
 mod requests;
+mod uncommitted;
 
 fn host(spec: &str, agent: &str) -> HostEntry {
     HostEntry { spec: spec.parse().unwrap(), agent: AgentId(agent.into()), leaving: false }
@@ -190,6 +191,8 @@ fn unreachable_members_are_not_lost_and_timestamps_use_the_local_clock() {
                     integrity: None,
                     certificate_faults: Default::default(),
                     runs_trials: false,
+                    tracks_configurations: false,
+                    uncommitted_generation: None,
                     is_down: false,
                     instance: None,
                     store_id: None,

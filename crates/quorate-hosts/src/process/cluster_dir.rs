@@ -78,6 +78,11 @@ impl ClusterDir {
         self.root.join("backups.attempts")
     }
 
+    /// Returns the work directory for the trial of a first member.
+    pub(crate) fn trying(&self) -> PathBuf {
+        self.root.join(".trial")
+    }
+
     /// Returns the work directory for verifying a backup.
     pub fn verifying(&self) -> PathBuf {
         self.root.join(".verify")

@@ -64,18 +64,7 @@ impl Members {
     ) -> Result<(), ProcessError> {
         let member_dir = self.dir.member(name);
         let fresh = self.dir.members().join(format!(".{name}.new"));
-        let file = MemberFile {
-            name: name.clone(),
-            version: template.version,
-            created: Timestamp::now(),
-            ports,
-            options: template.options.clone(),
-            transport: template.transport.clone(),
-            admission: None,
-            started: false,
-            draining: None,
-            returned: None,
-        };
+        let file = new_member_file(name, ports, template);
         fs::create_dir_all(&fresh).map_err(|error| FileError::io("creating", &fresh, error))?;
         files::write_yaml(&fresh.join("member.yaml"), &file)?;
         Ok(files::rename(&fresh, member_dir.root())?)
@@ -262,6 +251,22 @@ impl Members {
         process.signal(Signal::KILL).map_err(failed)?;
         within(STOP_TIMEOUT, || !process.is_alive()).await;
         Ok(())
+    }
+}
+
+/// Returns the record of a member that is only reserved.
+pub(super) fn new_member_file(name: &MemberName, ports: Ports, template: &MemberTemplate) -> MemberFile {
+    MemberFile {
+        name: name.clone(),
+        version: template.version,
+        created: Timestamp::now(),
+        ports,
+        options: template.options.clone(),
+        transport: template.transport.clone(),
+        admission: None,
+        started: false,
+        draining: None,
+        returned: None,
     }
 }
 

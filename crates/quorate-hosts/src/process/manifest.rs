@@ -27,7 +27,7 @@ use super::{
 };
 
 /// The result of checking the manifest against the last accepted spec.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Accepted {
     /// The reasons why the manifest was rejected, or why the passwords of some users were.
     pub(super) problems: Vec<String>,
@@ -187,7 +187,7 @@ fn check_manifest(text: &str, record: &StoredRecord, cache: &ParseCache) -> Resu
         (spec != record.spec || manifest.users != record.users || *added != record.added).then(|| {
             let (users, generation) = (manifest.users.clone(), record.generation + 1);
             let file = RecordFile { spec, users, generation, ..record.file.clone() };
-            StoredRecord { file, added: added.clone(), lineage: record.lineage }
+            StoredRecord { file, added: added.clone(), ..record.clone() }
         });
     let problems = unreadable.iter().map(|reason| format!("cluster.yaml: {reason}")).collect();
     Ok(Accepted { problems, renewed, logins: Some(logins), stops_backups: None })

@@ -86,10 +86,20 @@ impl Members {
                 ProcessError::NotStarted { why: reason, .. } => reason.clone(),
                 other => other.to_string(),
             };
-            self.process_states.lock().entry(name.clone()).or_default().blocked =
-                Some((reason, Timestamp::now()));
+
+            let now = Timestamp::now();
+            let mut process_states = self.process_states.lock();
+            let state = process_states.entry(name.clone()).or_default();
+            if state.blocked.replace((reason, now)).is_none() {
+                state.blocked_since = Some(now);
+            }
         }
         result
+    }
+
+    /// Returns since when the starts of a blocked member have failed.
+    pub(crate) fn blocked_since(&self, name: &MemberName) -> Option<Timestamp> {
+        self.process_states.lock().get(name)?.blocked_since
     }
 
     /// Applies a new template. The process is stopped first, so a crash in between leaves a stopped member

@@ -17,6 +17,7 @@ mod child;
 pub mod cluster_dir;
 mod error;
 mod failures;
+pub mod first_member;
 pub mod handover;
 #[expect(
     clippy::disallowed_methods,
@@ -72,13 +73,14 @@ use quorate_engine::{Observed, Platform};
 use quorate_pki::{Authorities, Password};
 use quorate_plan::{
     Admission, Change, ClusterId, Incarnation, MemberName, MemberTemplate, PlatformKind, Policy, Record,
-    Side, Step, Transport, TrialError, World,
+    Side, Step, TrialError, World,
     auth::AuthStore,
     backlog::Backlog,
     backups::{Backups, Recording, StoreCheck},
+    configuration::{self, ConfigurationRecord, MemberConfig},
     join::Join,
     status::{OptionalPart, Status},
-    transport::{AuthorityId, Listen},
+    transport::{AuthorityId, Listen, Transport},
     version::Minor,
 };
 use quorate_util::files::{FileError, read_yaml, write_yaml};
@@ -151,13 +153,34 @@ impl ProcessPlatform {
         Ok(write_yaml(&self.dir.record(), &file)?)
     }
 
+    fn create_member(
+        &self,
+        name: &MemberName,
+        serial: u64,
+        template: &MemberTemplate,
+    ) -> Result<(), ProcessError> {
+        // The members share a disk, so a new member that fills it would crash the others.
+        let others = observe::readable_members(&self.dir)?;
+        if let Some(bytes) = others.iter().filter_map(|(dir, _)| preparation::database_size(dir)).min() {
+            self.members.prepare_new(template, bytes)?;
+        }
+        let ports = self.members.choose_ports(self.first_port, serial, template)?;
+        // Write the record first. A crash in between then wastes a name instead of allocating it twice.
+        self.edit_record(|record| {
+            record.serial = record.serial.max(serial);
+            record.newest = ports.urls(Side::Peer, Listen::Both);
+        })?;
+        self.members.create_member_dir(name, ports, template)
+    }
+
     fn observe_with(&self, record: StoredRecord, accepted: Accepted) -> Result<Observed, ProcessError> {
         let Accepted { mut problems, stops_backups, .. } = accepted;
         problems.extend(applied::added_not_applied(&record.added.spec, "in local mode"));
-        let record = record.file;
+        let StoredRecord { file: record, configurations, .. } = record;
         self.stops_backups.store(stops_backups.is_some(), Ordering::Relaxed);
         let desired = manifest::desired(&self.dir, &record, &self.members.binaries.lock(), problems)?;
-        let (incarnations, endpoints) = self.members.observe_members(&desired, Timestamp::now())?;
+        let assumed = configuration::assumed(&desired, &configurations, Transport::default());
+        let (incarnations, endpoints) = self.members.observe_members(&assumed, Timestamp::now())?;
         let certificates = self.members.observe_certificates()?;
         let BackupsFile { newest, failure, .. } = BackupsFile::read(&self.dir);
         let failure = stops_backups.or_else(|| applied::unusable_schedule(&record.spec)).or(failure);
@@ -171,6 +194,7 @@ impl ProcessPlatform {
             generation: Some(record.generation),
             desired,
             record: record.record,
+            configurations,
             incarnations,
             certificates,
             credentials: self.members.credentials()?,
@@ -264,25 +288,14 @@ impl Platform for ProcessPlatform {
         &self,
         name: &MemberName,
         serial: u64,
-        template: &MemberTemplate,
+        template: &MemberConfig,
         _reported_immediately: Option<&Admission>,
     ) -> Result<(), ProcessError> {
-        // The members share a disk, so a new member that fills it would crash the others.
-        let others = observe::readable_members(&self.dir)?;
-        if let Some(bytes) = others.iter().filter_map(|(dir, _)| preparation::database_size(dir)).min() {
-            self.members.prepare_new(template, bytes)?;
-        }
-        let ports = self.members.choose_ports(self.first_port, serial, template)?;
-        // Write the record first. A crash in between then wastes a name instead of allocating it twice.
-        self.edit_record(|record| {
-            record.serial = record.serial.max(serial);
-            record.newest = ports.urls(Side::Peer, Listen::Both);
-        })?;
-        self.members.create_member_dir(name, ports, template)
+        self.create_member(name, serial, template)
     }
 
     /// Always fails. Every member in the directory belongs to its cluster, so there are no orphans to adopt.
-    async fn adopt(&self, name: &MemberName, _: bool, _: &Transport) -> Result<(), ProcessError> {
+    async fn adopt(&self, name: &MemberName, _: bool, _: &MemberConfig) -> Result<(), ProcessError> {
         Err(ProcessError::NoSuchMember(name.clone()))
     }
 
@@ -295,18 +308,24 @@ impl Platform for ProcessPlatform {
     }
 
     async fn prepare(&self, member: &Incarnation, change: &Change) -> Result<(), TrialError> {
-        if let Change::Replace(_) = change {
-            // The successor is entered in the cluster record.
-            preparation::check_permission(self.dir.root()).map_err(preparation::rejected)?;
+        match change {
+            Change::Restart(config) => self.members.try_restart(&member.name, config, None).await,
+            Change::Replace(config) => {
+                // The successor is entered in the cluster record.
+                preparation::check_permission(self.dir.root()).map_err(preparation::rejected)?;
+
+                let dir = self.dir.member(&member.name);
+                let bytes = preparation::database_size(&dir).unwrap_or_default();
+                self.members.try_successor(config, bytes, dir.root()).await
+            }
         }
-        self.members.prepare(&member.name, change, None).await
     }
 
     async fn stop(&self, name: &MemberName) -> Result<(), ProcessError> {
         self.members.stop_process(name).await
     }
 
-    async fn recreate(&self, name: &MemberName, template: &MemberTemplate) -> Result<(), ProcessError> {
+    async fn recreate(&self, name: &MemberName, template: &MemberConfig) -> Result<(), ProcessError> {
         self.members.recreate(name, template).await
     }
 
@@ -357,6 +376,11 @@ impl Platform for ProcessPlatform {
 
     async fn record_formed(&self, cluster_id: ClusterId) -> Result<(), ProcessError> {
         self.edit_record(|record| record.cluster_id = Some(cluster_id))
+    }
+
+    async fn record_configurations(&self, configurations: &ConfigurationRecord) -> Result<(), ProcessError> {
+        let record = StoredRecord { configurations: configurations.clone(), ..self.record_file()? };
+        Ok(write_yaml(&self.dir.record(), &record)?)
     }
 
     async fn record_join(&self, join: &Join) -> Result<(), ProcessError> {

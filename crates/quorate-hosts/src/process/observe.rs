@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use quorate_etcd::Endpoint;
 use quorate_member::data::contents;
 use quorate_plan::{
-    Blocker, Contents, Data, Desired, Draining, Incarnation, MemberName, Process, Resources, Side, Stall,
-    Transport,
+    Blocker, Contents, Data, Draining, Incarnation, MemberName, MemberTemplate, Process, Resources, Side,
+    Stall,
 };
 use quorate_util::{
     files::{self, FileError},
@@ -72,9 +72,10 @@ pub(super) fn require_a_readable_member(dir: &ClusterDir) -> Result<(), FileErro
 }
 
 impl Members {
+    /// `assumed` is the template of a member whose own is unreadable.
     pub(super) fn observe_members(
         &self,
-        desired: &Desired,
+        assumed: &MemberTemplate,
         now: Timestamp,
     ) -> Result<(Vec<Incarnation>, BTreeMap<MemberName, Endpoint>), ProcessError> {
         let mut incarnations = Vec::new();
@@ -86,7 +87,7 @@ impl Members {
                 // Neither a record nor data: the member is being deleted manually, or has been.
                 Ok(None) if !member_dir.data_present() => continue,
                 unreadable => {
-                    incarnations.push(unknown(&member_dir, name, desired, unreadable.err(), now));
+                    incarnations.push(unknown(&member_dir, name, assumed.clone(), unreadable.err(), now));
                     continue;
                 }
             };
@@ -202,7 +203,7 @@ pub(super) fn running(name: &MemberName, member_dir: &MemberDir) -> Result<Optio
 fn unknown(
     member_dir: &MemberDir,
     name: MemberName,
-    desired: &Desired,
+    template: MemberTemplate,
     error: Option<FileError>,
     now: Timestamp,
 ) -> Incarnation {
@@ -219,9 +220,8 @@ fn unknown(
     let reason = format!("{problem}, or replace the member with `quorate replace {name}`");
     let process = Process::Blocked { why: reason, at: now };
     let data = Data { started: false, contents: contents(&member_dir.data()) };
-    // The template is unknown. Assume that it matches the spec, so that no difference is reported.
-    let template = desired.template(Transport::default());
     Incarnation {
+        has_unknown_template: true,
         blocker: Some(Blocker::Manual),
         replace_requested: requests::replace_requested(member_dir),
         ..Incarnation::new(name, template, Timestamp::UNIX_EPOCH, process, data)

@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path};
 
 use quorate_member::data;
-use quorate_plan::{Change, MemberName, MemberTemplate, TrialError};
+use quorate_plan::{Admission, MemberName, MemberTemplate, Sides, TrialError};
 use quorate_util::files::{self, FileError};
 #[cfg(target_os = "linux")]
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -11,11 +11,13 @@ use rustix::{
     fs::{Access, access, statvfs},
     io::Errno,
 };
+use tokio::process::Command;
 
 use super::{
     Members, ProcessError,
     cluster_dir::{ClusterDir, MemberDir},
-    network::Site,
+    launch::new_member_file,
+    network::{Network, Site},
     observe::member_names,
     ports,
     state::{MemberFile, Ports},
@@ -30,42 +32,72 @@ pub(crate) fn room_for(database_bytes: u64) -> u64 {
 }
 
 impl Members {
-    /// Tries a change of a running member, without disturbing that member. `site` is where the member will listen, if
-    /// that can change.
-    pub(crate) async fn prepare(
+    /// Tries a restart of a member, without disturbing that member. `site` is where the member will listen, if that
+    /// can change.
+    pub(crate) async fn try_restart(
         &self,
         name: &MemberName,
-        change: &Change,
+        template: &MemberTemplate,
         site: Option<Site>,
     ) -> Result<(), TrialError> {
-        let (dir, next, site) = self.check_change(name, change, site).map_err(rejected)?;
-        self.try_start(&dir, &next, &site).await
+        let command = self.check_restart(name, template, site).map_err(rejected)?;
+        Box::pin(self.trials.run(&command, Some(self.dir.member(name).root()))).await
     }
 
-    /// Runs the checks that need no etcd process, and returns the member as it would start.
-    fn check_change(
+    /// Tries a new member that receives a database of this size. The trial runs in `working_dir`.
+    pub(crate) async fn try_successor(
+        &self,
+        template: &MemberTemplate,
+        bytes: u64,
+        working_dir: &Path,
+    ) -> Result<(), TrialError> {
+        self.prepare_new(template, bytes).map_err(rejected)?;
+
+        let command = self.trial_command(template, working_dir)?;
+        Box::pin(self.trials.run(&command, Some(working_dir))).await
+    }
+
+    /// Returns the command of a member that does not exist. A trial replaces its name, ports, files and peers.
+    pub(super) fn trial_command(
+        &self,
+        template: &MemberTemplate,
+        working_dir: &Path,
+    ) -> Result<Command, TrialError> {
+        let name = MemberName("trial".into());
+        let ports = Ports { address: None, client: 0, peer: 0, metrics: 0, secured: Sides::default() };
+        let file =
+            MemberFile { admission: Some(Admission::over_data()), ..new_member_file(&name, ports, template) };
+        let site = Site { ports, network: Network::default() };
+
+        let mut command =
+            self.start_command(&self.dir.member(&name), &file, &site, true).map_err(|error| match error {
+                ProcessError::NotStarted { why, .. } => rejected(why),
+                error => rejected(error),
+            })?;
+        command.current_dir(working_dir);
+        Ok(command)
+    }
+
+    /// Runs the checks that need no etcd process, and returns the command with which the member would start.
+    fn check_restart(
         &self,
         name: &MemberName,
-        change: &Change,
+        template: &MemberTemplate,
         site: Option<Site>,
-    ) -> Result<(MemberDir, MemberFile, Site), ProcessError> {
+    ) -> Result<Command, ProcessError> {
         let (dir, current) = self.member(name)?;
-        let (Change::Restart(template) | Change::Replace(template)) = change;
         let MemberTemplate { version, options, transport } = template.clone();
         let current_site = Site::of(&dir, &current)?;
         let own_sockets = current_site.sockets(&current.transport);
         let site = site.unwrap_or(current_site);
         let site = Site { ports: Ports { address: site.ports.address, ..current.ports }, ..site };
         let next = MemberFile { version, options, transport, ports: site.ports, ..current };
-        if let Change::Replace(_) = change {
-            self.prepare_new(template, database_size(&dir).unwrap_or_default())?;
-        } else {
-            check_files(&dir)?;
-            ports::check(&site, &next.transport, &own_sockets)
-                .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
-            self.try_certificates(&dir, &next, &site.network)?;
-        }
-        Ok((dir, next, site))
+
+        check_files(&dir)?;
+        ports::check(&site, &next.transport, &own_sockets)
+            .map_err(|why| ProcessError::NotStarted { name: name.clone(), why })?;
+        self.try_certificates(&dir, &next, &site.network)?;
+        self.start_command(&dir, &next, &site, true)
     }
 
     /// Checks that a new member can be created, and can receive a database of this size.
@@ -86,11 +118,6 @@ impl Members {
             return Err(failed(io::Error::new(io::ErrorKind::StorageFull, cause)).into());
         }
         Ok(())
-    }
-
-    async fn try_start(&self, dir: &MemberDir, file: &MemberFile, site: &Site) -> Result<(), TrialError> {
-        let command = self.start_command(dir, file, site, true).map_err(rejected)?;
-        Box::pin(self.trials.run(&command, Some(dir.root()))).await
     }
 }
 
@@ -156,7 +183,8 @@ pub(super) async fn check_restore(current: &Members, prepared: &Path) -> Result<
         check_files(&member_dir)?;
         if starts {
             let site = Site::of(&member_dir, &file)?;
-            let tried = current.try_start(&member_dir, &file, &site).await;
+            let command = current.start_command(&member_dir, &file, &site, true)?;
+            let tried = Box::pin(current.trials.run_to_end(&command, Some(member_dir.root()))).await;
             tried.map_err(|error| ProcessError::NotStarted { name, why: error.to_string() })?;
             current.try_certificates(&member_dir, &file, &site.network)?;
         }

@@ -62,6 +62,8 @@ pub(super) struct ProcessState {
     pub(super) skips_check: bool,
     /// Why and when the last start failed.
     pub(super) blocked: Option<(String, Timestamp)>,
+    /// When the first of the consecutive failed starts was attempted.
+    pub(super) blocked_since: Option<Timestamp>,
 }
 
 impl ProcessState {

@@ -21,10 +21,10 @@ use quorate_backup::{
     raft_index,
     timeline::{Lineage, Provenance},
 };
-use quorate_engine::{Clients, Engine, StepError, observe_world};
+use quorate_engine::{Clients, Engine, Platform, StepError, observe_world};
 use quorate_pki::Password;
 use quorate_plan::{
-    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, World, server_only,
+    Admission, ClusterState, MemberName, Peer, Policy, Record, Side, Step, TrialError, World, server_only,
     transport::Listen,
 };
 use quorate_util::files::{self, FileError};
@@ -33,7 +33,8 @@ use super::{
     Members, ProcessError, ProcessPlatform,
     binaries::Binaries,
     cluster_dir::ClusterDir,
-    manifest::{added_fields, desired},
+    first_member::{self, Choice},
+    manifest::{Accepted, added_fields, desired},
     observe::readable_members,
     ports,
     state::{MemberFile, RecordFile, Restore, StoredRecord},
@@ -85,6 +86,36 @@ pub enum LoadError {
 pub async fn load(
     dir: &ClusterDir,
     record: &RecordFile,
+    request: Request<'_>,
+    on_progress: OnProgress<'_>,
+) -> Result<(WorkDir, Restored), LoadError> {
+    let world = observe_with_spec(dir, record).await?;
+    let choice = choose(dir, &world, &request.binaries)
+        .await
+        .map_err(|error| LoadError::Blocked(error.to_string()))?;
+    load_with(dir, record, &choice, request, on_progress).await
+}
+
+/// Finds the configuration with which a restored member serves on this machine.
+pub(crate) async fn choose(
+    dir: &ClusterDir,
+    world: &World,
+    binaries: &Binaries,
+) -> Result<Choice, TrialError> {
+    Choice::first_passing(world, async |template| {
+        if binaries.get(template.version).is_none() {
+            return Err(TrialError::Unknown(binaries.missing(template.version)));
+        }
+        first_member::try_template(dir, binaries, template).await
+    })
+    .await
+}
+
+/// Like [`load`], with a configuration that has passed its trial.
+pub(crate) async fn load_with(
+    dir: &ClusterDir,
+    record: &RecordFile,
+    choice: &Choice,
     Request { origin, programs: executables, binaries, first_port, seen }: Request<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<(WorkDir, Restored), LoadError> {
@@ -97,7 +128,8 @@ pub async fn load(
     }
     let platform = ProcessPlatform::new(fresh, binaries, first_port);
     let mut engine = Engine::new(platform, Policy::default(), Arc::default(), None);
-    let name = first_member(&mut engine).await?;
+    let name = reserve_seed(&mut engine, choice).await?;
+    engine.platform().record_configurations(&choice.configurations).await?;
     let (path, peer_url) = engine.platform().place(&name)?;
     let token = format!("{}-{name}", record.uid);
     let seed = Seed { name: &name, peer_url: &peer_url, token: &token, folder: &path };
@@ -105,6 +137,7 @@ pub async fn load(
     let clients = Box::pin(with_former_members(client_access(dir, record)?, dir));
     let (mut restored, parent) =
         origin.restore_with_parent(&executables, &seed, seen, clients, on_progress).await?;
+    restored.notes.extend(choice.note.clone());
     restored.notes.extend(credentials.as_ref().map(ClusterCredentials::note));
     restored.notes.extend(Lineage::replacing(record.record.cluster_id));
     let lineage = Provenance::of_restore(parent, record.record.cluster_id);
@@ -138,6 +171,18 @@ async fn with_former_members(mut clients: ClientAccess, dir: &ClusterDir) -> Cli
 pub(crate) async fn observe(dir: &ClusterDir) -> Result<World, ProcessError> {
     let observed = super::probe(&ProcessPlatform::new(dir.clone(), Binaries::default(), 0))?;
     Ok(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None).await)
+}
+
+/// Like [`observe`], with the spec in `record`. A cluster that is too damaged to observe has no members.
+pub(crate) async fn observe_with_spec(dir: &ClusterDir, record: &RecordFile) -> Result<World, ProcessError> {
+    let configurations = files::read_yaml::<StoredRecord>(&dir.record())?.map(|stored| stored.configurations);
+    let record = StoredRecord { configurations: configurations.unwrap_or_default(), ..record.clone().into() };
+
+    let observe_in = |dir| {
+        ProcessPlatform::new(dir, Binaries::default(), 0).observe_with(record.clone(), Accepted::default())
+    };
+    let observed = observe_in(dir.clone()).or_else(|_| observe_in(ClusterDir::new(dir.trying())))?;
+    Ok(Box::pin(observe_world(observed, &mut Clients::new(Arc::default()), Policy::default(), None)).await)
 }
 
 /// Returns the etcd binaries that the members run, or were last started with.
@@ -181,6 +226,7 @@ pub fn first_port(dir: &ClusterDir, record: &RecordFile) -> Option<u16> {
 /// Ends the temporary etcd that a killed restore, recovery or backup has left, and deletes its data.
 pub fn clear_abandoned(dir: &ClusterDir) {
     WorkDir::clear_if_abandoned(dir.restoring());
+    WorkDir::clear_if_abandoned(dir.trying());
     super::work_dir::clear_scratch(dir.verifying());
 }
 
@@ -196,8 +242,11 @@ pub(super) fn replaced_exposed_members(dir: &ClusterDir) -> Option<bool> {
     Some(is_exposed && spec(&former)? == spec(dir)?)
 }
 
-/// Reserves the first member by running the planner as for a new cluster.
-async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName, LoadError> {
+/// Reserves the first member. The planner gives it its name and its CAs, as for a new cluster.
+async fn reserve_seed(
+    engine: &mut Engine<ProcessPlatform>,
+    choice: &Choice,
+) -> Result<MemberName, LoadError> {
     loop {
         let (world, _) = engine.observe().await?;
         let decision = quorate_plan::decide(&world, Timestamp::now());
@@ -205,10 +254,15 @@ async fn first_member(engine: &mut Engine<ProcessPlatform>) -> Result<MemberName
             return Err(LoadError::Blocked(decision.reason().to_owned()));
         }
         for step in decision.steps() {
-            engine.execute(&world, step).await?;
-            if let Step::Reserve { name, .. } = step {
+            if let Step::Reserve { name, serial, recipe, .. } = step {
+                engine.platform().create_member(
+                    name,
+                    *serial,
+                    &choice.with_transport(recipe.transport.clone()),
+                )?;
                 return Ok(name.clone());
             }
+            engine.execute(&world, step).await?;
         }
     }
 }
@@ -285,7 +339,7 @@ impl ProcessPlatform {
             record: Record { cluster_id: Some(restored.cluster_id), ..stored.record.clone() },
             ..accepted.clone()
         };
-        Ok(files::write_yaml(&self.dir.record(), &StoredRecord { file, added: stored.added, lineage })?)
+        Ok(files::write_yaml(&self.dir.record(), &StoredRecord { file, lineage, ..stored })?)
     }
 }
 

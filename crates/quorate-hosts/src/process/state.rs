@@ -14,7 +14,7 @@ use quorate_backup::{compat::lineage_in_message, timeline::Provenance};
 use quorate_etcd::Endpoint;
 use quorate_plan::{
     Admission, EtcdOptions, EtcdVersion, MemberName, MemberTemplate, Record, Scheme, Side, Sides, Transport,
-    join::Join, transport::Listen,
+    configuration::ConfigurationRecord, join::Join, transport::Listen,
 };
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,9 @@ pub struct StoredRecord {
     /// Where the restored data came from. Use [`Self::provenance`] to read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lineage: Option<Provenance>,
+    /// The known-good configuration, and what is known about the candidate.
+    #[serde(default, skip_serializing_if = "added::is_default")]
+    pub(crate) configurations: ConfigurationRecord,
 }
 
 impl StoredRecord {
@@ -46,7 +49,12 @@ impl StoredRecord {
 
 impl From<RecordFile> for StoredRecord {
     fn from(file: RecordFile) -> Self {
-        Self { file, added: added::Manifest::default(), lineage: None }
+        Self {
+            file,
+            added: added::Manifest::default(),
+            lineage: None,
+            configurations: ConfigurationRecord::default(),
+        }
     }
 }
 

@@ -6,18 +6,22 @@
 use std::{fs, path::PathBuf};
 
 use quorate_backup::{
-    OnProgress, Origin, Restored, SalvageError, Salvaged, salvage,
+    EtcdBinaries, OnProgress, Origin, Restored, SalvageError, Salvaged, salvage,
     survivors::{Candidate, Survivors, narrow},
 };
 use quorate_etcd::snapshot::SnapshotError;
-use quorate_plan::{MemberName, restore::losses, status::ClusterStatus};
+use quorate_plan::{EtcdVersion, MemberName, restore::losses, status::ClusterStatus};
 use quorate_util::files::{self, FileError};
 
-use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
+use super::{
+    Announcement, Purpose, RestorerError, Result, etcd_binaries, expected_version, load_until_switch, locate,
+    newest_backup,
+};
 use crate::process::{
     Members, ProcessError,
     binaries::Binaries,
     cluster_dir::ClusterDir,
+    first_member::Choice,
     handover::Handover,
     restore::{self, observe},
     state::{RecordFile, StoredRecord},
@@ -33,7 +37,7 @@ pub const DEFAULT_PORT: u16 = 2379;
 pub struct Cluster<'a> {
     /// The cluster directory.
     pub dir: &'a ClusterDir,
-    /// The cluster record, with the spec that the new member gets.
+    /// The cluster record, with the spec of the restored cluster.
     pub record: &'a RecordFile,
     /// The etcd binaries from `--etcd`.
     pub etcd: &'a [PathBuf],
@@ -113,6 +117,8 @@ impl Cluster<'_> {
         work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Origin> {
+        self.check_member().await?;
+
         // The quorum may have returned while the prompt was waiting.
         losses(&observe(self.dir).await?)?;
         members(self.dir).stop_all().await?;
@@ -120,9 +126,22 @@ impl Cluster<'_> {
         Ok(Origin::Survivor(name, file))
     }
 
-    /// Checks that this machine has the binaries that [`Self::load`] needs.
-    pub async fn check_binaries(&self) -> Result<()> {
-        etcd_binaries(self.record, &self.binaries().await?).map(drop)
+    /// Returns the etcd version that is expected to open the new data.
+    pub async fn version(&self) -> Result<Option<EtcdVersion>> {
+        let world = restore::observe_with_spec(self.dir, self.record).await?;
+        Ok(expected_version(&world, &self.binaries().await?))
+    }
+
+    /// Checks that [`Self::load`] can create a member. Returns a note if the spec is not used.
+    pub async fn check_member(&self) -> Result<Option<(String, String)>> {
+        Ok(self.choose(&self.binaries().await?).await?.0.note)
+    }
+
+    async fn choose(&self, binaries: &Binaries) -> Result<(Choice, EtcdBinaries)> {
+        let world = restore::observe_with_spec(self.dir, self.record).await?;
+        let choice = Box::pin(restore::choose(self.dir, &world, binaries)).await?;
+        let programs = locate(choice.version(), binaries)?;
+        Ok((choice, programs))
     }
 
     /// Returns the binaries from `--etcd`, or else those of the members and from `PATH`.
@@ -139,7 +158,15 @@ impl Cluster<'_> {
         work: &WorkDir,
         on_progress: OnProgress<'_>,
     ) -> Result<Salvaged> {
-        let binaries = etcd_binaries(self.record, &self.binaries().await?)?;
+        let available = self.binaries().await?;
+        let binaries = if let Ok((dir, file)) = members(self.dir).member(name)
+            && let Ok(etcd) = available.for_member(file.version, &dir.data())
+        {
+            EtcdBinaries::locate(etcd)?
+        } else {
+            etcd_binaries(self.record, &available)?
+        };
+
         let copy = work.path().join(&name.0);
         fs::create_dir_all(&copy).map_err(|error| FileError::io("creating", &copy, error))?;
         Ok(salvage(&binaries, &self.dir.member(name).data(), &copy, on_progress).await?)
@@ -158,14 +185,16 @@ impl Cluster<'_> {
         };
         let load = async || {
             let binaries = self.binaries().await?;
+            let (choice, programs) = self.choose(&binaries).await?;
             let request = restore::Request {
                 origin,
-                programs: etcd_binaries(self.record, &binaries)?,
+                programs,
                 binaries,
                 first_port: self.first_port(),
                 seen: last_revision(self.dir),
             };
-            let (work, restored) = restore::load(self.dir, self.record, request, on_progress).await?;
+            let (work, restored) =
+                restore::load_with(self.dir, self.record, &choice, request, on_progress).await?;
             let path = ClusterDir::new(work.path()).record();
             let mut record = files::read_yaml(&path)?
                 .ok_or_else(|| ProcessError::RecordMissing(path.display().to_string()))?;

@@ -14,7 +14,7 @@ use quorate_backup::{
     survivors::NoSuchSurvivor, timeline::Intent,
 };
 use quorate_plan::{
-    EtcdVersion, MemberName, World,
+    EtcdVersion, MemberName, TrialError, World,
     backups::VerifiedBackup,
     restore::{self, Next, Refusal},
 };
@@ -26,6 +26,7 @@ use crate::{
     process::{
         ProcessError,
         binaries::{Binaries, BinaryError},
+        first_member,
         restore::LoadError,
         state::{RecordFile, StoredRecord},
     },
@@ -76,6 +77,9 @@ pub enum RestorerError {
     /// The spec is invalid.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     InvalidSpec(Vec<validate::Problem>),
+    /// etcd serves neither with the spec nor with the known-good configuration.
+    #[error("cannot start a member for the new data, so no data was changed: {0}")]
+    Trial(#[from] TrialError),
     /// The named member is not a survivor.
     #[error(transparent)]
     NoSuchSurvivor(#[from] NoSuchSurvivor),
@@ -129,10 +133,19 @@ pub fn desired_version(cluster: &RecordFile) -> Result<EtcdVersion> {
 /// # Errors
 /// Returns an error if the spec is invalid or a binary is missing.
 pub fn etcd_binaries(cluster: &RecordFile, binaries: &Binaries) -> Result<EtcdBinaries> {
-    let version = desired_version(cluster)?;
+    locate(desired_version(cluster)?, binaries)
+}
+
+fn locate(version: EtcdVersion, binaries: &Binaries) -> Result<EtcdBinaries> {
     let etcd =
         binaries.get(version).ok_or_else(|| RestorerError::MissingBinary(binaries.missing(version)))?;
     Ok(EtcdBinaries::locate(etcd)?)
+}
+
+/// Returns the version of the first configuration for restored data that has a binary.
+fn expected_version(world: &World, binaries: &Binaries) -> Option<EtcdVersion> {
+    let mut versions = first_member::configs(world).into_iter().map(|config| config.version);
+    versions.find(|version| binaries.get(*version).is_some())
 }
 
 /// Returns the newest backup of a cluster in local mode or on hosts, with what its store can restore now.

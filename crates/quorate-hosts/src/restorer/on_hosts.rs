@@ -8,18 +8,20 @@ use std::{cell::Cell, path::PathBuf};
 use futures::future::join_all;
 use quorate_api::BackupStore;
 use quorate_backup::{
-    Fetched, OnProgress, Origin, Restored,
+    EtcdBinaries, Fetched, OnProgress, Origin, Restored,
     survivors::{Candidate, Survivors, narrow},
 };
-use quorate_plan::{MemberName, World, restore};
+use quorate_plan::{EtcdVersion, MemberName, World, restore};
 
-use super::{Announcement, Purpose, RestorerError, Result, etcd_binaries, load_until_switch, newest_backup};
+use super::{
+    Announcement, Purpose, RestorerError, Result, expected_version, load_until_switch, locate, newest_backup,
+};
 use crate::{
     hosts::{
-        admin::{self, Admin, losses},
+        admin::{self, Admin, History, losses},
         stored_state::{HostEntry, Replica},
     },
-    process::{binaries::Binaries, work_dir::WorkDir},
+    process::{binaries::Binaries, first_member::Choice, work_dir::WorkDir},
 };
 
 /// A cluster whose data is to be replaced. Its methods fail if an agent fails, a binary is missing, or the planner
@@ -103,9 +105,27 @@ impl<'a> Cluster<'a> {
         Ok(Survivors { candidates, lost: losses.lost, revision: None, backup })
     }
 
-    /// Checks that this machine has the binaries that [`Self::load`] needs.
-    pub async fn check_binaries(&self) -> Result<()> {
-        etcd_binaries(&self.replica.register.cluster, &binaries(self.admin, self.etcd).await?).map(drop)
+    /// Returns the etcd version that is expected to open a backup.
+    pub async fn version(&self) -> Result<Option<EtcdVersion>> {
+        let world = admin::observe(self.admin, &self.replica).await?;
+        Ok(expected_version(&world, &binaries(self.admin, self.etcd).await?))
+    }
+
+    /// Checks that [`Self::load`] can create a member from a backup. Returns a note if the spec is not used.
+    pub async fn check_member(&self) -> Result<Option<(String, String)>> {
+        let mut replica = self.replica.clone();
+        self.admin.renew_agents(&mut replica).await;
+        let (_, choice, _) = self.choose(&replica).await?;
+        Ok(choice.note)
+    }
+
+    /// Chooses the host that receives a backup, the configuration of its new member, and this machine's binaries.
+    async fn choose(&self, replica: &Replica) -> Result<(HostEntry, Choice, EtcdBinaries)> {
+        let binaries = binaries(self.admin, self.etcd).await?;
+        let host = self.admin.receiver(replica).await?;
+        let choice = self.admin.choose(replica, host, Some(&binaries)).await??;
+        let programs = locate(choice.version(), &binaries)?;
+        Ok((host.clone(), choice, programs))
     }
 
     /// Loads the data into a new member. The cluster is not affected. If this fails or is canceled, call
@@ -132,12 +152,14 @@ impl<'a> Cluster<'a> {
         let admin = self.admin;
         let mut replica = self.replica.clone();
         admin.renew_agents(&mut replica).await;
-        let (host, seen, notes, parent, raft_index) = match data {
+        let (host, choice, history) = match data {
             Data::Survivor(name, host) => {
-                (host.clone(), None, vec![("restored".into(), format!("the data of member {name}"))], None, 0)
+                let choice = admin.choose(&replica, host, None).await??;
+                let notes = vec![("restored".into(), format!("the data of member {name}"))];
+                (host.clone(), choice, History { notes, ..History::default() })
             }
             Data::Backup(origin) => {
-                let binaries = etcd_binaries(&replica.register.cluster, &binaries(admin, self.etcd).await?)?;
+                let (host, choice, binaries) = self.choose(&replica).await?;
                 let work = WorkDir::begin(admin.folder.scratch())?;
                 let (Fetched { file, mut notes, newest }, parent, raft_index) =
                     origin.fetch_with_parent(&binaries, work.path(), on_progress).await?;
@@ -147,19 +169,14 @@ impl<'a> Cluster<'a> {
                     notes.push(admin.import(&mut replica, credentials)?.note());
                 }
                 self.has_uploaded.set(true);
-                let host = admin.send(&replica, &file, on_progress).await?;
-                (
-                    host,
-                    highest_revision(&admin::observe(admin, &replica).await?).max(newest),
-                    notes,
-                    parent,
-                    raft_index,
-                )
+                admin.upload(&host, &file, on_progress).await?;
+
+                let seen = highest_revision(&admin::observe(admin, &replica).await?).max(newest);
+                (host, choice, History { seen, notes, parent, raft_index })
             }
         };
         on_progress("restoring", 0, 0);
-        let (mut replica, restored) =
-            admin.seed_with_parent(replica, &host, seen, notes, parent, raft_index).await?;
+        let (mut replica, restored) = admin.create_seed(replica, &host, &choice, history).await?;
         let mut record = replica.register.stored_record();
         let previous = self.replica.register.extras.lineage.and_then(|old| old.intent);
         let mut announcement = purpose.declare(

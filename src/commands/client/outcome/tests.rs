@@ -95,6 +95,7 @@ fn a_wait_ends_with_the_outcome_of_its_own_change() {
         ("0.0.00 01110", "spec:NotApplied rejected:Setting"),
         ("1111.. 1111.", "pending rejected:NewMember"),
         ("0.0.01 01110", "spec:NotApplied outdated step:Trust rejected:Update"),
+        ("....0. .1110", "operation:Roll step:Trust rejected:Update"),
         ("0.0.0. 0..10", "spec:RolloutStopped outdated step:Trust"),
         ("....1. ...1.", "pending rejected:Restart"),
         ("010100 00000", "Ready=True Paused=True"),

@@ -3,6 +3,7 @@
 mod adoption;
 pub(super) mod certificates;
 mod clones;
+mod configurations;
 mod files;
 mod peers;
 

@@ -2,6 +2,7 @@
 
 mod backed_up;
 mod clocks;
+mod configurations;
 mod confirmation;
 mod continuous;
 mod encryption;

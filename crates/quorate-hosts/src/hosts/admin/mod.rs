@@ -13,6 +13,7 @@ mod restore;
 pub mod setup;
 mod ssh;
 mod store;
+mod trials;
 pub mod uninstall;
 mod unmanaged;
 pub mod update;
@@ -24,9 +25,11 @@ use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::restore::History;
 pub use self::{
     install::{Installation, default_version},
     restore::losses,
+    trials::try_spec,
     unmanaged::{adopt, adopt_with, check_successors},
 };
 use quorate_api::manifest::hosts::HostSpec;

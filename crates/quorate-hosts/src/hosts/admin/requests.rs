@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     hosts::{
-        change_request::ChangeRequest,
+        change_request::{ChangeRequest, apply_manifest},
         error::{HostsError, Result},
         extras::Amendment,
         own_ca::NewCas,
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How long to wait for a leading agent before a request goes to all agents. Longer than the leader's lease.
-const LEADERLESS_AFTER: Duration = Duration::from_secs(8);
+pub(super) const LEADERLESS_AFTER: Duration = Duration::from_secs(8);
 
 /// Applies a request to the cluster state on this machine.
 type Edit<'e> = &'e dyn Fn(&mut StoredState) -> Result<()>;
@@ -67,6 +67,52 @@ impl Admin {
         }
         let amendment = Amendment::Apply { spec: Box::new(spec), hosts, added: Box::new(added) };
         self.submit(Request::Amend(amendment), None).await
+    }
+
+    /// Sets the spec and the added fields in a copy of the cluster state.
+    pub(super) async fn edit_spec(
+        &self,
+        state: &mut StoredState,
+        spec: EtcdClusterSpec,
+        added: added::Manifest,
+    ) -> Result<()> {
+        let hosts = Vec::from_iter(&state.hosts);
+        self.check_added_fields(&hosts, &added).await?;
+        if let Some(feature) = newer_feature(&spec) {
+            self.check_upgraded(&hosts, feature).await?;
+        }
+
+        apply_manifest(state, Some((spec, added)), Vec::new())
+    }
+
+    /// Stores a spec on the agents that respond. The next leader commits it.
+    pub(super) async fn apply_spec_without_leader(
+        &self,
+        mut replica: Replica,
+        spec: EtcdClusterSpec,
+        added: added::Manifest,
+    ) -> Result<()> {
+        let state = &mut replica.register;
+        if spec == state.cluster.spec && added == state.extras.added {
+            return Ok(());
+        }
+
+        let base = state.cluster.generation;
+        self.edit_spec(state, spec, added).await?;
+        state.cluster.generation = base + 1;
+        state.extras.uncommitted.edited_from.get_or_insert(base);
+
+        let mut result = Ok(());
+        for (host, response) in
+            replica.register.hosts.iter().zip(self.agents.order_all(&replica, Order::Keep).await)
+        {
+            match response {
+                Ok((report, _)) if report.tracks_configurations => return Ok(()),
+                Ok(_) => result = Err(too_old(host, "an edit without a leading agent")),
+                Err(error) => result = result.and(Err(error.into())),
+            }
+        }
+        result
     }
 
     /// Records new addresses of hosts, whose members may have lost quorum when the addresses changed.
@@ -219,6 +265,7 @@ impl Admin {
     /// Sends a changed cluster state to all agents under the term of the last leader, so that any later leader
     /// supersedes it. An agent that misses the change fetches it from the others.
     async fn distribute(&self, mut replica: Replica, edit: Edit<'_>) -> Result<StoredState> {
+        replica.register.extras.uncommitted.edited_from.get_or_insert(replica.register.cluster.generation);
         edit(&mut replica.register)?;
         replica.register.stamp.number += 1;
         let responses = self.agents.order_all(&replica, Order::Keep).await;

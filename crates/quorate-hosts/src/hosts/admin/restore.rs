@@ -13,11 +13,9 @@ use quorate_backup::{
     timeline::{Branch, Lineage, Provenance},
 };
 use quorate_plan::{
-    Admission, ClusterState, Desired, DriftCause, Incarnation, MemberName, MemberTemplate, Peer, Side,
-    Transport, World, quorum,
+    Admission, ClusterState, DriftCause, Incarnation, MemberName, Peer, Side, Transport, World, quorum,
     restore::{self, Losses, Refusal},
     server_only,
-    transport::{Channel, Listen},
 };
 use quorate_util::files::FileError;
 use tokio::io::AsyncReadExt;
@@ -28,9 +26,14 @@ use crate::{
         error::{HostsError, Result},
         observe::desired,
         protocol::{BODY_LIMIT, Request, SeedOrder},
-        stored_state::{HostEntry, MemberEntry, Replica, Stamp},
+        stored_state::{HostEntry, MemberEntry, Replica, Stamp, Uncommitted},
     },
-    process::{restore::import_password, state::Restore, tls::ensure_password},
+    process::{
+        first_member::{Choice, listeners},
+        restore::import_password,
+        state::Restore,
+        tls::ensure_password,
+    },
 };
 
 /// How many member serials a restore skips. The old cluster may allocate more names until it learns of the
@@ -38,6 +41,19 @@ use crate::{
 const SKIPPED_SERIALS: u64 = 1000;
 /// How long an interrupted restore waits for the hosts to delete its upload.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What is known about the past of restored data.
+#[derive(Default)]
+pub(crate) struct History {
+    /// Revisions continue above this one.
+    pub seen: Option<i64>,
+    /// The description of the source.
+    pub notes: Vec<(String, String)>,
+    /// The position of the data in a backup store.
+    pub parent: Option<Branch>,
+    /// The former cluster has reached at least this index.
+    pub raft_index: u64,
+}
 
 /// Like [`restore::losses`], but also allows a recovery after most hosts got new addresses. Their members have
 /// their data, but need a quorum to tell each other the new addresses.
@@ -123,6 +139,16 @@ impl Admin {
         on_progress: OnProgress<'_>,
     ) -> Result<HostEntry> {
         let host = self.receiver(replica).await?;
+        self.upload(host, path, on_progress).await?;
+        Ok(host.clone())
+    }
+
+    pub(crate) async fn upload(
+        &self,
+        host: &HostEntry,
+        path: &Path,
+        on_progress: OnProgress<'_>,
+    ) -> Result<()> {
         let failed = |error| FileError::io("reading", path, error);
         let mut file = tokio::fs::File::open(path).await.map_err(failed)?;
         let size = file.metadata().await.map_err(failed)?.len();
@@ -132,11 +158,11 @@ impl Admin {
             (&mut file).take(BODY_LIMIT as u64).read_to_end(&mut part).await.map_err(failed)?;
             self.agents.send(&host.spec, offset, part).await?;
         }
-        Ok(host.clone())
+        Ok(())
     }
 
     /// Picks a healthy host if possible, and otherwise any host that responds, because all disks may be new.
-    async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
+    pub(crate) async fn receiver<'r>(&self, replica: &'r Replica) -> Result<&'r HostEntry> {
         let mut hosts = super::probe(self, replica).await?.hosts;
         hosts.sort_by_key(|host| host.trouble.is_some());
         for seen in hosts.iter().filter(|host| !host.leaving) {
@@ -174,12 +200,24 @@ impl Admin {
     /// Returns an error if manually started members remain, or if etcd cannot restore the snapshot.
     pub async fn seed_with_parent(
         &self,
-        mut replica: Replica,
+        replica: Replica,
         host: &HostEntry,
         seen: Option<i64>,
         notes: Vec<(String, String)>,
         parent: Option<Branch>,
         raft_index: u64,
+    ) -> Result<(Replica, Restored)> {
+        let choice = self.choose(&replica, host, None).await??;
+        self.create_seed(replica, host, &choice, History { seen, notes, parent, raft_index }).await
+    }
+
+    /// Like [`Self::seed_with_parent`], with a configuration that has passed its trial.
+    pub(crate) async fn create_seed(
+        &self,
+        mut replica: Replica,
+        host: &HostEntry,
+        choice: &Choice,
+        History { seen, notes, parent, raft_index }: History,
     ) -> Result<(Replica, Restored)> {
         if replica.register.has_manual_members() {
             let reason = "cannot restore because manually started members would keep running next to the new \
@@ -188,8 +226,10 @@ impl Admin {
             return Err(HostsError::Refused(reason.into()));
         }
         let clients = self.client_access(&replica).await?.with_index(raft_index);
-        let template = first_template(&mut replica)?;
+        let template = choice.with_transport(first_transport(&mut replica)?);
         let state = &mut replica.register;
+        state.extras.configurations.clone_from(&choice.configurations);
+        state.extras.uncommitted = Uncommitted::default();
         let serial = state.cluster.record.serial + SKIPPED_SERIALS;
         let name = MemberName::nth(&state.cluster.name, &state.cluster.uid, serial);
         let is_exposed = |MemberEntry { recipe: template, .. }: &MemberEntry| {
@@ -220,6 +260,7 @@ impl Admin {
         };
         let mut restored: Restored = self.agents.request(&host.spec, &Request::Seed(order.clone())).await?;
         restored.notes.splice(..0, notes);
+        restored.notes.extend(choice.note.clone());
         restored.notes.extend(Lineage::replacing(state.cluster.record.cluster_id));
         state.extras.lineage = Some(Provenance::of_restore(parent, state.cluster.record.cluster_id));
         let member = state.member_mut(&order.name)?;
@@ -237,19 +278,15 @@ impl Admin {
     }
 }
 
-/// Returns the template of the seed member, which matches the spec from the start. The cluster keeps its CAs,
-/// so client certificates stay valid.
-fn first_template(replica: &mut Replica) -> Result<MemberTemplate> {
+/// Returns the transport of the seed member. The cluster keeps its CAs, so client certificates stay valid.
+fn first_transport(replica: &mut Replica) -> Result<Transport> {
     let desired = desired(&replica.register, &[])?;
-    let mut transport = Transport::default();
+    let mut transport = listeners(&desired);
     for side in Side::ALL.into_iter().filter(|side| desired.tls.get(*side).under_tls()) {
         if replica.register.authorities.get(side).is_empty() {
             replica.add_authority(side, Timestamp::now())?;
         }
-        let listen =
-            if side == Side::Client && desired.client_plaintext { Listen::Both } else { Listen::Tls };
-        *transport.get_mut(side) = Channel { listen, trust: replica.authorities(side).observed().trusted() };
+        transport.get_mut(side).trust = replica.authorities(side).observed().trusted();
     }
-    // Authentication may be disabled in the restored data.
-    Ok(Desired { server_only: false, ..desired }.template(transport))
+    Ok(transport)
 }

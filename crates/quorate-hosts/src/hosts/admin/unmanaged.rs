@@ -17,6 +17,7 @@ use quorate_etcd::{Endpoint, MemberClient, http::Http, patient};
 use quorate_join::{Access, Inspection, Joiner};
 use quorate_plan::{
     Admission, EtcdVersion, Listed, MemberName, MemberTemplate, Report, Scheme, Side, Transport,
+    configuration::{self, ConfigurationRecord},
     hosts::{Host, choose},
     maintenance::DEFAULT_QUOTA,
     status::amount,
@@ -81,7 +82,7 @@ pub async fn adopt_with(
     let desired = validate::check(&cluster.name, &cluster.spec).map_err(|problems| {
         refused(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })?;
-    let template = desired.template(Transport::default());
+    let template = configuration::assumed(&desired, &ConfigurationRecord::default(), Transport::default());
     let mut server_names = BTreeSet::new();
     for Running { host, client, report } in &running {
         let secured = Scheme::of(&client.endpoint().client_url) == Scheme::Https;

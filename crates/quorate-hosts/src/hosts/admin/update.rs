@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use jiff::Timestamp;
 use quorate_api::{
-    added,
+    EtcdClusterSpec, added,
     manifest::{
         Manifest,
         hosts::{self, HostSettings, HostSpec},
@@ -17,6 +17,7 @@ use quorate_plan::quorum;
 
 use super::{
     Admin,
+    requests::LEADERLESS_AFTER,
     setup::{self, Inspected, Install},
 };
 use crate::{
@@ -25,7 +26,7 @@ use crate::{
         changes::{self, Change},
         error::{HostsError, Result},
         own_ca::{NewCas, check_issuers},
-        stored_state::{HostEntry, StoredState},
+        stored_state::{HostEntry, Replica, StoredState},
     },
     process::{binaries::Binaries, logins::Logins, manifest::follow, state::RecordFile},
 };
@@ -58,9 +59,11 @@ pub enum UpdateError {
 pub struct Update<'a> {
     inspected: &'a Inspected,
     report: &'a dyn Fn(&str),
-    /// The cluster state before the update.
+    /// The cluster state before the requests to the leading agent.
     state: StoredState,
     hosts: Vec<HostSpec>,
+    /// The new and the changed hosts, once their agents are installed.
+    changed: Vec<HostEntry>,
     /// Without a manifest, an update only installs the agents and starts the members.
     accepted: Option<Accepted>,
 }
@@ -99,7 +102,7 @@ impl<'a> Update<'a> {
         if let Some(Accepted { cluster, cas, .. }) = &accepted {
             check_issuers(&state.clone().into(), cas, &hosts, &cluster.spec)?;
         }
-        Ok(Self { inspected, report, state, hosts, accepted })
+        Ok(Self { inspected, report, state, hosts, changed: Vec::new(), accepted })
     }
 
     /// Returns what the manifest changes.
@@ -117,7 +120,7 @@ impl<'a> Update<'a> {
         changes
     }
 
-    /// Reports the binaries that [`Self::apply`] would install.
+    /// Reports the binaries that [`Self::begin`] would install.
     ///
     /// # Errors
     /// Returns the reason why the installation would be refused.
@@ -127,14 +130,86 @@ impl<'a> Update<'a> {
         self.install(binaries).preview(installation, self.report).await
     }
 
-    /// Installs the agents, and sends them the changes.
+    /// Returns the cluster state with the manifest's spec and users, which take effect with the restored data.
+    ///
+    /// # Errors
+    /// Returns an error if no agent responds, or if the spec needs more hosts or newer agents.
+    pub async fn into_restored_state(self) -> Result<Replica> {
+        let admin = &self.inspected.installation.admin;
+        let mut replica = admin.survey().await?.replica;
+        let Some(Accepted { cluster, added, logins, cas }) = self.accepted else { return Ok(replica) };
+
+        let settings = self.inspected.settings.clone().unwrap_or_default();
+        if !cas.is_empty() || !changes::of_hosts(&self.state, &self.hosts, &settings).is_empty() {
+            (self.report)(
+                "a restore keeps the hosts and the CAs; apply the EtcdHosts document with `quorate up -f FILE`",
+            );
+        }
+
+        admin.edit_spec(&mut replica.register, cluster.spec, added).await?;
+        replica.register.cluster.users = cluster.users;
+        replica.register.set_logins(logins);
+        Ok(replica)
+    }
+
+    /// Installs the agents, and makes the changes that need no leading agent. Returns whether the agents have taken the
+    /// spec without a leader. [`Self::finish`] then has to wait for an election, which may need a repair first.
     ///
     /// # Errors
     /// Returns an error if the installation or a request fails. The update can then be repeated.
-    pub async fn apply(self, binaries: &Binaries) -> Result<()> {
+    pub async fn begin(&mut self, binaries: &Binaries) -> Result<bool> {
         let admin = &self.inspected.installation.admin;
-        let changed = self.install_agents(binaries).await?;
-        let state = restore_quorum(admin, self.state.clone(), &changed, self.cluster(), self.report).await?;
+        self.changed = self.install_agents(binaries).await?;
+        self.state =
+            restore_quorum(admin, self.state.clone(), &self.changed, self.cluster(), self.report).await?;
+
+        let Some(accepted) = &self.accepted else { return Ok(false) };
+        let survey = admin.await_leader(LEADERLESS_AFTER).await?;
+        if survey.engine.is_ok() {
+            return Ok(false);
+        }
+
+        let mut spec = accepted.cluster.spec.clone();
+        let mut added = accepted.added.clone();
+        let mut message =
+            "the agents have stored the spec, and apply it to failing members until one of them is elected";
+        if self.needs_leader(accepted)? {
+            // The other fields may depend on the new hosts, users or CAs.
+            let stored = &survey.replica.register;
+            spec = EtcdClusterSpec { version: spec.version, etcd: spec.etcd, ..stored.cluster.spec.clone() };
+            added = stored.added_fields().clone();
+            message = "the agents have stored only spec.version and spec.etcd; if this command ends before an agent is \
+                       elected, run it again for the other changes";
+        }
+
+        match admin.apply_spec_without_leader(survey.replica, spec, added).await {
+            Ok(()) => (self.report)(message),
+            // An agent has been elected in the meantime.
+            Err(HostsError::NotLeading) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the manifest changes more than the spec.
+    fn needs_leader(&self, accepted: &Accepted) -> Result<bool> {
+        let mut next = self.state.clone();
+        next.cluster.users.clone_from(&accepted.cluster.users);
+        next.set_logins(accepted.logins.clone());
+        if let Some(settings) = &self.inspected.settings {
+            next.apply_settings(settings)?;
+        }
+
+        Ok(next != self.state || !self.changed.is_empty() || !accepted.cas.is_empty())
+    }
+
+    /// Sends the changes to the leading agent.
+    ///
+    /// # Errors
+    /// Returns an error if a request fails. The update can then be repeated.
+    pub async fn finish(self) -> Result<()> {
+        let Self { state, changed, .. } = self;
+        let admin = &self.inspected.installation.admin;
         let Some(Accepted { cluster, added, logins, cas }) = self.accepted else {
             return admin.request_change(ChangeRequest::Apply(None, changed)).await.map(drop);
         };

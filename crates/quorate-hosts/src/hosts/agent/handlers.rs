@@ -10,8 +10,9 @@ use crate::{
     hosts::{
         error::{HostsError, Result},
         listen::ListenFile,
+        platform::HostsPlatform,
         protocol::{AgentView, Order, Request},
-        stored_state::Replica,
+        stored_state::{Replica, Uncommitted},
     },
     process::requests,
 };
@@ -22,12 +23,7 @@ impl Agent {
         Ok(match request {
             Request::Report => to_value(self.report()),
             Request::Known => to_value(AgentView {
-                replica: leading
-                    .as_ref()
-                    .map(|platform| platform.replica())
-                    .or(self.replica())
-                    .as_deref()
-                    .cloned(),
+                replica: self.known_state(leading.as_deref()),
                 status: leading.and_then(|platform| platform.status()),
                 unelected: self.election_error.borrow().clone(),
             }),
@@ -65,9 +61,20 @@ impl Agent {
             Request::Dial(sockets) => to_value(ports::unreachable(sockets).await),
             Request::Down(down) => to_value(self.down(down).await?),
             Request::Wipe => to_value(self.wipe().await?),
+            Request::TryFirstMember(template) => to_value(self.try_first_member(&template).await?),
             Request::Salvage(name) => to_value(self.salvage(&name).await?),
             Request::Seed(order) => to_value(self.seed(&order).await?),
         }?)
+    }
+
+    /// A leader's own copy is the newest, but may lack an edit that reached its agent during the election.
+    fn known_state(&self, leading: Option<&HostsPlatform>) -> Option<Replica> {
+        let own = self.replica();
+        let mut known = Replica::clone(&*leading.map(HostsPlatform::replica).or(own.clone())?);
+        if let Some(own) = own {
+            known.register.merge_uncommitted(&own.register);
+        }
+        Some(known)
     }
 
     async fn execute_order(&self, replica: Replica, order: Order) -> Result<()> {
@@ -83,8 +90,11 @@ impl Agent {
                 return Err(HostsError::NotLeading);
             }
         }
-        // Before the first election (term 0), an order must not make the first host wait for another leader.
-        self.last_order_at.set((replica.register.stamp.term > 0).then(Instant::now));
+        // An order that does not come from an elected leader must not delay a campaign.
+        let state = &replica.register;
+        if state.extras.uncommitted == Uncommitted::default() {
+            self.last_order_at.set((state.stamp.term > 0).then(Instant::now));
+        }
         self.merge_state(replica);
         match order {
             Order::Follow => Ok(()),

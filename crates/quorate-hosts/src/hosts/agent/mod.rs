@@ -1,5 +1,6 @@
 //! The host agent, `quorate host run`. It serves requests (`server`), keeps its member running (`member`),
-//! and runs the reconciler while it is the leading agent (`lead`). All of these share one thread.
+//! and runs the reconciler while it is the leading agent (`lead`). While no agent can lead, one of them repairs failing
+//! members (`outage`). All of these share one thread.
 
 #![deny(clippy::disallowed_methods)]
 
@@ -8,6 +9,7 @@ mod backups;
 mod handlers;
 mod lead;
 mod member;
+mod outage;
 mod ports;
 mod reachability;
 mod report;
@@ -142,6 +144,7 @@ impl Agent {
         })?;
         // The previous agent may have been killed while it verified a backup.
         work_dir::clear_scratch(dir.scratch());
+        work_dir::WorkDir::clear_if_abandoned(dir.trying());
         let (file, replica) = match (files::read_yaml(&dir.agent())?, dir.read_replica()) {
             (Some(file), Ok(replica)) => (file, replica),
             // The leading agent sends the cluster state again.
@@ -227,7 +230,8 @@ impl Agent {
                     Ok((config, agents)) => {
                         tokio::join!(
                             self.serve(sockets, config),
-                            self.campaign_loop(&agents, &background_task)
+                            self.campaign_loop(&agents, &background_task),
+                            self.repair_loop(&agents)
                         )
                         .0
                     }
@@ -293,6 +297,14 @@ impl Agent {
     fn merge_state(&self, other: Replica) {
         let known = self.replica();
         let merged = known.as_deref().cloned().map_or(other.clone(), |known| known.merged(other));
+        if let Some(known) = &known
+            && known.register.extras.uncommitted.edited_from.is_some()
+            && merged.register.extras.uncommitted.edited_from.is_none()
+            && merged.register.cluster.spec != known.register.cluster.spec
+        {
+            warn!("another change has replaced the spec that was applied without a leading agent");
+        }
+
         if known.as_deref() != Some(&merged) {
             self.replica.replace(Some(Rc::new(merged)));
             self.saved.set(false);

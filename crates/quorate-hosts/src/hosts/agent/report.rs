@@ -44,6 +44,11 @@ impl Agent {
             integrity: None,
             certificate_faults: Sides { peer: peer.shortcoming, client: client.shortcoming },
             runs_trials: true,
+            tracks_configurations: true,
+            uncommitted_generation: self
+                .replica()
+                .filter(|replica| replica.register.extras.uncommitted.edited_from.is_some())
+                .map(|replica| replica.register.cluster.generation),
             is_down: matches!(quorate_util::files::exists(&self.dir.down_request()), Ok(true)),
             instance: Some(self.instance.clone()),
             store_id: self.store_id.borrow().clone(),
@@ -60,6 +65,10 @@ impl Agent {
                     Process::NotStarted => ports::check(&site, &file.transport, &[])
                         .map_or_else(blocked, |()| Process::NotStarted),
                     exited @ Process::Exited { .. } => self.stop_reason().map_or(exited, blocked),
+                    // The agent retries on its own, so the planner only needs to know how long that has failed.
+                    Process::Blocked { why, at } => {
+                        Process::Blocked { why, at: self.members.blocked_since(&name).unwrap_or(at) }
+                    }
                     other => other,
                 };
                 report.network = Some(site.network);

@@ -1,10 +1,13 @@
 //! Tries a change for the leading agent, while the member keeps serving.
 
 use quorate_etcd::Endpoint;
-use quorate_plan::{Change, TrialError};
+use quorate_plan::MemberTemplate;
 
 use super::Agent;
-use crate::hosts::{error::Result, protocol::Trial};
+use crate::{
+    hosts::{error::Result, protocol::Trial},
+    process::{binaries::Binaries, first_member},
+};
 
 impl Agent {
     pub(super) async fn run_trial(&self, trial: Trial) -> Result<()> {
@@ -18,18 +21,24 @@ impl Agent {
         match trial {
             Trial::Restart(name, template) => {
                 self.members
-                    .prepare(self.check_own_member(&name)?, &Change::Restart(template), self.desired_site())
+                    .try_restart(self.check_own_member(&name)?, &template, self.desired_site())
                     .await?
             }
-            Trial::Successor(template, bytes) => self
-                .members
-                .prepare_new(&template, bytes)
-                .map_err(|error| TrialError::Rejected(error.to_string()))?,
+            Trial::Successor(template, bytes) => {
+                // A manually started member has no directory here.
+                let member_dir = self.member().map(|name| self.dir.member(&name));
+                let working_dir = member_dir.as_ref().map_or(self.dir.root(), |dir| dir.root());
+                self.members.try_successor(&template, bytes, working_dir).await?
+            }
             Trial::Authority(side, id) => {
                 self.members.try_authority(side, &id, self.other_member().as_ref()).await??
             }
         }
         Ok(())
+    }
+
+    pub(super) async fn try_first_member(&self, template: &MemberTemplate) -> Result<()> {
+        Ok(first_member::try_template(&self.dir, &Binaries::installed(&self.binary_dir), template).await?)
     }
 
     fn stays_stopped(&self) -> bool {

@@ -7,13 +7,73 @@ use quorate_plan::quorum;
 
 use super::HostsPlatform;
 use crate::hosts::{
+    client::ReportResult,
     error::{HostsError, Result},
     gate,
-    protocol::Order,
-    stored_state::{Replica, StoredState},
+    protocol::{AgentView, Order, Request},
+    stored_state::{Replica, Stamp, StoredState, Uncommitted},
 };
 
 impl HostsPlatform {
+    /// Takes over with the newest cluster state found in etcd or on any host. etcd alone is not enough: a
+    /// client may have deleted the key, and a restored backup contains an old value. After the next order,
+    /// the hosts reject the previous leader.
+    pub async fn take_over(&self) -> Result<()> {
+        let mut replica = Replica::clone(&self.replica());
+        let epoch = replica.register.stamp.life;
+        if let Some((election, _)) = &self.elected
+            && let Some(stored) =
+                election.read().await?.and_then(|value| self.agents.authority.verify(&value))
+        {
+            // With equal stamps etcd wins, because the hosts' copy may be an edit that was made without a leader.
+            if stored.cluster.uid == replica.register.cluster.uid {
+                replica = Replica::from(stored).merged(replica);
+            }
+        }
+        let mut replica = self.agents.newest(replica).await;
+        if !replica.has_current_password() {
+            return Err(HostsError::Failed("no reachable agent has the current admin password".into()));
+        }
+        let (term, raft_term) =
+            self.elected.as_ref().map_or((0, 0), |(_, lease)| (lease.term, lease.raft_term));
+        let known = replica.register.stamp;
+        let mut stamp = Stamp { life: epoch, term, raft_term, ..known };
+        if let Some((election, lease)) = self.elected.as_ref().filter(|_| term <= known.term) {
+            // If this agent still holds the leader key, the known term cannot be that of a later leader.
+            election.confirm(lease).await?;
+            stamp = stamp.after(known);
+        }
+        if stamp.is_fenced_by(known) {
+            return Err(HostsError::NotLeading);
+        }
+        replica.register.stamp = stamp;
+        self.replica.replace(Rc::new(replica));
+        self.change(|_| Ok(())).await
+    }
+
+    /// Commits an edit of the spec that a host accepted while it could not reach this leader.
+    pub(super) async fn commit_edits(&self, state: &StoredState, reports: &[ReportResult]) -> Result<()> {
+        if self.is_leaderless {
+            return Ok(());
+        }
+
+        for (host, response) in state.hosts.iter().zip(reports) {
+            if let Ok((report, _)) = response
+                && report.uncommitted_generation > Some(self.replica().register.cluster.generation)
+                && let Ok(AgentView { replica: Some(edited), .. }) =
+                    self.agents.request(&host.spec, &Request::Known).await
+                && edited.register.extras.uncommitted.edited_from == Some(state.cluster.generation)
+            {
+                self.request(|state| {
+                    state.merge_uncommitted(&edited.register);
+                    Ok(())
+                })
+                .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Changes the cluster state. The change is committed once etcd stores it. If etcd does not exist yet or
     /// is out of space, it is committed once a majority of the hosts stores it.
     pub(super) async fn change(&self, edit: impl FnOnce(&mut Replica) -> Result<()>) -> Result<()> {
@@ -39,7 +99,14 @@ impl HostsPlatform {
     }
 
     async fn commit(&self, mut next: Replica) -> Result<()> {
+        if self.is_leaderless {
+            next.register.extras.uncommitted.repairs += 1;
+            self.replica.replace(Rc::new(next));
+            return Ok(());
+        }
+
         let before = self.replica();
+        next.register.extras.uncommitted = Uncommitted::default();
         next.register.record_removed_hosts(&before.register, self.agents.authority.id());
         next.register.extras.replaced_exposed_members &=
             Tls::server_only(next.register.cluster.spec.tls.as_ref());

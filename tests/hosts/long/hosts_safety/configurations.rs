@@ -1,0 +1,218 @@
+//! A spec that does not work takes no cluster down, and can be corrected in every state.
+
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+    process::Output,
+};
+
+use quorate_test::{
+    hosts::{Hosts, MEMBERS, assert_refused, succeeded},
+    output::assert_contains_all,
+};
+
+use super::processes;
+
+const UNKNOWN_FLAG: &str = "etcd: {extraArgs: {no-such-flag: x}}";
+const ETCD_ERROR: &str = "flag provided but not defined: -no-such-flag";
+const NO_LEADER: &str = "quorate status 2>&1 | grep -q 'there is no leading agent'";
+
+/// Creates hosts whose etcd misbehaves as its variable `FAULT` says.
+fn with_faulty_etcd() -> Hosts {
+    let hosts = Hosts::prepare(3);
+    let real = &hosts.binary.path;
+    let script = format!(
+        r#"#!/bin/sh
+case "$FAULT $*" in
+slow*--name=trial*) touch /srv/faults/delayed; sleep 12 ;;
+member*--name=trial*) ;;
+member*) touch /srv/faults/failed; echo injected fault >&2; exit 1 ;;
+later*) if [ -e /srv/broken ]; then echo injected fault >&2; exit 1; fi ;;
+esac
+exec {} "$@"
+"#,
+        real.display()
+    );
+    fs::write(faulty_etcd(&hosts), script).unwrap();
+    fs::set_permissions(faulty_etcd(&hosts), fs::Permissions::from_mode(0o755)).unwrap();
+    for tool in ["etcdutl", "etcdctl"] {
+        symlink(real.with_file_name(tool), hosts.temp_dir.path().join(tool)).unwrap();
+    }
+
+    let script =
+        format!("mkdir -m 777 /srv/faults; rm /usr/local/lib/quorate/etcd/{}/etcd", hosts.binary.version);
+    (1..=3).for_each(|host| _ = hosts.sh(host, &script));
+    hosts
+}
+
+fn faulty_etcd(hosts: &Hosts) -> String {
+    hosts.temp_dir.path().join("etcd").display().to_string()
+}
+
+/// Like [`Hosts::try_up`], but installs the faulty etcd.
+fn up(hosts: &Hosts, spec: &str, seconds: u32) -> Output {
+    let manifest = hosts.manifest(spec, 3);
+    hosts.command(&["up", "-f", &manifest, "--etcd", &faulty_etcd(hosts), "--timeout", &seconds.to_string()])
+}
+
+fn restore(hosts: &Hosts, store: &str, spec: &str, flag: &str) -> Output {
+    hosts.command(&[
+        "restore",
+        "-f",
+        &hosts.manifest(spec, 3),
+        "--from",
+        store,
+        "--etcd",
+        &faulty_etcd(hosts),
+        flag,
+    ])
+}
+
+fn spec(fault: &str) -> String {
+    format!("size: 3, etcd: {{extraEnv: {{FAULT: {fault}}}}}")
+}
+
+/// Makes the members with the fault `later` crash loop.
+fn break_members(hosts: &Hosts) {
+    (1..=3).for_each(|host| _ = hosts.sh(host, "touch /srv/broken; kill -KILL $(pgrep -ox etcd)"));
+    hosts.wait_on(1, NO_LEADER);
+}
+
+/// Writes a key, and returns the store of a backup that has it.
+fn back_up(hosts: &Hosts) -> String {
+    let store = hosts.temp_dir.path().join("store").display().to_string();
+    hosts.etcdctl(&["put", "key", "kept"]);
+    hosts.succeed(&["backup", "--to", &store]);
+    store
+}
+
+fn assert_has_key(hosts: &Hosts) {
+    assert_eq!(hosts.etcdctl(&["get", "key", "--print-value-only"]), "kept\n");
+}
+
+#[test]
+fn a_creation_an_adoption_and_a_migration_fail_before_they_change_anything() {
+    let hosts = Hosts::prepare(4);
+    assert_refused(&hosts.try_up(&format!("size: 3, {UNKNOWN_FLAG}"), 3, 60), 3, ETCD_ERROR);
+
+    hosts.start_unmanaged(&[4]);
+    let join = format!("size: 3, bootstrap: {{join: {{endpoints: ['http://{}:2379']}}}}", hosts.address(4));
+    assert_refused(&hosts.try_up(&format!("{join}, {UNKNOWN_FLAG}"), 3, 60), 3, ETCD_ERROR);
+
+    hosts.start_unmanaged(&[1, 2, 3]);
+    let before = processes(&hosts);
+    let adopt = "size: 3, bootstrap: {adopt: true}";
+    assert_refused(&hosts.try_up(&format!("{adopt}, {UNKNOWN_FLAG}"), 3, 60), 3, ETCD_ERROR);
+    hosts.sh(1, "[ ! -e /var/lib/quorate/register.json ]");
+
+    // An edit during the adoption meets the trial of the first successor.
+    hosts.try_up(&format!("{adopt}, paused: true"), 3, 1);
+    hosts.wait("the adoption is paused", |status| status.is("Paused"));
+    hosts.try_up(&format!("{adopt}, paused: true, {UNKNOWN_FLAG}"), 3, 1);
+    hosts.try_up(&format!("{adopt}, {UNKNOWN_FLAG}"), 3, 1);
+    hosts.wait_for_message(ETCD_ERROR);
+    assert_eq!(processes(&hosts), before);
+
+    hosts.up(adopt, 3);
+}
+
+#[test]
+fn an_edit_repairs_failing_members_without_a_leading_agent() {
+    let hosts = with_faulty_etcd();
+    succeeded(up(&hosts, &spec("later"), 180));
+    let members = hosts.wait_healthy();
+    hosts.etcdctl(&["put", "key", "kept"]);
+    break_members(&hosts);
+
+    // An edit that fails too reaches one member, which returns.
+    assert_refused(&up(&hosts, &spec("member"), 1), 5, "the agents have stored the spec");
+    hosts.wait_on(1, "grep -q 'to the known-good configuration' /var/log/quorate.log");
+    let failed: String = (1..=3).map(|host| hosts.sh(host, "ls /srv/faults")).collect();
+    assert_eq!(failed.matches("failed").count(), 1);
+    (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep 'FAULT: later' {MEMBERS}/*/member.yaml")));
+
+    // The command ends before the election, and the first host misses the edit.
+    hosts.succeed(&["down", "--yes"]);
+    hosts.switch("off", &[1]);
+    assert_refused(&up(&hosts, "size: 3", 1), 5, "the agents have stored the spec");
+    hosts.wait("two members serve", |status| status.ready_members == 2);
+    hosts.switch("on", &[1]);
+    hosts.succeed(&["up"]);
+    assert_eq!(hosts.wait_healthy(), members);
+    assert_has_key(&hosts);
+}
+
+#[test]
+fn a_restored_member_returns_from_an_edit_that_passed_its_trial() {
+    let hosts = with_faulty_etcd();
+    succeeded(up(&hosts, "size: 3", 180));
+    let store = back_up(&hosts);
+
+    succeeded(restore(&hosts, &store, &spec("member"), "--yes"));
+    hosts.sh(1, "[ -e /srv/faults/failed ]");
+    hosts.wait_for_message("injected fault");
+    assert_has_key(&hosts);
+}
+
+#[test]
+fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
+    let hosts = with_faulty_etcd();
+    succeeded(up(&hosts, &spec("later"), 180));
+    let store = back_up(&hosts);
+
+    let wrong = format!("size: 3, {UNKNOWN_FLAG}");
+    assert_refused(&restore(&hosts, &store, &wrong, "--wait"), 3, "again with --yes");
+    for spec in [&wrong, "size: 3, version: 3.6.99"] {
+        assert_contains_all(
+            &succeeded(restore(&hosts, &store, spec, "--yes")),
+            &["known-good configuration"],
+        );
+        hosts.wait("all members serve", |status| status.ready_members == 3);
+        assert_has_key(&hosts);
+    }
+
+    break_members(&hosts);
+    let member = hosts.sh(1, &format!("ls {MEMBERS}"));
+    for flag in ["--dry-run", "--yes"] {
+        assert_refused(&restore(&hosts, &store, &wrong, flag), 3, ETCD_ERROR);
+    }
+    assert_eq!(hosts.sh(1, &format!("ls {MEMBERS}")), member);
+
+    succeeded(restore(&hosts, &store, &spec("slow"), "--yes"));
+    hosts.sh(1, "[ -e /srv/faults/delayed ]");
+    hosts.wait("the cluster is ready", |status| status.is("Ready"));
+    assert_has_key(&hosts);
+}
+
+/// Earlier releases recorded no configuration, and restored with the spec's even if it was rejected.
+#[test]
+fn an_edit_repairs_a_restored_member_that_has_never_served() {
+    let hosts = with_faulty_etcd();
+    succeeded(up(&hosts, "size: 3", 180));
+    let store = back_up(&hosts);
+    hosts.succeed(&["down", "--wipe", "--yes"]);
+
+    assert_refused(&restore(&hosts, &store, &spec("member"), "--timeout=30"), 5, "");
+    hosts.sh(1, &format!("[ -e /srv/faults/failed ] && {NO_LEADER}"));
+
+    succeeded(up(&hosts, "size: 3", 180));
+    assert_has_key(&hosts);
+}
+
+#[test]
+fn a_leader_commits_an_edit_that_was_stored_behind_a_partition() {
+    let hosts = Hosts::start(3);
+    let isolated = hosts.engine() % 3 + 1;
+    let manifest = fs::read_to_string(hosts.manifest(&spec("none"), 3)).unwrap();
+    hosts.switch("cut", &[isolated]);
+
+    let script = format!(
+        "cat >/srv/edit.yaml <<END\n{manifest}END\nquorate up -f /srv/edit.yaml --timeout 1 2>&1 || true"
+    );
+    assert_contains_all(&hosts.sh(isolated, &script), &["the agents have stored the spec"]);
+    let generation = hosts.wait("an agent leads", |_| true).observed_generation;
+
+    hosts.switch("reconnect", &[isolated]);
+    hosts.wait("the edit is applied", |status| status.observed_generation > generation && status.is("Ready"));
+    (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep FAULT {MEMBERS}/*/member.yaml")));
+}
