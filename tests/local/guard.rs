@@ -1,6 +1,8 @@
 //! Tests the guard with real etcd. The guard starts etcd only on the member's own data, or once on an empty
 //! volume. One test covers the equivalent behavior of `quorate up`.
 
+mod trial;
+
 use std::{
     fs,
     os::unix::fs::PermissionsExt,

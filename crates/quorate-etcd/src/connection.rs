@@ -2,6 +2,7 @@
 //! breaks.
 
 use std::{
+    io,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -15,12 +16,13 @@ use hyper::{Request, Response, body::Bytes, header::HeaderValue};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use quorate_plan::Scheme;
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::{AlertDescription, ClientConfig, pki_types::ServerName};
 use tokio::io::{copy_bidirectional_with_sizes, duplex};
 use tonic::body::Body;
 use tower::{BoxError, Service, ServiceExt, util::BoxCloneSyncService};
 
 use super::{
+    call::PATIENCE,
     credentials::{Credentials, speaking_h2},
     login::Login,
 };
@@ -149,6 +151,24 @@ pub fn secured(
             HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name.clone())))
         }
         None => HttpsConnector::from((tcp, config)),
+    }
+}
+
+/// Makes a TLS handshake with `url`, and returns the alert with which the server refuses it. Returns `None` after any
+/// other outcome, including a timeout.
+pub async fn handshake_alert(url: &str, config: Arc<ClientConfig>) -> Option<AlertDescription> {
+    let handshake = secured(config, None).call(url.parse().ok()?);
+    let error = tokio::time::timeout(PATIENCE, handshake).await.ok()?.err()?;
+
+    // `source` would skip the error that an I/O error wraps.
+    let mut cause = &*error;
+    while let Some(wrapper) = cause.downcast_ref::<io::Error>() {
+        cause = wrapper.get_ref()?;
+    }
+
+    match cause.downcast_ref()? {
+        rustls::Error::AlertReceived(alert) => Some(*alert),
+        _ => None,
     }
 }
 

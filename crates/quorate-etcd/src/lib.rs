@@ -39,7 +39,7 @@ pub use call::{Call, PATIENCE};
 pub use causes::chain;
 pub use class::{Class, RawError, classify};
 pub use client::{Endpoint, MemberClient, Observer, patient};
-pub use connection::{connector, secured};
+pub use connection::{connector, handshake_alert, secured};
 pub use credentials::{Credentials, CredentialsError, config as tls_config};
 pub use credentials::{builder as tls_builder, speaking_h2};
 pub use failure::Failure;

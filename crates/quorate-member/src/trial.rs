@@ -1,74 +1,82 @@
-//! Tries the command that would start a member, while that member keeps running.
+//! Tries the command that would start a member, without disturbing that member.
 //!
-//! The trial runs the same binary, flags and environment until etcd serves. It replaces only the flags that Quorate manages, so
-//! that this etcd has an empty directory, loopback ports, self-signed certificates and a cluster of its own.
+//! The trial runs the same binary, flags and environment until etcd has served a client. It replaces only the flags that
+//! Quorate manages, so that this etcd has an empty directory, loopback ports, and a CA and a cluster of its own.
+//!
+//! A trial runs in the background, so that a slow start neither fails it nor holds up the caller's other work.
+
+mod client;
+mod process;
+mod tls;
 
 use std::{
-    ffi::OsString,
-    fmt, fs, io,
-    os::unix::fs::MetadataExt,
+    fmt,
     path::{Path, PathBuf},
-    process::{self, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
-use quorate_backup::reserve_port;
-use quorate_etcd::http::Http;
-use quorate_plan::{
-    TrialError,
-    evidence::{exit_cause, shorten},
-    options::REFUSED_FLAGS,
-};
-use quorate_util::{
-    cgroup::Cgroup,
-    subprocess::{self, Watchdog},
-};
+use parking_lot::Mutex;
+use quorate_plan::TrialError;
+use quorate_util::cgroup::Cgroup;
 use tokio::{
-    io::AsyncReadExt,
     process::Command,
-    sync::Mutex,
-    time::{Instant, sleep},
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep, timeout_at},
 };
 
-use crate::{readyz::EtcdReadiness, space::space};
+pub(crate) use self::process::Scratch;
+use self::process::Subject;
 
-/// How long etcd may take to serve.
-pub const TRIAL_TIMEOUT: Duration = Duration::from_secs(7);
+/// How long callers wait for a new trial. A trial that takes longer is slow.
+const FIRST_WAIT: Duration = Duration::from_secs(4);
+/// How long each further call waits for a slow trial.
+const REPEATED_WAIT: Duration = Duration::from_millis(200);
+/// How long a trial is kept after the last call for it, until a caller has received its result.
+const RETENTION: Duration = Duration::from_secs(300);
 /// How long a pass is reused: for the whole rolling update of a small cluster.
 const PASS_VALIDITY: Duration = Duration::from_secs(30);
 /// How long a failure is reused: for all members in one reconcile pass.
 const FAILURE_VALIDITY: Duration = Duration::from_secs(3);
-/// The space for the two WAL files that etcd preallocates, and as much again for the running member.
-const DISK_BYTES: u64 = 256_000_000;
+/// How long the result of a slow trial is reused. A caller that needs two results at once may return only after a minute.
+const SLOW_VALIDITY: Duration = Duration::from_secs(90);
+/// How many trials may be unfinished.
+const QUEUE_LIMIT: usize = 8;
 /// The memory for an empty etcd, with a margin. Beyond the limit, the kernel might kill the running member.
 const MEMORY_BYTES: u64 = 64 << 20;
-/// The interval between readiness checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// etcd sets up its client servers after it has become ready, and can still exit then.
-const CLIENT_SETUP: Duration = Duration::from_millis(100);
-/// The maximum size of the log in bytes. A start at the level `debug` writes less than a tenth of this.
-const LOG_LIMIT: u64 = 1 << 20;
 
-/// Runs one trial at a time, and remembers the last result.
+/// Runs one trial at a time, in the order of the requests, and remembers the results. Dropping it cancels its trials.
 #[derive(Default)]
-pub struct TrialRunner(Mutex<Option<Finished>>);
-
-struct Finished {
-    subject: Subject,
-    result: Result<(), TrialError>,
-    expires: Instant,
+pub struct TrialRunner {
+    trials: Mutex<Vec<Trial>>,
+    /// The running trial holds this lock.
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The parts of a command that the trial keeps.
-#[derive(PartialEq, Eq)]
-struct Subject {
-    binary: PathBuf,
-    /// When the binary or its permissions last changed.
-    changed: Option<(i64, i64)>,
-    flags: Vec<String>,
-    environment: Vec<(OsString, OsString)>,
-    peer_tls: bool,
-    client_tls: bool,
+struct Trial {
+    subject: Subject,
+    parent: Option<PathBuf>,
+    outcome: watch::Receiver<Option<Outcome>>,
+    requested: Instant,
+    expires: Instant,
+    /// Whether a caller has received the result.
+    is_delivered: bool,
+    _task: JoinSet<()>,
+}
+
+#[derive(Clone)]
+struct Outcome {
+    result: Result<(), TrialError>,
+    /// Whether there was room to start an etcd server.
+    is_complete: bool,
+    is_slow: bool,
+}
+
+enum Progress {
+    Finished(Result<(), TrialError>),
+    Pending { outcome: watch::Receiver<Option<Outcome>>, requested: Instant },
+    QueueFull,
 }
 
 /// The environment may contain secrets.
@@ -79,167 +87,149 @@ impl fmt::Debug for TrialRunner {
 }
 
 impl TrialRunner {
-    /// Tries `start`, a command from [`subprocess`], with its data in a temporary subdirectory of `parent`.
+    /// Tries `start`, a command from [`quorate_util::subprocess`], with its data in a temporary subdirectory of `parent`.
     ///
     /// The running member comes first. Without room in `parent`, etcd only parses its flags and its environment, and close
     /// to the memory limit, nothing is tried.
     ///
     /// # Errors
-    /// Returns why etcd does not serve.
+    /// Returns why etcd does not serve. After a few seconds, returns [`TrialError::Unknown`] while the trial continues, and
+    /// a later call gets the result.
     pub async fn run(&self, start: &Command, parent: Option<&Path>) -> Result<(), TrialError> {
-        let start = start.as_std();
-        let not_run = |error: io::Error| {
-            let cause = format!("cannot run {}: {error}", start.get_program().display());
-            match error.kind() {
-                io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied => TrialError::Rejected(cause),
-                _ => TrialError::Unknown(cause),
+        let result = self.wait_briefly(start, parent).await;
+        result.unwrap_or_else(|| Err(TrialError::Unknown("a trial of etcd has not finished yet".to_owned())))
+    }
+
+    /// Like [`Self::run`], but waits for the result, which can take minutes.
+    ///
+    /// # Errors
+    /// Returns why etcd does not serve.
+    pub async fn run_to_end(&self, start: &Command, parent: Option<&Path>) -> Result<(), TrialError> {
+        loop {
+            if let Some(result) = self.wait_briefly(start, parent).await {
+                return result;
             }
-        };
-        let subject = Subject::of(start);
-        let mut last = self.0.lock().await;
-        if let Some(last) =
-            last.as_ref().filter(|last| last.subject == subject && Instant::now() < last.expires)
-        {
-            return last.result.clone();
+            sleep(REPEATED_WAIT).await;
         }
-        if lacks_memory() {
-            return Ok(());
+    }
+
+    /// Returns `None` if the trial has not finished.
+    async fn wait_briefly(&self, start: &Command, parent: Option<&Path>) -> Option<Result<(), TrialError>> {
+        let called = Instant::now();
+        let subject = Subject::from_command(start.as_std());
+        let working_dir = start.as_std().get_current_dir().unwrap_or(Path::new("."));
+
+        loop {
+            let (mut outcome, requested) = match self.request(&subject, working_dir, parent) {
+                Progress::Finished(result) => return Some(result),
+                Progress::QueueFull => return None,
+                Progress::Pending { outcome, requested } => (outcome, requested),
+            };
+
+            let deadline = (requested + FIRST_WAIT).clamp(called + REPEATED_WAIT, called + FIRST_WAIT);
+            timeout_at(deadline, outcome.wait_for(Option::is_some)).await.ok()?.ok()?;
         }
-        let scratch = parent.and_then(Scratch::create);
-        let result = subject.run(start.get_current_dir(), scratch.as_ref()).await.map_err(not_run)?;
-        let validity = if result.is_ok() { PASS_VALIDITY } else { FAILURE_VALIDITY };
+    }
+
+    /// Returns the progress of the trial of `subject`, and queues that trial if there is none.
+    fn request(&self, subject: &Subject, working_dir: &Path, parent: Option<&Path>) -> Progress {
+        let mut trials = self.trials.lock();
+        trials.retain(|trial| Instant::now() < trial.expires);
+        if let Some(trial) = trials.iter_mut().find(|trial| trial.applies_to(subject, parent)) {
+            return trial.poll();
+        }
+
+        let unfinished = trials.iter().filter(|trial| trial.outcome.borrow().is_none());
+        if unfinished.count() >= QUEUE_LIMIT {
+            return Progress::QueueFull;
+        }
+
+        let mut trial = self.spawn(subject, working_dir, parent);
+        let progress = trial.poll();
+        trials.push(trial);
+        progress
+    }
+
+    fn spawn(&self, subject: &Subject, working_dir: &Path, parent: Option<&Path>) -> Trial {
+        let parent = parent.map(Path::to_owned);
+        let work = execute(subject.clone(), working_dir.to_owned(), parent.clone());
+        let turn = Arc::clone(&self.turn);
+        let (sender, outcome) = watch::channel(None);
+
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let _turn = turn.lock().await;
+            sender.send_replace(Some(work.await));
+        });
+
+        let requested = Instant::now();
+        Trial {
+            subject: subject.clone(),
+            parent,
+            outcome,
+            requested,
+            expires: requested + RETENTION,
+            is_delivered: false,
+            _task: task,
+        }
+    }
+}
+
+impl Trial {
+    fn applies_to(&self, subject: &Subject, parent: Option<&Path>) -> bool {
         // Another member may have room for a complete trial.
-        *last =
-            scratch.map(|_| Finished { subject, result: result.clone(), expires: Instant::now() + validity });
-        result
+        let lacked_room = self.outcome.borrow().as_ref().is_some_and(|outcome| !outcome.is_complete);
+        if lacked_room && self.parent.as_deref() != parent {
+            return false;
+        }
+
+        self.subject == *subject
+    }
+
+    /// Returns the progress for a caller. A result begins to age only when a caller has received it.
+    fn poll(&mut self) -> Progress {
+        let Some(outcome) = self.outcome.borrow().clone() else {
+            self.expires = Instant::now() + RETENTION;
+            return Progress::Pending { outcome: self.outcome.clone(), requested: self.requested };
+        };
+
+        if !self.is_delivered {
+            self.is_delivered = true;
+            self.expires = Instant::now() + outcome.validity();
+        }
+        Progress::Finished(outcome.result)
     }
 }
 
-impl Subject {
-    fn of(start: &process::Command) -> Self {
-        let mut flags: Vec<_> = start.get_args().map(|flag| flag.to_string_lossy().into_owned()).collect();
-        let [peer_tls, client_tls] =
-            ["peer-cert-file", "cert-file"].map(|name| flags.iter().any(|flag| name_of(flag) == name));
-        flags.retain(|flag| !REFUSED_FLAGS.iter().any(|managed| managed.flags.contains(&name_of(flag))));
-        let variables =
-            start.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
-        Self {
-            binary: start.get_program().into(),
-            changed: fs::metadata(start.get_program()).ok().map(|file| (file.ctime(), file.ctime_nsec())),
-            flags,
-            environment: variables.collect(),
-            peer_tls,
-            client_tls,
+impl Outcome {
+    fn validity(&self) -> Duration {
+        if self.is_slow {
+            SLOW_VALIDITY
+        } else if !self.is_complete {
+            Duration::ZERO
+        } else if self.result.is_ok() {
+            PASS_VALIDITY
+        } else {
+            FAILURE_VALIDITY
         }
     }
-
-    async fn run(
-        &self,
-        working_dir: Option<&Path>,
-        scratch: Option<&Scratch>,
-    ) -> io::Result<Result<(), TrialError>> {
-        let reserved = [reserve_port()?, reserve_port()?, reserve_port()?];
-        let ports @ [.., metrics] = reserved.each_ref().map(|(port, _)| *port);
-        let flags = match scratch {
-            Some(Scratch(dir)) => [self.flags.clone(), self.isolation(dir, ports)].concat(),
-            None => [self.flags.clone(), vec!["--version".to_owned()]].concat(),
-        };
-        let mut command = subprocess::command(&self.binary, &flags);
-        command.env_clear().envs(self.environment.iter().cloned());
-        // A flag may name a file by a relative path.
-        command.current_dir(working_dir.filter(|dir| dir.join(".").is_dir()).unwrap_or(Path::new(".")));
-        let _watchdog = Watchdog::over(&mut command);
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
-        let (mut log, stderr) = (Vec::new(), child.stderr.take());
-        let exit = async {
-            if let Some(stderr) = stderr {
-                stderr.take(LOG_LIMIT).read_to_end(&mut log).await?;
-            }
-            child.wait().await
-        };
-        let result = tokio::select! {
-            biased;
-            status = exit => match status? {
-                status if status.success() && scratch.is_none() => Ok(()),
-                status if status.code().is_none() => {
-                    Err(TrialError::Unknown(format!("etcd was killed in a trial ({status})")))
-                }
-                status => Err(TrialError::Rejected(match cause(&String::from_utf8_lossy(&log)) {
-                    Some(line) => format!("etcd exits in a trial; last log line: {}", shorten(line)),
-                    None => format!("etcd exits in a trial ({status})"),
-                })),
-            },
-            () = until_serving(metrics) => Ok(()),
-            () = sleep(TRIAL_TIMEOUT) => {
-                Err(TrialError::Unknown(format!("etcd does not serve within {TRIAL_TIMEOUT:?} in a trial")))
-            }
-        };
-        // The process must be gone before its directory is deleted. It may have exited already.
-        let _ = child.kill().await;
-        Ok(result)
-    }
-
-    /// Returns the flags that take the place of the managed flags.
-    fn isolation(&self, dir: &Path, [peer, client, metrics]: [u16; 3]) -> Vec<String> {
-        let url = |tls: bool, port: u16| format!("http{}://127.0.0.1:{port}", if tls { "s" } else { "" });
-        let (peer, client) = (url(self.peer_tls, peer), url(self.client_tls, client));
-        vec![
-            "--name=trial".to_owned(),
-            format!("--data-dir={}", dir.display()),
-            format!("--initial-cluster=trial={peer}"),
-            format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-metrics-urls={}", url(false, metrics)),
-            format!("--peer-auto-tls={}", self.peer_tls),
-            format!("--auto-tls={}", self.client_tls),
-            // A sync would delay the running member's writes on the same disk.
-            "--unsafe-no-fsync=true".to_owned(),
-            // The spec's timing is validated, and may make the first election take a minute.
-            "--heartbeat-interval=10".to_owned(),
-            "--election-timeout=50".to_owned(),
-        ]
-    }
 }
 
-/// The data directory of a trial. Its name is fixed, so that the next trial deletes what a crash has left.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn create(parent: &Path) -> Option<Self> {
-        let dir = parent.join("trial");
-        drop(Self(dir.clone()));
-        let has_room = space(parent).is_none_or(|space| space.available >= DISK_BYTES);
-        (has_room && fs::create_dir(&dir).is_ok()).then(|| Self(dir))
+async fn execute(subject: Subject, working_dir: PathBuf, parent: Option<PathBuf>) -> Outcome {
+    if lacks_memory() {
+        return Outcome { result: Ok(()), is_complete: false, is_slow: false };
     }
-}
 
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-fn name_of(flag: &str) -> &str {
-    flag.trim_start_matches('-').split('=').next().unwrap_or_default()
+    let started = Instant::now();
+    let scratch = parent.as_deref().and_then(Scratch::create);
+    let result = match &scratch {
+        Some(scratch) => Box::pin(subject.serve(&working_dir, scratch)).await,
+        None => subject.parse(&working_dir).await,
+    };
+    Outcome { result, is_complete: scratch.is_some(), is_slow: started.elapsed() > FIRST_WAIT }
 }
 
 fn lacks_memory() -> bool {
     let free = |cgroup: Cgroup| Some(cgroup.memory_limit()?.saturating_sub(cgroup.unreclaimable_memory()?));
-    Cgroup::of(process::id()).and_then(free).is_some_and(|free| free < MEMORY_BYTES)
-}
-
-async fn until_serving(metrics_port: u16) {
-    let (http, url) = (Http::new(), format!("http://127.0.0.1:{metrics_port}"));
-    while EtcdReadiness::probe(&http, &format!("{url}/readyz"), TRIAL_TIMEOUT).await != EtcdReadiness::Serves
-    {
-        sleep(POLL_INTERVAL).await;
-    }
-    sleep(CLIENT_SETUP).await;
-}
-
-/// Go's flag parser prints its error first, and then the usage.
-fn cause(log: &str) -> Option<&str> {
-    log.lines().next().filter(|line| line.starts_with("invalid ")).or_else(|| exit_cause(log))
+    Cgroup::of(std::process::id()).and_then(free).is_some_and(|free| free < MEMORY_BYTES)
 }

@@ -137,7 +137,7 @@ impl Guard {
     /// Sends an HTTP request to the guard and returns the status code and the body.
     pub fn request(&self, description: &str, headers: &[&str], body: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(&self.address).ok()?;
-        stream.set_read_timeout(Some(SECONDS(5))).ok()?;
+        stream.set_read_timeout(Some(SECONDS(15))).ok()?;
         let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
         let (length, address) = (body.len(), &self.address);
         write!(

@@ -1,4 +1,4 @@
-//! A slow disk, and a `quorate up`, a disk or a store that hangs in the middle of an operation.
+//! A slow disk, a slow etcd, and a `quorate up`, a disk or a store that hangs in the middle of an operation.
 
 use std::{
     cell::RefCell,
@@ -7,17 +7,21 @@ use std::{
     process::{Command, Stdio},
 };
 
-use quorate_plan::{status::ClusterStatus, version::Minor};
+use quorate_member::trial::TrialRunner;
+use quorate_plan::{TrialError, status::ClusterStatus, version::Minor};
 use quorate_test::{
     SECONDS,
-    etcd::{binary, wait_until},
+    etcd::{Binary, binary, wait_until},
     load::Load,
     output::{assert_contains_all, assert_exit_code},
     scenario::run_strictly,
     slow::{Fault, with_slow_fsync},
     up::Up,
 };
+use quorate_util::subprocess;
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::rolling::fake_etcd;
 
 const TIMED_OUT: i32 = 5;
 
@@ -27,6 +31,68 @@ fn every_operation_with_300_ms_for_each_fsync() {
     up.quorate = with_slow_fsync(&up.quorate, 300, dir.path());
     run_strictly(&mut up, &[]);
     assert!(fs::read_to_string(dir.path().join("trace")).unwrap().contains("DELAYED"));
+}
+
+/// Returns an etcd that needs 8 s to start in a trial, and adds a line to the file `starts` each time.
+fn slow_etcd(dir: &tempfile::TempDir) -> Binary {
+    let etcd = binary(Minor::V3_6);
+    let script = format!(
+        "case $* in *--name=trial*) echo >>{}/starts; sleep 8 ;; esac\nexec {} \"$@\"",
+        dir.path().display(),
+        etcd.path.display()
+    );
+    fake_etcd(dir, &etcd.version.to_string(), &script)
+}
+
+#[tokio::test]
+async fn slow_trials_of_two_commands_both_finish() {
+    let dir = tempfile::tempdir().unwrap();
+    let parent = Some(dir.path());
+    let etcd = slow_etcd(&dir);
+    let candidate = subprocess::command(&etcd.path, &["--no-such-flag".to_owned()]);
+    let control = subprocess::command(&etcd.path, &[]);
+    let runner = TrialRunner::default();
+
+    assert!(matches!(runner.run(&candidate, parent).await, Err(TrialError::Unknown(_))));
+    assert!(matches!(runner.run(&control, parent).await, Err(TrialError::Unknown(_))));
+    assert_eq!(runner.run_to_end(&control, parent).await, Ok(()));
+
+    // The first result has waited for its caller.
+    assert!(matches!(runner.run(&candidate, parent).await, Err(TrialError::Rejected(_))));
+    assert_eq!(runner.run(&control, parent).await, Ok(()));
+    assert_eq!(fs::read_to_string(dir.path().join("starts")).unwrap().lines().count(), 2);
+    assert!(!dir.path().join("trial").exists());
+}
+
+#[test]
+fn slow_trials_prevent_neither_an_update_nor_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let real = binary(Minor::V3_6).path;
+    std::os::unix::fs::symlink(real.with_file_name("etcdutl"), dir.path().join("etcdutl")).unwrap();
+    let mut up = Up::prepare(&slow_etcd(&dir), 3);
+    up.apply("", "");
+    up.run();
+    up.wait_ready(3);
+
+    let before = up.processes();
+    up.apply("etcd: {extraArgs: {max-txn-ops: '256'}}", "");
+    up.wait("every member is updated", SECONDS(400), |status| {
+        status.is("Ready") && up.processes().iter().all(|pid| !before.contains(pid))
+    });
+    assert!(dir.path().join("starts").exists(), "no trial was delayed");
+
+    // The restore must not find a remembered result.
+    up.kill();
+    up.run();
+    let cluster_id = up.status().cluster_id;
+    let store = dir.path().join("store");
+    let store = store.to_str().unwrap();
+    let port = up.port.to_string();
+    up.succeed(&["backup", "--to", store]);
+    up.succeed(&["restore", "--yes", "--from", store, "--etcd", real.to_str().unwrap(), "--port", &port]);
+    up.wait("the restore is ready", SECONDS(400), |status| {
+        status.is("Ready") && status.cluster_id != cluster_id
+    });
 }
 
 /// Waits until `quorate status` shows the cluster as unobserved, and returns the message.

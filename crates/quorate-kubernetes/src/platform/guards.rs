@@ -12,7 +12,6 @@ use quorate_etcd::{IdleStream, PATIENCE, http::Http};
 use quorate_member::guard::protocol::{
     GUARD_PORT, GuardReport, GuardState, METRICS_PORT, Start, TakeSealedSnapshot, TakeSnapshot, TryOptions,
 };
-use quorate_member::trial::TRIAL_TIMEOUT;
 use quorate_plan::{Admission, Scheme};
 
 use crate::{cache::cached::PodView, error::GuardError};
@@ -20,6 +19,8 @@ use crate::{cache::cached::PodView, error::GuardError};
 /// The timeout of a query, for which every pass waits while a Pod is unreachable. It allows for two round trips between
 /// continents, and a guard that misses it is only unknown.
 const DEADLINE: Duration = Duration::from_millis(800);
+/// How long a guard may wait for a trial before it responds. Only the guards of a7114d8 wait this long.
+const TRIAL_WAIT: Duration = Duration::from_secs(7);
 
 /// Formats `scheme://address:port`, with brackets around an IPv6 address.
 pub fn url(scheme: Scheme, address: &str, port: u16) -> String {
@@ -143,7 +144,8 @@ impl Guards {
 
     /// Has the guard start a scratch etcd with other options.
     ///
-    /// Returns why etcd rejects the options, if it does. After an error, that is unknown.
+    /// Returns why etcd rejects the options, if it does. After an error, that is unknown. A slow trial continues in the
+    /// guard, and a later call gets its result.
     pub(crate) async fn try_options(
         &self,
         pod: &PodView,
@@ -152,7 +154,7 @@ impl Guards {
         request: &TryOptions,
     ) -> Result<Option<String>, GuardError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
-        self.post_within(TRIAL_TIMEOUT + PATIENCE, Some(pod), name, uid, "trial", body).await
+        self.post_within(TRIAL_WAIT + PATIENCE, Some(pod), name, uid, "trial", body).await
     }
 
     async fn post(

@@ -127,7 +127,10 @@ pub struct Start {
     pub admission: Admission,
 }
 
-/// The body of `POST /trial`, which [tries](crate::trial) other options while the member keeps running.
+/// The body of `POST /trial`, which [tries](crate::trial) other options, whether or not the member's etcd runs.
+///
+/// The response is 200 for a pass, 422 for a rejection, and 503 while the result is unknown. Repeat the request to get the
+/// result of a slow trial.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TryOptions {

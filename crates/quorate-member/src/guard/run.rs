@@ -28,7 +28,7 @@ use super::{
     state::SharedState,
     version,
 };
-use crate::{Addresses, damage::Inspection, data_present, has_log, is_unresponsive};
+use crate::{Addresses, damage::Inspection, data_present, has_log, is_unresponsive, trial::Scratch};
 
 /// The interval for rechecking whether etcd may start, and for checking the data directory while etcd runs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -106,6 +106,7 @@ pub async fn run(setup: Setup) -> Result<u8, GuardError> {
     let mut signals = StopSignals::listen().map_err(GuardError::Signals)?;
     let failed = |source| GuardError::Listen(address, source);
     let listener = TcpListener::bind(address).await.map_err(failed)?;
+    Scratch::delete_leftover(&volume);
     let state = Arc::new(SharedState::new(assignment, Markers::new(&volume, &pod_dir), certificates));
     let readiness = Arc::new(Readiness::new(Http::keeping(), command::readyz(&addresses)));
     state.etcd.get_or_init(|| etcd.clone());

@@ -131,7 +131,7 @@ async fn try_options(
     let etcd = shared.etcd.get().ok_or((StatusCode::CONFLICT, "the guard is still starting".to_owned()))?;
     trial::run(&shared, etcd, request).await.map_err(|error| match error {
         TrialError::Rejected(cause) => (StatusCode::UNPROCESSABLE_ENTITY, cause),
-        TrialError::Unknown(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause),
+        TrialError::Unknown(cause) | TrialError::NoRoom(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause),
     })
 }
 

@@ -1,0 +1,76 @@
+//! The requests that etcd must serve in a trial.
+//!
+//! Only a refused TLS handshake is a rejection. Any other failure may come from a slow machine, so the request is repeated.
+
+use std::{sync::Arc, time::Duration};
+
+use quorate_etcd::{Credentials, Endpoint, MemberClient, PATIENCE, handshake_alert, http::Http, patient};
+use quorate_plan::TrialError;
+use rustls::{AlertDescription, ClientConfig};
+use tokio::time::sleep;
+
+use super::tls::Clients;
+use crate::readyz::EtcdReadiness;
+
+/// The interval between attempts.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Waits until etcd is ready, and has served a client, a peer and a client without TLS 1.3.
+pub(super) async fn until_serving(
+    endpoint: &Endpoint,
+    metrics_url: &str,
+    clients: &Clients,
+) -> Result<(), TrialError> {
+    let Endpoint { client_url, peer_url, .. } = endpoint;
+    let http = http_client(&clients.any_version);
+
+    let readyz = format!("{metrics_url}/readyz");
+    while EtcdReadiness::probe(&http, &readyz, PATIENCE).await != EtcdReadiness::Serves {
+        sleep(POLL_INTERVAL).await;
+    }
+
+    // etcd sets up its client servers after it has become ready, and can still exit then.
+    while !serves_read(endpoint, &clients.any_version).await {
+        check_alert(handshake_alert(client_url, Arc::clone(&clients.any_version)).await, "clients")?;
+        sleep(POLL_INTERVAL).await;
+    }
+
+    while http.get(&format!("{peer_url}/version"), PATIENCE).await.is_err() {
+        check_alert(handshake_alert(peer_url, Arc::clone(&clients.any_version)).await, "peers")?;
+        sleep(POLL_INTERVAL).await;
+    }
+
+    // `--cipher-suites` has no effect on TLS 1.3.
+    while !serves_read(endpoint, &clients.tls_1_2).await {
+        let alert = handshake_alert(client_url, Arc::clone(&clients.tls_1_2)).await;
+        let is_version_excluded = alert == Some(AlertDescription::ProtocolVersion);
+        if is_version_excluded {
+            break;
+        }
+
+        check_alert(alert, "clients")?;
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+async fn serves_read(endpoint: &Endpoint, config: &Arc<ClientConfig>) -> bool {
+    let client = patient(MemberClient::new(endpoint.clone(), http_client(config), None));
+    let Ok((cluster, _)) = client.members().await else { return false };
+    client.key(cluster, "trial").await.is_ok()
+}
+
+fn http_client(config: &Arc<ClientConfig>) -> Http {
+    let config = Some(Arc::clone(config));
+    Http::with(Credentials { client: config.clone(), peer: config, ..Credentials::default() })
+}
+
+fn check_alert(alert: Option<AlertDescription>, callers: &str) -> Result<(), TrialError> {
+    if alert == Some(AlertDescription::HandshakeFailure) {
+        return Err(TrialError::Rejected(format!(
+            "etcd refuses TLS 1.2 {callers} in a trial; add a suite for the type of the member's key to \
+             cipher-suites, such as TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 for the keys that Quorate generates"
+        )));
+    }
+    Ok(())
+}
