@@ -21,6 +21,7 @@ fn directories_of_earlier_builds_open_with_every_key_and_the_same_members() {
     let _turn = lock_fixture_ports(PORT_LOCK);
     open("38b947e", "3.6.16");
     open("2b27563", "3.6.18");
+    open("a7114d8", "3.6.18");
 }
 
 fn open(commit: &str, written_version: &str) {

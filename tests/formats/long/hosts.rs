@@ -18,7 +18,9 @@ const NET: u8 = 139;
 fn hosts_of_earlier_builds_open_with_every_key_and_the_same_members_and_version() {
     // The fixtures have the same addresses, so they take turns.
     drop(open("cfcb24f", "3.6.16"));
-    for (commit, version) in [("08effe3", "3.6.16"), ("7304d5e", "3.6.16"), ("2b27563", "3.6.18")] {
+    for (commit, version) in
+        [("08effe3", "3.6.16"), ("7304d5e", "3.6.16"), ("2b27563", "3.6.18"), ("a7114d8", "3.6.18")]
+    {
         let hosts = open(commit, version);
         hosts.wait("the users are in place", |status| status.is("AuthReady"));
         assert!(hosts.etcdctl(&["user", "list"]).lines().any(|user| user == "app"), "{commit}");
