@@ -2,7 +2,7 @@
 
 use quorate_test::{
     hosts::Hosts,
-    scenario::{Setup, hosts::HOSTS, run},
+    scenario::{Setup, hosts::HOSTS, rejected_edit, run},
 };
 
 #[test]
@@ -18,4 +18,9 @@ fn tls_with_authentication() {
 #[test]
 fn tls_without_authentication() {
     run(&mut Hosts::prepare(HOSTS), Setup { tls: true, auth: false });
+}
+
+#[test]
+fn a_rejected_edit_reaches_no_member() {
+    rejected_edit::run(&mut Hosts::prepare(HOSTS));
 }

@@ -3,7 +3,7 @@
 
 use quorate_test::{
     kubernetes::namespace::TestNamespace,
-    scenario::{Platform, Setup, exit_codes, run},
+    scenario::{Platform, Setup, exit_codes, rejected_edit, run},
 };
 
 #[test]
@@ -26,4 +26,9 @@ fn plain_text_without_authentication() {
 #[test]
 fn tls_without_authentication() {
     run(&mut TestNamespace::new("quorate-scenario"), Setup { tls: true, auth: false });
+}
+
+#[test]
+fn a_rejected_edit_reaches_no_member() {
+    rejected_edit::run(&mut TestNamespace::new("quorate-rejected-edit"));
 }

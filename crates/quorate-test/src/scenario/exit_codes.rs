@@ -37,7 +37,7 @@ pub const ROWS: &[(&str, &str, i32, &str)] = &[
     ("H", "host add host2", 0, ""),
     ("H", "up size: 3, etcd: {extraArgs: {no-such-flag: x}}", 1, "no-such-flag"),
     ("H", "scale 3 --wait", 0, "warning: "),
-    ("H", "restart host2 --wait", 1, "no-such-flag"),
+    ("H", "restart host2 --wait", 0, ""),
     ("H", "up size: 3, image: etcd", 0, "spec.image is not applied"),
     ("H", "replace host2 --wait", 0, "spec.image is not applied"),
     (

@@ -1,8 +1,12 @@
 //! How the scenario operates a cluster on hosts: from a workstation, without root.
 
-use std::{fs, path::PathBuf};
+use std::{fs, path::PathBuf, process::Output};
 
-use quorate_plan::status::MemberStatus;
+use quorate_hosts::hosts::{
+    admin::{Admin, published_status},
+    host_dir::HostDir,
+};
+use quorate_plan::status::{MemberStatus, Status};
 
 use super::{
     Platform, USER,
@@ -10,7 +14,8 @@ use super::{
 };
 use crate::{
     etcd::wait_until,
-    hosts::{Hosts, MEMBERS, etcds, number},
+    hosts::{Hosts, MEMBERS, assert_refused, etcds, number},
+    in_process::runtime,
     workstation,
 };
 
@@ -19,6 +24,13 @@ pub const HOSTS: usize = 5;
 impl Platform for Hosts {
     fn create(&mut self, fields: &[&str]) {
         up(self, fields, "");
+    }
+
+    fn change_spec(&mut self, fields: &[&str], error: Option<&str>) {
+        match error {
+            Some(error) => assert_refused(&try_up(self, fields, ""), 1, error),
+            None => up(self, fields, ""),
+        }
     }
 
     fn add_user(&mut self, fields: &[&str], manifest: &str) {
@@ -35,6 +47,14 @@ impl Platform for Hosts {
         flags.extend((command == "backup").then(|| format!("--to={}", store.display())));
         flags.extend((command == "restore").then(|| format!("--from={}", store.display())));
         flags
+    }
+
+    fn published_status(&self) -> Option<Status> {
+        runtime().block_on(async {
+            let admin = Admin::open(HostDir::at(&self.dir())?).ok()?;
+            let survey = admin.survey().await.ok()?;
+            published_status(&admin, &survey).await.ok()?
+        })
     }
 
     fn admin_files(&self) -> Files {
@@ -97,11 +117,15 @@ impl Platform for Hosts {
     }
 }
 
-/// Runs `quorate up` with a manifest that ends with the documents in `extra_documents`.
 fn up(hosts: &Hosts, fields: &[&str], extra_documents: &str) {
+    assert!(try_up(hosts, fields, extra_documents).status.success(), "`quorate up` failed");
+}
+
+/// Runs `quorate up` with a manifest that ends with the documents in `extra_documents`.
+fn try_up(hosts: &Hosts, fields: &[&str], extra_documents: &str) -> Output {
     let manifest = hosts.manifest(&format!("size: 3, {}", fields.join(", ")), HOSTS);
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + extra_documents).unwrap();
     let output = super::command(hosts, &["up", "-f", &manifest, "--etcd", &etcds(), "--timeout", "180"]);
     println!("$ quorate up\n{output:?}");
-    assert!(output.status.success(), "`quorate up` failed");
+    output
 }

@@ -3,20 +3,16 @@
 //! In production, a message to a Pod's previous address times out. Here a listener of the test takes the place of that address.
 
 use std::{
-    fs,
     io::Read,
     net::{TcpListener, TcpStream, UdpSocket},
-    path::PathBuf,
-    process::Command,
     thread::sleep,
 };
 
 use etcd_client::MemberAddOptions;
 use quorate_plan::status::MemberStatus;
-use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Platform, Scenario, Setup, Step, eventually, run_steps};
-use crate::{SECONDS, hosts::succeeded};
+use super::{Platform, Scenario, Setup, Step, eventually, process::Etcd, run_steps};
+use crate::SECONDS;
 
 /// Repairs a member and scales in, with authentication and the TLS settings in `fields`.
 pub fn run(platform: &mut dyn Platform, fields: &'static [&'static str]) {
@@ -28,10 +24,10 @@ pub fn run(platform: &mut dyn Platform, fields: &'static [&'static str]) {
 /// Neither of the two remaining voters accepts a learner, and a restart of either would be an outage.
 fn repair(scenario: &mut Scenario<'_>) {
     let (leader, [survivor, lost]) = (scenario.leader(), followers(scenario));
-    let processes = || [&leader, &survivor].map(|member| Etcd::of(member).pid);
+    let processes = || [&leader, &survivor].map(|member| Etcd::for_member(member).pid);
     let before = processes();
     mark_inactive(scenario, [(&leader, &survivor), (&survivor, &leader)]);
-    Etcd::of(&lost).lose_data();
+    Etcd::for_member(&lost).lose_data();
     scenario.wait_ready(3, |status| status.members.iter().all(|member| member.name != lost.name));
     scenario.expect_members(3, 2);
     assert_eq!(processes(), before, "a voter was restarted");
@@ -94,7 +90,7 @@ fn hold_message(
     let message = eventually("a message is sent to the listener", || {
         restore_leader(scenario, leader)?;
         set_urls(vec![format!("http://{}", listener.local_addr().unwrap()), to.peer_url.clone()])?;
-        Etcd::of(from).interrupt_streams(from.peer_url.rsplit_once(':').unwrap().1);
+        Etcd::for_member(from).interrupt_streams(from.peer_url.rsplit_once(':').unwrap().1);
         let mut connections = listener.incoming().map_while(Result::ok);
         connections.find_map(|mut one| is_message(&mut one).then_some(one)).ok_or("no message".into())
     });
@@ -115,42 +111,4 @@ fn restore_leader(scenario: &Scenario<'_>, leader: &MemberStatus) -> Result<(), 
 
 fn id(member: &MemberStatus) -> u64 {
     u64::from_str_radix(member.id.as_ref().unwrap(), 16).unwrap()
-}
-
-/// A member's process as this machine sees it, also in a Pod or on a test host.
-struct Etcd {
-    pid: i32,
-    data: PathBuf,
-}
-
-impl Etcd {
-    fn of(member: &MemberStatus) -> Self {
-        let name = format!("--name={}\0", member.name);
-        let found = fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
-            let flags = fs::read_to_string(entry.path().join("cmdline")).ok()?;
-            let data = flags.split('\0').find_map(|flag| flag.strip_prefix("--data-dir=/"))?;
-            let pid = entry.file_name().to_str()?.parse().ok()?;
-            (flags.contains(&name) && flags.contains(&member.peer_url))
-                .then(|| Self { pid, data: entry.path().join("root").join(data) })
-        });
-        found.expect("the member runs")
-    }
-
-    /// Resets the connections to the peer port for a few heartbeats.
-    fn interrupt_streams(&self, port: &str) {
-        let script = format!(
-            "for _ in $(seq 8); do ss --kill --tcp state established sport = :{port}; sleep 0.03; done"
-        );
-        let arguments = ["--net", "--target", &self.pid.to_string(), "sh", "-ec", &script];
-        succeeded(Command::new("nsenter").args(arguments).output().unwrap());
-    }
-
-    fn lose_data(&self) {
-        let pid = Pid::from_raw(self.pid).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        let removed = fs::remove_dir_all(self.data.join("member"));
-        // Quorate may be quicker to kill a member that has no data.
-        let _ = kill_process(pid, Signal::KILL);
-        removed.unwrap();
-    }
 }

@@ -1,6 +1,6 @@
 //! How the scenario operates a cluster on Kubernetes: as the administrator of its namespace.
 
-use quorate_plan::status::MemberStatus;
+use quorate_plan::status::{MemberStatus, Status};
 
 use super::{
     Platform, USER,
@@ -21,6 +21,10 @@ impl Platform for TestNamespace {
         assert!(!status.contains("the age of the status is unknown"), "{status}");
     }
 
+    fn change_spec(&mut self, fields: &[&str], _: Option<&str>) {
+        self.apply("demo", &format!("size: 3\n{}", fields.join("\n")));
+    }
+
     fn add_user(&mut self, _: &[&str], manifest: &str) {
         self.apply_as_user(manifest);
     }
@@ -30,6 +34,11 @@ impl Platform for TestNamespace {
         flags.extend(["backup", "restore"].contains(&command).then(|| "--claim=backups".to_owned()));
         flags.extend(self.user_flag());
         flags
+    }
+
+    fn published_status(&self) -> Option<Status> {
+        let status = self.kubectl.must(&["get", "etcdcluster", "demo", "--output=jsonpath={.status}"], "");
+        serde_json::from_str(&status).ok()
     }
 
     fn admin_files(&self) -> Files {

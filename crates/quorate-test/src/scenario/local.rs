@@ -1,6 +1,6 @@
 //! How the scenario operates a cluster in local mode.
 
-use quorate_plan::status::MemberStatus;
+use quorate_plan::status::{MemberStatus, Status};
 
 use super::{
     Platform, USER,
@@ -12,6 +12,10 @@ impl Platform for Up {
     fn create(&mut self, fields: &[&str]) {
         self.apply(&fields.join(", "), "");
         self.run();
+    }
+
+    fn change_spec(&mut self, fields: &[&str], _: Option<&str>) {
+        self.apply(&fields.join(", "), "");
     }
 
     fn add_user(&mut self, fields: &[&str], manifest: &str) {
@@ -31,6 +35,10 @@ impl Platform for Up {
             flags.extend([format!("--etcd={}", self.binary.path.display()), format!("--port={}", self.port)]);
         }
         flags
+    }
+
+    fn published_status(&self) -> Option<Status> {
+        quorate_util::files::read_yaml(&self.dir().join("status.yaml")).unwrap()
     }
 
     fn admin_files(&self) -> Files {

@@ -10,6 +10,8 @@ pub mod isolation;
 pub mod kubernetes;
 pub mod local;
 mod noise;
+mod process;
+pub mod rejected_edit;
 mod watch;
 
 use std::{
@@ -21,7 +23,7 @@ use std::{
     time::Instant,
 };
 
-use quorate_plan::status::{ClusterStatus, MemberStatus};
+use quorate_plan::status::{ClusterStatus, MemberStatus, Status};
 
 use self::{
     client::{Contents, Endpoint, Files, Keys, Login},
@@ -48,6 +50,10 @@ pub trait Platform {
     /// Creates a cluster of three members. Each of `fields` is a field of the spec on one line.
     fn create(&mut self, fields: &[&str]);
 
+    /// Replaces the `fields` of a cluster without users. If the platform's command waits for the change, it must fail with
+    /// `error`, or succeed if that is `None`.
+    fn change_spec(&mut self, fields: &[&str], error: Option<&str>);
+
     /// Applies the manifest of an EtcdUser to the cluster that was created with `fields`.
     fn add_user(&mut self, fields: &[&str], manifest: &str);
 
@@ -58,6 +64,9 @@ pub trait Platform {
 
     /// Returns the flags that a command needs to find the cluster, the backup store and etcd.
     fn flags(&self, command: &str) -> Vec<String>;
+
+    /// Returns the status with the fields that `quorate status` omits, if it can be read.
+    fn published_status(&self) -> Option<Status>;
 
     /// Returns the administrator's credentials under the file names of a user's credentials.
     fn admin_files(&self) -> Files;
@@ -137,6 +146,7 @@ fn run_steps(
         backed_up: Keys::new(),
         admin: Login::None,
         user: None,
+        has_rejected_edit: false,
     };
     for &(name, step) in steps {
         let start = Instant::now();
@@ -153,6 +163,9 @@ fn run_steps(
             step(&mut scenario);
             scenario.write(name);
             scenario.check();
+            if scenario.has_rejected_edit {
+                rejected_edit::check(&scenario);
+            }
             let seen = watch.finish();
             if is_planned {
                 noise.add(name, &seen, &scenario.platform.logs());
@@ -190,6 +203,8 @@ struct Scenario<'p> {
     /// Credentials are read only once, because no operation may invalidate them.
     admin: Login,
     user: Option<Login>,
+    /// Whether the spec has the edit of [`rejected_edit`].
+    has_rejected_edit: bool,
 }
 
 impl Scenario<'_> {
@@ -365,7 +380,12 @@ impl Scenario<'_> {
             let status: ClusterStatus =
                 serde_json::from_slice(&output.stdout).map_err(|_| printed(&output))?;
             let complete = status.members.len() == size && status.members.iter().all(|member| member.ready);
-            match complete && status.is("Ready") && status.leader.is_some() && also(&status) {
+            let is_ready = if self.has_rejected_edit {
+                rejected_edit::is_otherwise_ready(&status)
+            } else {
+                status.is("Ready")
+            };
+            match complete && is_ready && status.leader.is_some() && also(&status) {
                 true => Ok(status),
                 false => Err(printed(&output)),
             }

@@ -8,7 +8,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use quorate_plan::status::MemberStatus;
+use quorate_plan::status::{MemberStatus, Status};
 use quorate_test::{
     SECONDS,
     kubectl::kubectl_path,
@@ -140,12 +140,20 @@ impl Platform for Site {
         self.client_endpoint(&member.name).unwrap()
     }
 
+    fn change_spec(&mut self, fields: &[&str], _: Option<&str>) {
+        self.apply(fields);
+    }
+
     fn add_user(&mut self, fields: &[&str], manifest: &str) {
         self.namespace.add_user(fields, manifest);
     }
 
     fn flags(&self, command: &str) -> Vec<String> {
         self.namespace.flags(command)
+    }
+
+    fn published_status(&self) -> Option<Status> {
+        self.namespace.published_status()
     }
 
     fn admin_files(&self) -> Files {

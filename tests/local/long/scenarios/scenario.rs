@@ -3,7 +3,7 @@
 use quorate_plan::version::Minor;
 use quorate_test::{
     etcd::binary,
-    scenario::{Setup, run},
+    scenario::{Setup, rejected_edit, run},
     up::Up,
 };
 
@@ -20,4 +20,9 @@ fn tls_with_authentication() {
 #[test]
 fn tls_without_authentication() {
     run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root(), Setup { tls: true, auth: false });
+}
+
+#[test]
+fn a_rejected_edit_reaches_no_member() {
+    rejected_edit::run(&mut Up::prepare(&binary(Minor::V3_6), 3).without_root());
 }
