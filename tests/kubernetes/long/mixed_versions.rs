@@ -19,8 +19,8 @@ fn an_operator_of_cfcb24f_and_the_current_one_take_over_from_each_other() {
 }
 
 #[test]
-fn an_operator_of_2b27563_and_the_current_one_take_over_from_each_other() {
-    assert_operators_take_over(&release("2b27563"), "3.6.18");
+fn an_operator_of_a7114d8_and_the_current_one_take_over_from_each_other() {
+    assert_operators_take_over(&release("a7114d8"), "3.6.18");
 }
 
 /// Each release begins to scale the cluster and is killed, and the other release finishes.
