@@ -202,6 +202,9 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
     if waited(failure.at, now) < failure.backoff {
         return None;
     }
+    if failure.kind != FailureKind::Trial && would_delay_repair(world, now) {
+        return None;
+    }
 
     let member = member_for_trial(world, now)?;
     if failure.kind == FailureKind::Trial && !can_try_options(world, member) {
@@ -217,6 +220,21 @@ fn reconsider(world: &World, now: Timestamp) -> Option<Review> {
             Some(reject(world, FailureKind::Trial, member, message.clone(), now))
         }
     }
+}
+
+/// Returns whether a member is being replaced or added, and would be the first to get the candidate again. A member that
+/// fails without the candidate may need it, and overrides this.
+fn would_delay_repair(world: &World, now: Timestamp) -> bool {
+    let members = &world.incarnations;
+    if members.iter().any(|member| member.data_loss_evidence().is_none() && has_failed(world, member, now)) {
+        return false;
+    }
+
+    let is_changing = |member: &Incarnation| {
+        let is_joining = !is_open(member) && waited(member.created, now) < world.policy.learner;
+        is_joining || member.data_loss_evidence().is_some()
+    };
+    members.len() < world.desired_size() || members.iter().any(is_changing)
 }
 
 /// Returns whether the member that has returned to the known-good configuration has not come to serve with it either.

@@ -45,9 +45,11 @@ pub fn decide(world: &World, now: Timestamp) -> Option<Decision> {
         return Some(act(steps, "creating a member for the restored data"));
     };
     let wait = || matches!(world.membership, Membership::Unknown { .. }).then(|| waiting(world, member, now));
-    if configuration::is_suspect(member) && configuration::is_outdated_founder(world, member) {
+
+    let is_failing = configuration::is_suspect(member) || configuration::has_failed(world, member, now);
+    if is_failing && report.is_none() && configuration::is_outdated_founder(world, member) {
         let steps = vec![Step::Discard { name: member.name.clone() }];
-        let cause = start::cause(member).unwrap_or_default();
+        let cause = start::cause(member).unwrap_or_else(|| "it is not becoming ready".into());
         return Some(act(steps, format!("recreating {} from another configuration: {cause}", member.name)));
     }
     if let Some(reason) = failure(member) {

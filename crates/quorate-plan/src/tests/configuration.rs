@@ -166,6 +166,21 @@ fn a_rejection_is_retried_with_a_backoff() {
 }
 
 #[test]
+fn a_retry_that_may_fail_a_member_waits_for_a_repair() {
+    let failed = edited(cluster(3, 3), PASSES).change(2, with_edit).drained(2).exited(2, 2, 100, "");
+    let World { configurations, desired, .. } = reviewed(failed, PASSES);
+    let is_retried = |world| {
+        let world = World { configurations: configurations.clone(), desired: desired.clone(), ..world };
+        !configuration::is_rejected(&reviewed_after(30, world, PASSES))
+    };
+
+    assert!(is_retried(cluster(3, 3)));
+    assert!(!is_retried(cluster(3, 3).dead(3).emptied(3)));
+    assert!(!is_retried(cluster(2, 3)));
+    assert!(!is_retried(cluster(2, 3).learner(3, true)));
+}
+
+#[test]
 fn restored_data_gets_no_rejected_edit_even_if_no_member_is_left() {
     let choices = |world: &World| {
         Vec::from_iter(
