@@ -84,7 +84,6 @@ fn run_until(model: &mut Model, is_reached: impl Fn(&mut Model, &Decision) -> bo
     loop {
         let pause = model.rng.between(300, 1100);
         model.pass_time(pause)?;
-        model.fix_sidecars_and_record();
 
         let decision = model.pass(None)?;
         if is_reached(model, &decision) {
@@ -130,6 +129,7 @@ fn with_bad_edit(model: &mut Model) -> Result<(), Violation> {
     model.faulty = true;
     with_faults(model, None, other_fault)?;
     model.clear_faults();
+    model.members.iter_mut().for_each(|member| member.pod.sidecar = false);
     edit(model, bad.clone());
 
     // Everything else that the spec asks for is done, including the changes of TLS.

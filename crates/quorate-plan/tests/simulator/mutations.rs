@@ -65,7 +65,7 @@ mutations! {
     /// The pause between two disruptions is zero.
     NoPause: "a pause between two", 1;
     /// `spec.paused` is ignored.
-    PausedIgnored: "paused", 10;
+    PausedIgnored: "paused", 11;
     /// `Remove` is dropped.
     RemoveSwallowed: "converges when faults stop", 0;
     /// `Discard` is dropped.
@@ -117,13 +117,13 @@ mutations! {
     /// No downgrade looks enabled once all members have the version of the spec.
     DowngradeForgotten: "nothing of a downgrade is left", 1;
     /// A rejected version change looks valid.
-    RefusalIgnored: "a refused version touches nobody", 102;
+    RefusalIgnored: "a refused version touches nobody", 257;
     /// A new member gets the desired version directly.
     JoinedInNewVersion: "minor versions are neighbours", 182;
     /// Diverged data looks identical.
     DifferenceUnseen: "nobody is given up while the data differ", 54;
-    /// Every exit looks as if a full disk caused it.
-    FullDiskAssumed: "nobody is given up for a bad spec", 46;
+    /// Every exit looks as if a full disk caused it, and no member can return to an earlier configuration.
+    FullDiskAssumed: "nobody is given up for a bad spec", 927;
     /// No member looks as if it had served clients.
     ClientsForgotten: "wiped only after the removal was read back", 490;
     /// A manually added member looks like a member that Quorate created.
@@ -258,6 +258,7 @@ impl Mutation {
                 for member in &mut world.incarnations {
                     if let Process::Exited { last_words: log_tail, .. } = &mut member.process {
                         log_tail.push_str("no space left on device");
+                        world.configurations.known_good = Some(Box::new(member.configuration()));
                     }
                 }
             }

@@ -25,6 +25,8 @@ impl Model {
         self.reschedule();
         let (mut world, from) = self.query()?;
         self.compare_data(&world);
+        // The reconciler collects a finished comparison before it decides.
+        world.divergence.clone_from(&self.comparisons.known);
         let mut distorted = mutation.map(|mutation| {
             let mut observed = world.clone();
             mutation.before(&mut observed, at(self.now));

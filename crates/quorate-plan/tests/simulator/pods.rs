@@ -18,7 +18,7 @@ pub struct Pod {
     /// Since when clients are routed to the Pod.
     opened: Option<i64>,
     /// Whether a sidecar container is not ready.
-    sidecar: bool,
+    pub sidecar: bool,
 }
 
 /// Returns whether Pods of this template never become ready.
@@ -146,10 +146,6 @@ impl Model {
         if is_bad(self.template) {
             self.edit_template();
         }
-        self.fix_sidecars_and_record();
-    }
-
-    pub fn fix_sidecars_and_record(&mut self) {
         self.record.cluster_id = self.formed;
         let intact = |member: &&SimMember| {
             !member.lost() && self.etcd.as_ref().is_some_and(|etcd| etcd.voter(member.uid))
