@@ -13,7 +13,8 @@ use super::{cluster::KubernetesPlatform, volumes};
 use crate::{
     cache::cached::{MemberView, PvcView},
     error::{ExceededQuota, QuotaUsage},
-    labels, render,
+    labels,
+    render::{self, InPlaceFields},
 };
 
 /// Why the scheduler finds no node for a Pod.
@@ -84,13 +85,26 @@ impl KubernetesPlatform {
         }
     }
 
-    async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> Option<bool> {
-        // Only an identical Pod is certain to fit into the same room.
-        let has_same_pod = predecessor.pod == Some(render::member_pod(&successor.object.spec));
+    /// Only an identical Pod is certain to fit into the same room.
+    fn has_same_pod(&self, predecessor: &Incarnation, successor: &MemberView) -> bool {
+        let spec = &successor.object.spec;
         let has_own_drift = predecessor.drift.as_ref().is_some_and(|drift| !drift.is_from_spec());
-        if !has_same_pod || has_own_drift || predecessor.resources.pending_resize.is_some() {
+        if has_own_drift || predecessor.pod != Some(render::member_pod(spec)) {
+            return false;
+        }
+
+        // An update in place reaches the Pod before its EtcdMember.
+        self.objects.pod(&predecessor.name.0).is_none_or(|pod| {
+            InPlaceFields::read(pod.in_place.as_deref()) == InPlaceFields::of(spec.pod_template.as_ref())
+                && self.objects.pod_resources(&pod).unapplied.is_none()
+        })
+    }
+
+    async fn takes_room(&self, predecessor: &Incarnation, successor: &MemberView) -> Option<bool> {
+        if !self.has_same_pod(predecessor, successor) {
             return None;
         }
+
         let (writer, name) = (&self.objects.writer, &successor.identity.name);
         let is_freed = match self.objects.pod(name) {
             Some(pod) => match lack(pod.unschedulable.as_deref()?)? {

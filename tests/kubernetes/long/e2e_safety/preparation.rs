@@ -93,7 +93,7 @@ fn a_member_that_is_removed_first_gets_a_successor_without_the_rejected_edit() {
     let namespace = cluster("quorate-rejected", "size: 3");
     let member = namespace.follower();
     namespace.kubectl.must(&["create", "quota", "team", "--hard=pods=3"], "");
-    namespace.apply("demo", WITH_SETTINGS);
+    namespace.apply("demo", &format!("{WITH_SETTINGS}\n      resources: {{limits: {{memory: 1Gi}}}}"));
     wait_for(&namespace, "SpecApplied", &["Secret token", "the edit (podTemplate) is rejected"]);
 
     namespace.quorate(&["replace", &member, "--wait"]);
