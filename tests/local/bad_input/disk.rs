@@ -9,6 +9,7 @@ use std::{
 
 use quorate_plan::version::Minor;
 use quorate_test::{
+    SECONDS,
     etcd::binary,
     load::{Load, RATE, connect},
     output::{assert_contains_all, assert_exit_code},
@@ -33,6 +34,14 @@ fn a_full_disk_is_reported_and_survived() {
     up.run();
     up.wait_ready(3);
     let before = up.status();
+
+    // Members that crash for lack of space must not get this edit, or the outage would outlast its cause.
+    let version = up.binary.version;
+    up.write_manifest(&format!("{{size: 3, version: {version}, etcd: {{extraArgs: {{no-such-flag: x}}}}}}"));
+    up.wait("the edit is rejected", STATUS_TIMEOUT, |status| {
+        status.condition("SpecApplied").is_some_and(|applied| applied.message.contains("is rejected"))
+    });
+
     let load = Load::start(&up.dir(), RATE);
     std::thread::sleep(Duration::from_secs(1));
     let ballast = up.dir().join("ballast");
@@ -68,14 +77,14 @@ fn a_full_disk_is_reported_and_survived() {
         !status.is("Available") || ready.all(|member| runtime.block_on(serves(&member.client_url)))
     });
     fs::remove_file(&ballast).unwrap();
-    let elapsed = up.wait_ready(3);
+    let elapsed = up.wait("all members serve", SECONDS(180), |status| status.members_are_ready());
     println!("ready again {elapsed:.1?} after space was freed");
     let after = up.status();
     assert_eq!(after.cluster_id, before.cluster_id);
     assert_eq!(ids(&after), ids(&before), "no member was replaced");
     let outcome = load.finish();
     assert_eq!(outcome.lost, 0, "of {} acknowledged", outcome.acknowledged());
-    for step in ["step=\"Remove\"", "step=\"Discard\""] {
+    for step in ["step=\"Remove\"", "step=\"Discard\"", "step=\"Renew\""] {
         assert!(!up.log().contains(step), "{step} in\n{}", up.log());
     }
 }
