@@ -2,8 +2,9 @@
 
 use std::{
     fs,
+    io::{BufRead, BufReader},
     os::unix::fs::{PermissionsExt, symlink},
-    process::Output,
+    process::{Command, Output, Stdio},
 };
 
 use quorate_test::{
@@ -126,10 +127,11 @@ fn an_edit_repairs_failing_members_without_a_leading_agent() {
 
     // An edit that fails too reaches one member, which returns.
     assert_refused(&up(&hosts, &spec("member"), 1), 5, "the agents have stored the spec");
+    hosts.wait_on(1, "grep -q 'recreated member' /var/log/quorate.log");
     hosts.wait_on(1, "grep -q 'to the known-good configuration' /var/log/quorate.log");
-    let failed: String = (1..=3).map(|host| hosts.sh(host, "ls /srv/faults")).collect();
-    assert_eq!(failed.matches("failed").count(), 1);
-    (1..=3).for_each(|host| _ = hosts.sh(host, &format!("grep 'FAULT: later' {MEMBERS}/*/member.yaml")));
+    let second_repair = hosts.sh(1, "grep 'recreated member' /var/log/quorate.log | sed -n 2p");
+    assert_contains_all(&second_repair, &["to the known-good configuration"]);
+    (2..=3).for_each(|host| _ = hosts.sh(host, "! grep 'recreated member' /var/log/quorate.log"));
 
     // The command ends before the election, and the first host misses the edit.
     hosts.succeed(&["down", "--yes"]);
@@ -192,8 +194,27 @@ fn an_edit_repairs_a_restored_member_that_has_never_served() {
     let store = back_up(&hosts);
     hosts.succeed(&["down", "--wipe", "--yes"]);
 
-    assert_refused(&restore(&hosts, &store, &spec("member"), "--timeout=30"), 5, "");
-    hosts.sh(1, &format!("[ -e /srv/faults/failed ] && {NO_LEADER}"));
+    // After its summary, the command would wait for the member.
+    let mut command = Command::new(&hosts.quorate)
+        .args([
+            "restore",
+            "-f",
+            &hosts.manifest(&spec("member"), 3),
+            "--from",
+            &store,
+            "--etcd",
+            &faulty_etcd(&hosts),
+        ])
+        .env("QUORATE_DIR", hosts.dir())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(command.stdout.take().unwrap()).lines();
+    let has_switched = lines.any(|line| line.unwrap().starts_with("old data"));
+    command.kill().unwrap();
+    command.wait().unwrap();
+    assert!(has_switched);
+    hosts.wait_on(1, &format!("[ -e /srv/faults/failed ] && {NO_LEADER}"));
 
     succeeded(up(&hosts, "size: 3", 180));
     assert_has_key(&hosts);

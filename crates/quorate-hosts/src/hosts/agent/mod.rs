@@ -224,14 +224,14 @@ impl Agent {
         loop {
             let pem = self.authority();
             let work = async {
-                match Self::agents(pem.clone())
-                    .and_then(|agents| Ok((agents.authority.server()?, Rc::new(agents))))
-                {
-                    Ok((config, agents)) => {
+                match Self::agents(pem.clone()).and_then(|agents| {
+                    Ok((agents.authority.server()?, Rc::new(agents), Rc::new(Self::agents(pem.clone())?)))
+                }) {
+                    Ok((config, agents, repair_client)) => {
                         tokio::join!(
                             self.serve(sockets, config),
                             self.campaign_loop(&agents, &background_task),
-                            self.repair_loop(&agents)
+                            self.repair_loop(&repair_client)
                         )
                         .0
                     }

@@ -23,6 +23,8 @@ use crate::hosts::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Agent {
+    /// `agents` must not be the client of the campaign, which takes a host for silent after one slow response. A busy
+    /// machine would then make two agents repair at the same time.
     pub(super) async fn repair_loop(&self, agents: &Rc<Agents>) -> Infallible {
         let mut last_error = LastError::default();
         loop {
@@ -46,8 +48,7 @@ impl Agent {
             return Ok(());
         }
 
-        let replica = agents.newest(Replica::clone(&replica)).await;
-        let platform = HostsPlatform::new(self.id(), Rc::clone(agents), replica, None);
+        let platform = HostsPlatform::new(self.id(), Rc::clone(agents), Replica::clone(&replica), None);
         let result = repair(&platform).await;
 
         // The other agents fetch the changes from this one.
