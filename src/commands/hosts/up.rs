@@ -45,6 +45,8 @@ use crate::commands::{
 /// How long to wait for users that are not ready when the cluster is.
 const USERS_TIMEOUT: Duration = Duration::from_secs(15);
 const USERS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the agents of a serving cluster may be without a leader.
+const ELECTION_TIME: Duration = Duration::from_secs(15);
 
 /// Creates the cluster in the manifest, or applies the manifest to the existing cluster.
 ///
@@ -196,7 +198,7 @@ fn check_same_cluster(inspected: &Inspected, file: &Path) -> Result<(), CommandE
     )))
 }
 
-/// Runs `quorate restore -f` on hosts. If they have a cluster, the spec takes effect with the restored data.
+/// Runs `quorate restore -f` on hosts. If they have a cluster without a leading agent, the spec takes effect with the restored data.
 pub async fn restore_with_manifest(
     dir: &Dir,
     args: &RestoreArgs,
@@ -205,6 +207,15 @@ pub async fn restore_with_manifest(
 ) -> Result<(), CommandError> {
     let inspected = inspect(dir, Some((text, file))).await?;
     if inspected.installation.has_cluster() {
+        // A script that creates a cluster from a backup must not replace live data when it runs again.
+        let survey = inspected.installation.admin.await_leader(ELECTION_TIME).await;
+        if !survey.is_ok_and(|survey| survey.engine.is_err()) {
+            return Err(refused(
+                "cannot create a cluster: these hosts already have one; to restore its data, run the command without \
+                 -f, with its cluster directory or on one of the hosts",
+            ));
+        }
+
         check_same_cluster(&inspected, file)?;
         let update = Box::pin(plan(&inspected, Some(desired), file)).await?;
         manifest::show_changes(&manifest.name, &update.changes())?;

@@ -150,6 +150,7 @@ fn a_restored_member_returns_from_an_edit_that_passed_its_trial() {
     succeeded(up(&hosts, "size: 3", 180));
     let store = back_up(&hosts);
 
+    hosts.succeed(&["down", "--yes"]);
     succeeded(restore(&hosts, &store, &spec("member"), "--yes"));
     hosts.sh(1, "[ -e /srv/faults/failed ]");
     hosts.wait_for_message("injected fault");
@@ -163,8 +164,9 @@ fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
     let store = back_up(&hosts);
 
     let wrong = format!("size: 3, {UNKNOWN_FLAG}");
-    assert_refused(&restore(&hosts, &store, &wrong, "--wait"), 3, "again with --yes");
+    assert_refused(&restore(&hosts, &store, &wrong, "--yes"), 3, "these hosts already have one");
     for spec in [&wrong, "size: 3, version: 3.6.99"] {
+        hosts.succeed(&["down", "--yes"]);
         assert_contains_all(
             &succeeded(restore(&hosts, &store, spec, "--yes")),
             &["known-good configuration"],
@@ -175,6 +177,7 @@ fn a_restore_uses_only_a_configuration_that_passes_its_trial() {
 
     break_members(&hosts);
     let member = hosts.sh(1, &format!("ls {MEMBERS}"));
+    assert_refused(&restore(&hosts, &store, &wrong, "--wait"), 3, "again with --yes");
     for flag in ["--dry-run", "--yes"] {
         assert_refused(&restore(&hosts, &store, &wrong, flag), 3, ETCD_ERROR);
     }
