@@ -112,7 +112,10 @@ pub fn explain(world: &World, reason: &str, unconfirmed_members: &[Listed]) -> S
                 true => format!("; if this lasts, {}", start::network_advice(world)),
                 false => details,
             };
-            format!("{known}, but none can confirm the member list yet: {reason}{details}")
+            format!(
+                "{known}, but none can confirm the member list yet: {reason}{details}{}",
+                stopped(world, &voters)
+            )
         }
     };
     let stalls = voters
