@@ -35,10 +35,10 @@ impl Fixture {
         up.run();
         up.wait_ready(3);
         up.succeed(&["backup"]);
-        // The temporary etcd trusts the wrong CA, so it runs but never accepts its command.
+        // The temporary etcd trusts the wrong CA, so it runs but never accepts its command. A trial passes.
         let (etcd, ca) = (dir.path().join("etcd"), up.dir().join("tls/ca.crt"));
         let script = format!(
-            "#!/bin/sh\nexec {} \"$@\" --trusted-ca-file={}\n",
+            "#!/bin/sh\ncase $* in *--name=trial*) exec {0} \"$@\" ;; esac\nexec {0} \"$@\" --trusted-ca-file={1}\n",
             up.binary.path.display(),
             ca.display()
         );
