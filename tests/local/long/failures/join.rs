@@ -40,8 +40,9 @@ fn a_single_member_with_a_password_is_left_as_it_was() {
     fs::write(old.temp_dir.path().join("password"), "sesame\n").unwrap();
     let login = format!("login: {{folder: {}}}", old.temp_dir.path().display());
     let signing = joiner(&old, &urls(&old), &login);
+    let token = format!("jwt,sign-method=HS256,priv-key={}", old.temp_dir.path().join("password").display());
     signing.write_spec(&format!(
-        "{{size: 3, etcd: {{extraArgs: {{auth-token: jwt}}}}, bootstrap: {{join: {{endpoints: {:?}, {login}}}}}}}",
+        "{{size: 3, etcd: {{extraArgs: {{auth-token: '{token}'}}}}, bootstrap: {{join: {{endpoints: {:?}, {login}}}}}}}",
         urls(&old)
     ));
     refused(&signing, "only the new members issue JSON Web Tokens");
