@@ -57,7 +57,12 @@ pub fn assert_members_keep_running(old: &Path) {
     std::thread::sleep(SECONDS(10));
     assert!(up.status().is("Ready"));
     assert_eq!(processes(&up), before, "no member was restarted or replaced");
-    assert_eq!(self::stored(&up), stored, "the stored records are unchanged");
+
+    let records = self::stored(&up);
+    let added = records[0].strip_prefix(&stored[0]).expect("the cluster record only grows");
+    assert!(added.starts_with("configurations:\n  knownGood:") && added.contains("max-txn-ops"), "{added}");
+    assert_eq!(records[1..], stored[1..], "the members' records are unchanged");
+
     let outcome = load.finish();
     assert_eq!((outcome.lost, outcome.rejected), (0, 0));
 }
