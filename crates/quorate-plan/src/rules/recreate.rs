@@ -116,6 +116,13 @@ pub fn without_quorum(world: &World, now: Timestamp) -> Option<Decision> {
 fn failing<'a>(world: &World, members: &[&'a Incarnation], now: Timestamp) -> Vec<&'a Incarnation> {
     let down: Vec<_> = members.iter().copied().filter(|member| is_down(member, now)).collect();
 
+    let is_about_to_test = |member: &&Incarnation| {
+        member.process == Process::NotStarted && configuration::is_testing_candidate(world, member)
+    };
+    if configuration::is_unproven(world) && members.iter().any(is_about_to_test) {
+        return Vec::new();
+    }
+
     let mut due = if configuration::is_unproven(world) {
         next_for_candidate(world, down)
     } else {

@@ -107,6 +107,15 @@ fn a_stopped_member_gets_no_rejected_edit() {
     ]);
 }
 
+/// Simulator seed 637.
+#[test]
+fn a_failing_voter_waits_for_a_learner_that_has_the_edit() {
+    let world = edited(cluster(2, 3).learner(3, true), PASSES).change(3, with_edit).no_quorum();
+    let world = world.exited(2, 3, 100, "").change(3, |member| member.process = Process::NotStarted);
+
+    assert_eq!(world.decision_summary(), "Start 2, Start 3");
+}
+
 #[test]
 fn a_member_that_fails_with_an_edit_returns() {
     let failed =
